@@ -16,7 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use sentinel_core::commit::provenance::Provenance;
-use sentinel_core::commit::{ByName, Group, Member, Membership, State};
+use sentinel_core::commit::{Group, MasterMap, Member, Membership, State};
 use sentinel_proto::peer::MAX_FRAME_BYTES;
 use sentinel_proto::types::{MasterName, NodeId};
 use serde::de::DeserializeOwned;
@@ -47,7 +47,7 @@ const STAMPS: u32 = 9;
 /// [`State::provenance`].
 const PROVENANCE: u32 = 10;
 
-type Groups = ByName<Arc<Group>>;
+type Groups = MasterMap<Arc<Group>>;
 
 type Parts = BTreeMap<u32, Vec<u8>>;
 
@@ -200,7 +200,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     }
     let understood = take(&mut unknown, UNDERSTOOD)?;
     let audit = take(&mut unknown, AUDIT)?;
-    let mut groups = ByName::from_iter(first.groups);
+    let mut groups = MasterMap::from_iter(first.groups);
     decode_groups(&mut groups, &mut unknown)?;
     Ok(State {
         last_applied: first.last_applied,
@@ -289,7 +289,7 @@ mod tests {
         let state = with(&monitor());
         let bytes = encode(&state).unwrap();
         let first: First = codec::decode(&bytes).expect("nothing follows the first fields");
-        assert_eq!(ByName::from_iter(first.groups), state.groups);
+        assert_eq!(MasterMap::from_iter(first.groups), state.groups);
         assert_eq!(decode(&bytes).unwrap(), state);
     }
 

@@ -8,7 +8,7 @@ use raft_store::recode_rpc;
 use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
-    GroupStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, NameStatement,
+    GroupStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, MasterStatement,
     Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
@@ -94,7 +94,7 @@ fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {
 /// A statement with something in most places.
 fn statement(master: &MasterName, address: &HostPort) -> Statement {
     let key = PublicKey([7; 32]).fingerprint();
-    let name = NameStatement {
+    let name = MasterStatement {
         watched: true,
         enabled: true,
         address: address.clone(),

@@ -18,7 +18,7 @@ use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use sentinel_proto::evidence::EvidenceClass;
 use sentinel_proto::hello::{GroupHello, HELLO_CHANNEL, Hello};
-use sentinel_proto::peer::{GroupStatement, JoinAnswer, NameStatement, Opinion, PeerBody, Statement};
+use sentinel_proto::peer::{GroupStatement, JoinAnswer, MasterStatement, Opinion, PeerBody, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
 use super::attacker::{Key, Link, connect};
@@ -166,7 +166,7 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
 ///
 /// With a `boast` it claims to lead the group with a membership newer than all.
 fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
-    let name = NameStatement {
+    let name = MasterStatement {
         watched: true,
         enabled: true,
         address: HostPort::new("127.0.0.1", target.replicas[0]),

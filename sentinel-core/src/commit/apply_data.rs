@@ -12,7 +12,7 @@ use super::plan::ClosedPlan;
 use super::state::{Group, State};
 use crate::model::history::Lineage;
 use crate::model::history::Protection;
-use crate::model::history::{Branch, Record, Truth};
+use crate::model::history::{Branch, ChosenData, Record};
 
 /// See [`super::apply`].
 pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
@@ -106,7 +106,7 @@ fn accept_loss(
     state: &mut State,
     master: &MasterName,
     address: &HostPort,
-    truth: &Truth,
+    truth: &ChosenData,
 ) -> Result<Vec<Change>, Rejection> {
     let current_epoch = state.current_epoch;
     master_is(state, master, address)?;

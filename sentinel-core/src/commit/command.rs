@@ -10,7 +10,7 @@ use super::options::{GroupOptions, OptionChange};
 use super::plan::{EvidenceNote, PlanCause, PlanOutcome, Refusal, Step};
 use super::positions::Positions;
 use super::state::{Expected, Member};
-use crate::model::history::{Branch, Record, Truth};
+use crate::model::history::{Branch, ChosenData, Record};
 
 /// A change that is proposed to the log. Carries the proposer's wall time and every choice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -277,7 +277,7 @@ pub enum Command {
         /// The master that was meant; stale when it is not the committed one.
         address: HostPort,
         /// What it and the others showed then.
-        truth: Truth,
+        truth: ChosenData,
     },
     /// The old master of a failover was made a replica: what it had beyond the new one is what that failover lost.
     RecordLoss {

@@ -3,7 +3,7 @@
 //! Each entry of the log makes a new state, and at a start a thousand of them wait for the actors. With plain maps each had a copy of
 //! all names, which was half of a sentinel's memory at its peak. Here a change copies one chunk, and the list of the chunks.
 //!
-//! No library's map, because each entry also asks what it changed: [`ByName::unshared`] passes over the chunks that two versions share.
+//! No library's map, because each entry also asks what it changed: [`MasterMap::unshared`] passes over the chunks that two versions share.
 //! With a walk over all names, a start with 2000 masters never came to an end.
 
 use std::borrow::Borrow;
@@ -22,13 +22,13 @@ type Chunk<V> = Arc<Vec<(MasterName, V)>>;
 
 /// A map in the order of the names, with the methods of the standard one. A clone costs nothing.
 #[derive(Debug, Clone)]
-pub struct ByName<V> {
+pub struct MasterMap<V> {
     /// Each with its first name.
     chunks: Arc<Vec<(MasterName, Chunk<V>)>>,
     len: usize,
 }
 
-impl<V: Clone> ByName<V> {
+impl<V: Clone> MasterMap<V> {
     /// The chunk that a name belongs into.
     fn chunk_of<Q: Ord + ?Sized>(&self, name: &Q) -> usize
     where
@@ -178,7 +178,7 @@ fn entries<'a, V: 'a>(
     chunks.flat_map(|chunk| chunk.iter().map(|(name, value)| (name, value)))
 }
 
-impl<V> Default for ByName<V> {
+impl<V> Default for MasterMap<V> {
     fn default() -> Self {
         Self {
             chunks: Arc::default(),
@@ -187,15 +187,15 @@ impl<V> Default for ByName<V> {
     }
 }
 
-impl<V: Clone + PartialEq> PartialEq for ByName<V> {
+impl<V: Clone + PartialEq> PartialEq for MasterMap<V> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.unshared(other).all(|(_, ours, theirs)| Some(ours) == theirs)
     }
 }
 
-impl<V: Clone + Eq> Eq for ByName<V> {}
+impl<V: Clone + Eq> Eq for MasterMap<V> {}
 
-impl<V: Clone> FromIterator<(MasterName, V)> for ByName<V> {
+impl<V: Clone> FromIterator<(MasterName, V)> for MasterMap<V> {
     fn from_iter<I: IntoIterator<Item = (MasterName, V)>>(all: I) -> Self {
         let mut map = Self::default();
         all.into_iter()
@@ -205,7 +205,7 @@ impl<V: Clone> FromIterator<(MasterName, V)> for ByName<V> {
 }
 
 /// For tests: panics for an unknown name.
-impl<V: Clone> Index<&MasterName> for ByName<V> {
+impl<V: Clone> Index<&MasterName> for MasterMap<V> {
     type Output = V;
 
     fn index(&self, name: &MasterName) -> &V {
@@ -216,9 +216,9 @@ impl<V: Clone> Index<&MasterName> for ByName<V> {
 /// A set of the same kind, stored like the standard one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BTreeSet<MasterName>", into = "BTreeSet<MasterName>")]
-pub struct NameSet(ByName<()>);
+pub struct MasterSet(MasterMap<()>);
 
-impl NameSet {
+impl MasterSet {
     /// Whether the name is in it.
     #[must_use]
     pub fn contains(&self, name: &MasterName) -> bool {
@@ -254,20 +254,20 @@ impl NameSet {
     }
 }
 
-impl FromIterator<MasterName> for NameSet {
+impl FromIterator<MasterName> for MasterSet {
     fn from_iter<I: IntoIterator<Item = MasterName>>(all: I) -> Self {
         Self(all.into_iter().map(|name| (name, ())).collect())
     }
 }
 
-impl From<BTreeSet<MasterName>> for NameSet {
+impl From<BTreeSet<MasterName>> for MasterSet {
     fn from(all: BTreeSet<MasterName>) -> Self {
         all.into_iter().collect()
     }
 }
 
-impl From<NameSet> for BTreeSet<MasterName> {
-    fn from(all: NameSet) -> Self {
+impl From<MasterSet> for BTreeSet<MasterName> {
+    fn from(all: MasterSet) -> Self {
         all.iter().cloned().collect()
     }
 }
@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn what_one_change_did_is_found_without_a_look_at_all_names() {
         let name = |number: usize| MasterName::new(number.to_string()).unwrap();
-        let before: ByName<usize> = (1..5_000).map(|number| (name(number), number)).collect();
+        let before: MasterMap<usize> = (1..5_000).map(|number| (name(number), number)).collect();
         for number in [0, 1, 77, 999, 5_000] {
             let (mut more, mut fewer) = (before.clone(), before.clone());
             more.insert(name(number), 0);
@@ -299,7 +299,7 @@ mod tests {
     proptest! {
         #[test]
         fn every_version_stays_what_a_plain_map_was(steps in prop::collection::vec((0..4u8, 0..300u16), 0..900)) {
-            let (mut shared, mut plain) = (ByName::default(), BTreeMap::new());
+            let (mut shared, mut plain) = (MasterMap::default(), BTreeMap::new());
             let mut versions = Vec::new();
             for (at, (what, number)) in steps.into_iter().enumerate() {
                 let name = MasterName::new(number.to_string()).unwrap();

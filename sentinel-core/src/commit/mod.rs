@@ -53,7 +53,7 @@ pub use change::Change;
 pub use command::{Command, Conclusion, Outcome, Rejection};
 pub use downtime::Downtime;
 pub use draining::{Drain, DrainMark, Draining};
-pub use master_map::{ByName, NameSet};
+pub use master_map::{MasterMap, MasterSet};
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{Advance, MAX_POSITIONS, Positions};

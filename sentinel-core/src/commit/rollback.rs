@@ -10,7 +10,7 @@ use super::state::State;
 
 /// How it was.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WayBack {
+pub struct Rollback {
     /// What differs from the present, as it is and as it was.
     pub options: Vec<Altered>,
     /// A password that was changed since then, and is not known any more.
@@ -19,7 +19,7 @@ pub struct WayBack {
 
 /// Why there is no way back.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum NoWayBack {
+pub enum NoRollback {
     /// It is not monitored.
     #[error("No such master with that name")]
     NoSuchMaster,
@@ -34,14 +34,14 @@ pub enum NoWayBack {
 /// What a master's options were before the entry of the audit with this index.
 ///
 /// # Errors
-/// [`NoWayBack`].
-pub fn options_before(state: &State, master: &MasterName, index: u64) -> Result<WayBack, NoWayBack> {
-    let group = state.groups.get(master).ok_or(NoWayBack::NoSuchMaster)?;
+/// [`NoRollback`].
+pub fn options_before(state: &State, master: &MasterName, index: u64) -> Result<Rollback, NoRollback> {
+    let group = state.groups.get(master).ok_or(NoRollback::NoSuchMaster)?;
     if !state.audit.entries().any(|entry| entry.index == index) {
-        return Err(NoWayBack::NoSuchEntry(index));
+        return Err(NoRollback::NoSuchEntry(index));
     }
     if index <= group.incarnation {
-        return Err(NoWayBack::NotMonitored(group.incarnation));
+        return Err(NoRollback::NotMonitored(group.incarnation));
     }
     let (mut options, mut forgotten) = (group.options.clone(), None);
     let since = state.audit.entries().rev().take_while(|e| e.index >= index);
@@ -58,7 +58,7 @@ pub fn options_before(state: &State, master: &MasterName, index: u64) -> Result<
         };
         then.make(&mut options);
     }
-    Ok(WayBack {
+    Ok(Rollback {
         options: Altered::between(&group.options, &options),
         forgotten,
     })

@@ -121,10 +121,10 @@ fn what_nobody_knows_is_no_way_back() {
     let mut state = monitored();
     set(&mut state, 10, "m", &[OptionChange::OdownQuorum(9)]);
     let why = |master: &str, index| options_before(&state, &name(master), index).unwrap_err();
-    assert_eq!(why("x", 10), NoWayBack::NoSuchMaster);
-    assert_eq!(why("m", 7), NoWayBack::NoSuchEntry(7));
-    assert_eq!(why("m", 5), NoWayBack::NotMonitored(5));
-    assert_eq!(why("m", 1), NoWayBack::NotMonitored(5));
+    assert_eq!(why("x", 10), NoRollback::NoSuchMaster);
+    assert_eq!(why("m", 7), NoRollback::NoSuchEntry(7));
+    assert_eq!(why("m", 5), NoRollback::NotMonitored(5));
+    assert_eq!(why("m", 1), NoRollback::NotMonitored(5));
     let others = options_before(&state, &name("other"), 10).unwrap();
     assert_eq!(others.options, []);
     assert_eq!(Arc::strong_count(&state.audit), 1);

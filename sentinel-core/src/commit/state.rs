@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::audit::Audit;
 use super::downtime::Downtime;
 use super::draining::Draining;
-use super::master_map::{ByName, NameSet};
+use super::master_map::{MasterMap, MasterSet};
 use super::options::GroupOptions;
 use super::plan::{ClosedPlan, Plan};
 use super::provenance::{Provenance, Stamps};
@@ -34,7 +34,7 @@ pub struct State {
     /// Sentinels of this group by Raft identity.
     pub members: BTreeMap<NodeId, Member>,
     /// Monitored masters.
-    pub groups: ByName<Arc<Group>>,
+    pub groups: MasterMap<Arc<Group>>,
     /// Who these sentinels are to each other, and what they may do.
     pub membership: Arc<Membership>,
     /// The version of the log that all members understand, see [`sentinel_proto::peer::LOG_VERSION`]; 0 = of the first builds.
@@ -67,7 +67,7 @@ pub struct Membership {
     /// Sentinels that a member's file names and that did not come yet. Shared: each Settle copies the rest.
     pub expected: Arc<BTreeSet<Expected>>,
     /// Names that this group may act on. Never taken back.
-    pub enabled: NameSet,
+    pub enabled: MasterSet,
     /// Names on which another settled group acts, with its gid.
     pub suspended: BTreeMap<MasterName, u64>,
     /// The group that this one was dissolved for; nothing is applied any more.
@@ -75,7 +75,7 @@ pub struct Membership {
     /// Groups that this one was made anew from, oldest first.
     pub predecessors: Vec<u64>,
     /// Names added by `SENTINEL MONITOR`: every member watches them.
-    pub watched_by_all: NameSet,
+    pub watched_by_all: MasterSet,
     /// Keys of members that an operator removed, oldest first, at most [`REMOVED_KEPT`].
     pub removed: VecDeque<PublicKey>,
     /// Every set of voters that ever was in force, each once, in order of appearance; in a joint configuration both sets

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{JoinAnswer, JoinRefusal, NameStatement, Statement};
+use sentinel_proto::peer::{JoinAnswer, JoinRefusal, MasterStatement, Statement};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};
 
 use super::knowledge::Knowledge;
@@ -192,7 +192,7 @@ fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefu
     })
 }
 
-fn shares_servers(known: &Knowledge, ours: &Group, theirs: &NameStatement) -> bool {
+fn shares_servers(known: &Knowledge, ours: &Group, theirs: &MasterStatement) -> bool {
     let is_our_master = |replica: &HostPort| known.names.same(replica, &ours.address) == Some(true);
     known.has_server(ours, &theirs.address)
         || theirs.replicas.iter().any(is_our_master) && known.has_server(ours, &ours.address)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{GroupStatement, KnownCluster, LOG_VERSION, NameStatement, Statement};
+use sentinel_proto::peer::{GroupStatement, KnownCluster, LOG_VERSION, MasterStatement, Statement};
 use sentinel_proto::types::{KeyHash, MasterName};
 
 use super::RECENT_MS;
@@ -28,7 +28,7 @@ pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
     }
 }
 
-fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStatement> {
+fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterStatement> {
     let (raft, hellos) = (&known.raft, &known.hellos);
     let of_unjoined: BTreeSet<&MasterName> = known
         .unjoined_peers(now)
@@ -47,7 +47,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, NameStateme
             // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
             let enabled = known.is_enabled(name);
             let others = || hellos.other_members(name, raft.cluster_id, now);
-            let about = NameStatement {
+            let about = MasterStatement {
                 watched: known.watches(name),
                 enabled,
                 address: group.address.clone(),

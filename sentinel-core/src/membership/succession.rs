@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use sentinel_proto::peer::{LeftBecause, NameStatement, RECOVERY_SINCE, Statement, Support};
+use sentinel_proto::peer::{LeftBecause, MasterStatement, RECOVERY_SINCE, Statement, Support};
 use sentinel_proto::types::{HostPort, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
@@ -191,7 +191,7 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
                 .filter(|(_, peer)| support(known, peer, now).is_some())
         };
         known.watched().iter().any(|name| {
-            let hears = |about: &NameStatement| about.hears_itself && known.hellos.refusal(name).is_none();
+            let hears = |about: &MasterStatement| about.hears_itself && known.hellos.refusal(name).is_none();
             known.hellos.echoed_within(name, SUPPORT_LASTS_MS, now)
                 || backers().any(|(_, peer)| peer.statement.names.get(name).is_some_and(hears))
         })

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::hello::{GroupHello, Hello};
-use sentinel_proto::peer::{GroupStatement, JoinAnswer, JoinRefusal, LOG_VERSION, NameStatement, Statement};
+use sentinel_proto::peer::{
+    GroupStatement, JoinAnswer, JoinRefusal, LOG_VERSION, MasterStatement, Statement,
+};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::*;
@@ -184,8 +186,8 @@ fn hello(n: u8, cluster_id: u64) -> GroupHello {
     }
 }
 
-fn about(master: HostPort) -> NameStatement {
-    NameStatement {
+fn about(master: HostPort) -> MasterStatement {
+    MasterStatement {
         watched: true,
         enabled: false,
         address: master,

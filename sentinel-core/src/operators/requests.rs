@@ -6,7 +6,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::disabled::BY_OPERATOR;
 use crate::commit::{Attribution, Command, Downtime, Group, LedgerChange, OptionChange, Rejection, State};
-use crate::model::history::Truth;
+use crate::model::history::ChosenData;
 use crate::model::hostnames::Hostnames;
 use crate::observe::preflight::{Finding, Surveyed, sync};
 
@@ -150,7 +150,7 @@ pub fn keep_masters_data(
         .collect();
     let others = others.iter().map(|(address, report)| (*address, report));
     let own = report(&address).filter(|report| report.role == Some(ReportedRole::Master));
-    match own.and_then(|own| Truth::of(&own, others)) {
+    match own.and_then(|own| ChosenData::of(&own, others)) {
         Some(truth) => Ok(Command::AcceptLoss {
             master,
             address,

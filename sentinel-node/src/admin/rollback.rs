@@ -5,7 +5,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::commit::rollback::{NoWayBack, options_before};
+use sentinel_core::commit::rollback::{NoRollback, options_before};
 use sentinel_core::commit::{Attribution, Command};
 use serde::Deserialize;
 
@@ -87,9 +87,9 @@ pub(super) async fn rollback(
     .into_response()
 }
 
-fn no_way(name: &sentinel_proto::MasterName, why: &NoWayBack) -> Failure {
+fn no_way(name: &sentinel_proto::MasterName, why: &NoRollback) -> Failure {
     match why {
-        NoWayBack::NoSuchMaster => Failure::no_such_master(name.as_str()),
+        NoRollback::NoSuchMaster => Failure::no_such_master(name.as_str()),
         other => Failure::new(
             StatusCode::CONFLICT,
             other.to_string(),

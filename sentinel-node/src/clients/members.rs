@@ -1,7 +1,7 @@
 //! From the snapshot of the group to the description that RAFT MEMBERS answers.
 
 use sentinel_core::membership::{MasterSnapshot, MemberSnapshot};
-use sentinel_proto::reply::members::{MemberDescription, MembersDescription, NameDescription};
+use sentinel_proto::reply::members::{MemberDescription, MemberMasterDescription, MembersDescription};
 
 use crate::views::view::NodeView;
 
@@ -21,8 +21,8 @@ pub(super) fn description(view: &NodeView) -> MembersDescription {
     }
 }
 
-fn name(snapshot: &MasterSnapshot) -> NameDescription {
-    NameDescription {
+fn name(snapshot: &MasterSnapshot) -> MemberMasterDescription {
+    MemberMasterDescription {
         name: snapshot.name.clone(),
         enabled: snapshot.enabled,
         // Of a pause the reason tells.

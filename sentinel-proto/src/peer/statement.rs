@@ -58,7 +58,7 @@ pub struct Statement {
     pub watches_all: bool,
     /// Names in the speaker's file, and, when it is in a group, those of the group.
     #[serde(deserialize_with = "packed")]
-    pub names: BTreeMap<MasterName, NameStatement>,
+    pub names: BTreeMap<MasterName, MasterStatement>,
     /// About its group; `None` = it is lone, or has not got the group's log yet.
     pub group: Option<GroupStatement>,
     /// The keys of everybody whom its file names, and its own; `None` = the file names nobody, or somebody did not answer yet.
@@ -73,13 +73,13 @@ pub struct Statement {
 
 /// A map that is filled in order, one by one, has half of its room empty; and each statement of thousands of names is kept. On the wire a
 /// map is a list of pairs.
-fn packed<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<MasterName, NameStatement>, D::Error> {
-    Vec::<(MasterName, NameStatement)>::deserialize(from).map(BTreeMap::from_iter)
+fn packed<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<MasterName, MasterStatement>, D::Error> {
+    Vec::<(MasterName, MasterStatement)>::deserialize(from).map(BTreeMap::from_iter)
 }
 
 /// What a sentinel says about one name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NameStatement {
+pub struct MasterStatement {
     /// It watches the name: it probes the servers, and may be counted.
     pub watched: bool,
     /// Its group may act on it.

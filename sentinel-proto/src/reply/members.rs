@@ -40,7 +40,7 @@ pub struct MemberDescription {
 
 /// One name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NameDescription {
+pub struct MemberMasterDescription {
     /// It.
     pub name: MasterName,
     /// The group may act on it, unless suspended.
@@ -59,7 +59,7 @@ pub struct MembersDescription {
     /// It; `None` = the sentinel is lone.
     pub cluster_id: Option<u64>,
     /// All names.
-    pub names: Vec<NameDescription>,
+    pub names: Vec<MemberMasterDescription>,
     /// Voters that may fail while a majority is left.
     pub failures_tolerated: u64,
     /// Why nothing acts at all; `None` = see the names.
@@ -122,8 +122,8 @@ impl From<&MemberDescription> for Frame {
     }
 }
 
-impl From<&NameDescription> for Frame {
-    fn from(name: &NameDescription) -> Self {
+impl From<&MemberMasterDescription> for Frame {
+    fn from(name: &MemberMasterDescription) -> Self {
         fields([
             ("name", Frame::bulk(name.name.as_str())),
             ("settled", flag(name.enabled)),

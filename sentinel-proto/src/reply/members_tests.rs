@@ -11,8 +11,8 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn enabled() -> NameDescription {
-    NameDescription {
+fn enabled() -> MemberMasterDescription {
+    MemberMasterDescription {
         name: name("m"),
         enabled: true,
         suspended_for: None,
@@ -114,7 +114,7 @@ fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
 
 #[test]
 fn a_lone_sentinel_and_a_suspended_name_say_why() {
-    let suspended = NameDescription {
+    let suspended = MemberMasterDescription {
         suspended_for: Some(0xdead_beef),
         redis_sentinels: 3,
         reason: Some("another group acts on it".to_owned()),

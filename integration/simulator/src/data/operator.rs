@@ -2,7 +2,7 @@
 //! What is left alone by design is not left for ever.
 
 use sentinel_core::commit::Command;
-use sentinel_core::model::history::Truth;
+use sentinel_core::model::history::ChosenData;
 use sentinel_core::operation::FailoverRequest;
 use sentinel_proto::info::InstanceReport;
 
@@ -67,7 +67,7 @@ impl World {
             .filter_map(|server| Some((&self.servers.list[server].address, report(server)?)))
             .collect();
         let snapshot = others.iter().map(|(address, report)| (*address, report));
-        let truth = report(master).and_then(|master| Truth::of(&master, snapshot));
+        let truth = report(master).and_then(|master| ChosenData::of(&master, snapshot));
         let address = self.servers.list[master].address.clone();
         if let Some(truth) = truth {
             let master = self.master.clone();

@@ -12,7 +12,7 @@ use super::selection::{Criteria, Selection, select};
 use super::{GroupView, Loss, recording};
 use crate::commit::{Group, RefusalReason};
 use crate::fixture::{at, name, options, three_nodes};
-use crate::model::history::{Protection, Truth};
+use crate::model::history::{ChosenData, Protection};
 use crate::model::instance::{InstanceFacts, Instances, ReplicationLink, Report, ServerSnapshot};
 use crate::operation::Unfit;
 use crate::time::MonoTime;
@@ -216,7 +216,7 @@ fn a_restarted_master_is_replaced_only_on_evidence() {
 fn a_protection_that_commits_after_accept_loss_does_not_undo_it() {
     let mut world = World::new();
     world.see(ONE, &[PROMOTED]);
-    let truth = Truth::of(&info(MASTER, &[]), [(&at(ONE), &info(ONE, &[PROMOTED]))]).unwrap();
+    let truth = ChosenData::of(&info(MASTER, &[]), [(&at(ONE), &info(ONE, &[PROMOTED]))]).unwrap();
     let lineage = Arc::make_mut(&mut world.group.lineage);
     lineage.accept_loss(&at(MASTER), &truth, 0);
     lineage.protected.insert(at(ONE), Protection::ManualWrites);
@@ -271,7 +271,7 @@ fn lost_data_wins_within_the_grace_and_is_protected_later() {
     world.now = world.now.plus(30_000);
     assert_eq!(verdict(&world.view()), None);
     assert_eq!(world.overwrite(ONE), Overwrite::Protect(Protection::MasterEmpty));
-    let truth = Truth::of(&info(MASTER, &[RESTARTED, NO_HISTORY]), []).unwrap();
+    let truth = ChosenData::of(&info(MASTER, &[RESTARTED, NO_HISTORY]), []).unwrap();
     Arc::make_mut(&mut world.group.lineage).accept_loss(&at(MASTER), &truth, 0);
     assert_eq!(world.overwrite(ONE), Overwrite::Allowed);
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use sentinel_proto::{HostPort, WallTime};
 
 use crate::commit::{Group, Phase, Plan};
-use crate::model::history::{Line, Position, Record};
+use crate::model::history::{IdChain, Position, Record};
 use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSnapshot, Start};
 use crate::time::MonoTime;
 
@@ -43,7 +43,7 @@ pub struct GroupView<'a> {
     pub(super) group: &'a Group,
     pub(super) instances: &'a Instances,
     /// The committed history, plus the forks that the servers show.
-    pub(super) line: Cow<'a, Line>,
+    pub(super) line: Cow<'a, IdChain>,
     pub(super) redis_sentinel: Option<&'a RedisSentinel>,
     held_ms: u64,
     pub(super) now: MonoTime,

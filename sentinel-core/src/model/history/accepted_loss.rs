@@ -15,7 +15,7 @@ use crate::model::history::Lineage;
 
 /// What was given up, and for whom; replaced by the next word.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GivenUp {
+pub struct AcceptedLoss {
     /// `run_id` of the server that holds the truth; empty = not known.
     pub by: SmolStr,
     /// Replication ids that count as contained in whatever does not show one of them.
@@ -28,7 +28,7 @@ pub struct GivenUp {
 
 /// What an operator's word about the master takes from what the servers show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Truth {
+pub struct ChosenData {
     /// `run_id` of the master.
     pub run_id: SmolStr,
     /// Its replication id; empty = it shows none.
@@ -39,7 +39,7 @@ pub struct Truth {
     pub processes: BTreeMap<HostPort, SmolStr>,
 }
 
-impl Truth {
+impl ChosenData {
     /// From what the master shows, and what each of the others does. `None` = the master says no `run_id`, or is loading.
     #[must_use]
     pub fn of<'a>(
@@ -73,7 +73,7 @@ impl Truth {
 
 impl Lineage {
     /// The master's data is the truth: nobody else is waited for, and all that is remembered beside it is given up.
-    pub fn accept_loss(&mut self, master: &HostPort, truth: &Truth, current_epoch: u64) {
+    pub fn accept_loss(&mut self, master: &HostPort, truth: &ChosenData, current_epoch: u64) {
         let mut given_up = self.everything(master, current_epoch);
         given_up.by.clone_from(&truth.run_id);
         given_up.ids.extend(truth.ids.iter().cloned());
@@ -97,12 +97,12 @@ impl Lineage {
         self.given_up = Some(given_up);
     }
 
-    fn everything(&mut self, but: &HostPort, current_epoch: u64) -> GivenUp {
+    fn everything(&mut self, but: &HostPort, current_epoch: u64) -> AcceptedLoss {
         self.protected.clear();
-        let mut given_up = GivenUp {
+        let mut given_up = AcceptedLoss {
             ids: self.line.ids().cloned().collect(),
             current_epoch,
-            ..GivenUp::default()
+            ..AcceptedLoss::default()
         };
         for (address, record) in self.servers.iter_mut().filter(|(address, _)| *address != but) {
             record.in_sync = false;
@@ -165,7 +165,7 @@ mod tests {
     fn what_the_master_shows_stays_and_the_rest_is_given_up() {
         let mut lineage = lineage();
         let other = report("other", "cccc");
-        let truth = Truth::of(&report("master", "bbbb"), [(&at(6380), &other)]).unwrap();
+        let truth = ChosenData::of(&report("master", "bbbb"), [(&at(6380), &other)]).unwrap();
         lineage.accept_loss(&at(6379), &truth, 7);
         let given_up = lineage.given_up.as_ref().unwrap();
         assert_eq!(given_up.by, "master");
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn a_process_that_followed_since_is_judged_again() {
         let mut lineage = lineage();
-        let truth = Truth::of(&report("master", "bbbb"), []).unwrap();
+        let truth = ChosenData::of(&report("master", "bbbb"), []).unwrap();
         lineage.accept_loss(&at(6379), &truth, 7);
         lineage.servers.get_mut(&at(6380)).unwrap().in_sync = true;
         lineage.note_followers();
@@ -192,8 +192,8 @@ mod tests {
 
     #[test]
     fn a_master_that_loads_or_names_no_process_holds_no_truth() {
-        assert_eq!(Truth::of(&report("", "bbbb"), []), None);
+        assert_eq!(ChosenData::of(&report("", "bbbb"), []), None);
         let loading = InstanceReport::parse(b"run_id:a\nrole:master\nloading:1\n".as_slice());
-        assert_eq!(Truth::of(&loading, []), None);
+        assert_eq!(ChosenData::of(&loading, []), None);
     }
 }

@@ -100,7 +100,7 @@ impl Branch {
 
 /// The ids of a group, the newest last.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct IdChain {
     branches: Vec<Branch>,
 }
 
@@ -113,7 +113,7 @@ pub struct Excess {
     pub is_exact: bool,
 }
 
-impl Line {
+impl IdChain {
     /// Whether this id is one of the group's.
     #[must_use]
     pub fn knows(&self, id: &str) -> bool {
@@ -294,8 +294,8 @@ mod tests {
     }
 
     /// `b` forked off `a` at 700, `c` off `b` at 900, `k` was entered for a kin that had `a` up to 500 and counts from 0.
-    fn line() -> Line {
-        let mut line = Line::default();
+    fn line() -> IdChain {
+        let mut line = IdChain::default();
         assert!(line.enter(Branch {
             id: "a".into(),
             fork: None
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_circle_ends_somewhere() {
-        let mut line = Line::default();
+        let mut line = IdChain::default();
         line.enter(fork("a", at("b", 1), 1, false));
         line.enter(fork("b", at("a", 1), 1, false));
         assert!(line.excess(&at("a", 5), &at("z", 5), false).is_none());
@@ -357,7 +357,7 @@ mod tests {
 
     #[test]
     fn only_the_newest_ids_are_kept() {
-        let mut line = Line::default();
+        let mut line = IdChain::default();
         for number in 0..1_000u32 {
             line.enter(Branch {
                 id: number.to_string().into(),

@@ -13,20 +13,20 @@ mod accepted_loss;
 mod id_chain;
 mod record;
 
-pub use accepted_loss::{GivenUp, Truth};
-pub use id_chain::{Branch, Excess, Fork, Line, Position};
+pub use accepted_loss::{AcceptedLoss, ChosenData};
+pub use id_chain::{Branch, Excess, Fork, IdChain, Position};
 pub use record::Record;
 
 /// The replication history of one group, and the last known state of its servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The group's replication IDs, and where each forked.
-    pub line: Line,
+    pub line: IdChain,
     /// Each server as it was when last seen in sync.
     #[serde(with = "crate::model::small_map")]
     pub servers: LiteMap<HostPort, Record>,
     /// What the last `ACCEPT-LOSS` discarded.
-    pub given_up: Option<GivenUp>,
+    pub given_up: Option<AcceptedLoss>,
     /// Milliseconds of `data-grace` used since the master last served.
     pub held_ms: u64,
     /// The `run_id` of the master process that `data-park` keeps read-only.

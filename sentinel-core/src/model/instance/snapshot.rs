@@ -4,7 +4,7 @@ use sentinel_proto::HostPort;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use smol_str::SmolStr;
 
-use crate::model::history::{Branch, Line, Position};
+use crate::model::history::{Branch, IdChain, Position};
 use crate::time::MonoTime;
 
 /// Redis counts uptime in whole seconds of a cached clock, so it can overstate it by this much.
@@ -274,7 +274,7 @@ impl ServerSnapshot {
     }
 
     /// Its ID as a new branch of `line`, if it forked from there.
-    pub(crate) fn branch(&self, line: &Line) -> Option<Branch> {
+    pub(crate) fn branch(&self, line: &IdChain) -> Option<Branch> {
         let is_new = !self.id.is_empty() && !self.is_loading && !line.knows(&self.id);
         let parent = self
             .former
