@@ -59,12 +59,12 @@ impl Supporter {
 
 /// Measures for how long a condition has held.
 #[derive(Debug, Default)]
-pub(super) struct Hold {
+pub(super) struct ConditionTimer {
     since: Option<MonoTime>,
     checked_at: MonoTime,
 }
 
-impl Hold {
+impl ConditionTimer {
     pub(super) fn has_lasted(&mut self, holds: bool, now: MonoTime) -> bool {
         let unbroken = self
             .since
@@ -77,8 +77,8 @@ impl Hold {
 /// A member's waits.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
-    stranded: Hold,
-    supported: Hold,
+    stranded: ConditionTimer,
+    supported: ConditionTimer,
 }
 
 impl Succession {
@@ -93,7 +93,7 @@ impl Succession {
             .has_lasted(has_lost_majority && may_recover(known, now), now)
         {
             // If the store fails, the wait starts again.
-            self.supported = Hold::default();
+            self.supported = ConditionTimer::default();
             Some(Transition::Succeed)
         } else {
             None

@@ -5,7 +5,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 use super::why::{Explanation, Obstacle, Stage};
 use crate::commit::RefusalReason;
 use crate::commit::disabled::DisabledReason;
-use crate::decide::groups::Hold;
+use crate::decide::groups::Delay;
 use crate::decide::quorum::sync::Level;
 use crate::model::durability::Blocker;
 
@@ -54,22 +54,22 @@ impl Obstacle {
             Self::NoReplica | Self::MisnamedReplicas(_) => "no-replica",
             Self::NoneProven(_) => "sync-unproven",
             Self::Held(hold) => match hold {
-                Hold::Witness(_) => "replica-witness",
-                Hold::NoGoodReplica => "no-good-replica",
-                Hold::Reports => "reports",
-                Hold::Backoff => "backoff",
-                Hold::Unproven(_) => "sync-unproven",
-                Hold::NoMajority => "no-majority",
-                Hold::NotEnabled(DisabledReason::Unjoined) => "lone",
-                Hold::NotEnabled(DisabledReason::Dissolved(_) | DisabledReason::Merging) => "dissolved",
-                Hold::NotEnabled(DisabledReason::NotEnabled) => "not-settled",
-                Hold::NotEnabled(DisabledReason::Suspended(_)) => "suspended",
-                Hold::NotEnabled(DisabledReason::Paused) => "paused",
-                Hold::Awaiting(_) | Hold::AwaitingElsewhere => "awaiting-data",
-                Hold::NotEnabled(_) => "another-master",
-                Hold::ServesAgain => "serves-again",
-                Hold::Manual => "auto-failover-off",
-                Hold::MasterRests | Hold::ReplicaRests(_) => "downtime",
+                Delay::Witness(_) => "replica-witness",
+                Delay::NoGoodReplica => "no-good-replica",
+                Delay::Reports => "reports",
+                Delay::Backoff => "backoff",
+                Delay::Unproven(_) => "sync-unproven",
+                Delay::NoMajority => "no-majority",
+                Delay::NotEnabled(DisabledReason::Unjoined) => "lone",
+                Delay::NotEnabled(DisabledReason::Dissolved(_) | DisabledReason::Merging) => "dissolved",
+                Delay::NotEnabled(DisabledReason::NotEnabled) => "not-settled",
+                Delay::NotEnabled(DisabledReason::Suspended(_)) => "suspended",
+                Delay::NotEnabled(DisabledReason::Paused) => "paused",
+                Delay::Awaiting(_) | Delay::AwaitingElsewhere => "awaiting-data",
+                Delay::NotEnabled(_) => "another-master",
+                Delay::ServesAgain => "serves-again",
+                Delay::Manual => "auto-failover-off",
+                Delay::MasterRests | Delay::ReplicaRests(_) => "downtime",
             },
         }
     }
@@ -88,7 +88,7 @@ impl Obstacle {
             Self::MisnamedReplicas(address) => {
                 format!("it lists its replicas as {address}, which is not their address")
             }
-            Self::NoneProven(blocker) => Hold::Unproven(blocker.clone()).to_string(),
+            Self::NoneProven(blocker) => Delay::Unproven(blocker.clone()).to_string(),
             Self::Held(hold) => hold.to_string(),
         }
     }
@@ -115,44 +115,44 @@ impl Obstacle {
     }
 }
 
-fn remedy_of_hold(hold: &Hold, master: &MasterName) -> String {
+fn remedy_of_hold(hold: &Delay, master: &MasterName) -> String {
     match hold {
-        Hold::Witness(_) => format!(
+        Delay::Witness(_) => format!(
             "repair the network between the sentinels and the master. To replace it anyway, run SENTINEL \
              FAILOVER {master}"
         ),
-        Hold::NoGoodReplica => {
+        Delay::NoGoodReplica => {
             format!(
                 "fix the problem listed for a replica, or choose one with SENTINEL FAILOVER {master} TO host port"
             )
         }
-        Hold::Reports | Hold::ServesAgain => "wait a moment".to_owned(),
-        Hold::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
-        Hold::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
-        Hold::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
-        Hold::Awaiting(_) | Hold::AwaitingElsewhere => format!(
+        Delay::Reports | Delay::ServesAgain => "wait a moment".to_owned(),
+        Delay::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
+        Delay::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
+        Delay::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
+        Delay::Awaiting(_) | Delay::AwaitingElsewhere => format!(
             "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
              waiting with SENTINEL SET {master} data-grace 0"
         ),
-        Hold::Unproven(Blocker::Unreachable(server)) => format!(
+        Delay::Unproven(Blocker::Unreachable(server)) => format!(
             "make {server} reachable. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
         ),
-        Hold::Unproven(_) => format!(
+        Delay::Unproven(_) => format!(
             "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
         ),
-        Hold::Manual => {
+        Delay::Manual => {
             format!(
                 "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
             )
         }
-        Hold::MasterRests => {
+        Delay::MasterRests => {
             format!("wait for the maintenance to end, or replace it now with SENTINEL FAILOVER {master}")
         }
-        Hold::ReplicaRests(HostPort { host, port }) => format!(
+        Delay::ReplicaRests(HostPort { host, port }) => format!(
             "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
              FAILOVER {master} TO {host} {port}"
         ),
-        Hold::NotEnabled(_) => "start the missing sentinels: their files may name another master".to_owned(),
+        Delay::NotEnabled(_) => "start the missing sentinels: their files may name another master".to_owned(),
     }
 }
 

@@ -17,9 +17,9 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use super::server_notes::{ServerNote, server_notes};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
+use crate::decide::groups::Delay;
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::Occasion;
 use crate::decide::quorum::open::{self, REPORT_PATIENCE_MS, Sentinels};
 use crate::model::durability::Blocker;
@@ -63,7 +63,7 @@ pub enum Obstacle {
     /// Under `durability sync`, all servers answer and none is proven to have every confirmed write.
     NoneProven(Blocker),
     /// A rule.
-    Held(Hold),
+    Held(Delay),
 }
 
 /// What would happen if the master died now, or what is about to happen if it is down.
@@ -115,9 +115,9 @@ impl Obstacle {
     #[must_use]
     pub fn committed(state: &crate::commit::State, group: &Group, wall: WallTime) -> Option<Self> {
         disabled_reason(state, &group.name)
-            .map(Hold::NotEnabled)
-            .or((!group.options.auto_failover).then_some(Hold::Manual))
-            .or(group.downtime(&group.address, wall).map(|_| Hold::MasterRests))
+            .map(Delay::NotEnabled)
+            .or((!group.options.auto_failover).then_some(Delay::Manual))
+            .or(group.downtime(&group.address, wall).map(|_| Delay::MasterRests))
             .map(Self::Held)
     }
 }
@@ -205,7 +205,7 @@ impl GroupsCore {
         let is_election = self.raft_leader.is_none() && is_connected;
         match is_election {
             true => Some(Obstacle::NoRaftLeader),
-            false => (!self.has_majority).then_some(Obstacle::Held(Hold::NoMajority)),
+            false => (!self.has_majority).then_some(Obstacle::Held(Delay::NoMajority)),
         }
     }
 
@@ -264,7 +264,7 @@ impl GroupsCore {
         let odown_since = subject.odown.since().unwrap_or(now);
         let asked = || open::decide(group, subject, &sentinels, odown_since, (now, wall)).err();
         Some(match said.or_else(asked)? {
-            Hold::Unproven(blocker)
+            Delay::Unproven(blocker)
                 if crate::decide::quorum::sync::all_answer(
                     group,
                     &subject.view(group, now, wall),
@@ -293,14 +293,14 @@ impl GroupsCore {
             return None;
         };
         match hold {
-            Hold::MasterRests => rests(&group.address),
-            Hold::ReplicaRests(replica) => rests(replica),
-            Hold::Backoff => observations.backoff.not_before().map(|at| at.ms_since(now)),
-            Hold::Reports => Some(REPORT_PATIENCE_MS),
-            Hold::Awaiting(_) | Hold::AwaitingElsewhere => {
+            Delay::MasterRests => rests(&group.address),
+            Delay::ReplicaRests(replica) => rests(replica),
+            Delay::Backoff => observations.backoff.not_before().map(|at| at.ms_since(now)),
+            Delay::Reports => Some(REPORT_PATIENCE_MS),
+            Delay::Awaiting(_) | Delay::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
-            Hold::NotEnabled(_) => {
+            Delay::NotEnabled(_) => {
                 let at = crate::observe::repair_delay::enabled_at(
                     group,
                     observations.config_since,
@@ -309,13 +309,13 @@ impl GroupsCore {
                 );
                 at.map(|at| at.ms_since(now))
             }
-            Hold::Witness(_)
-            | Hold::Unproven(_)
-            | Hold::NoGoodReplica
-            | Hold::NoMajority
-            | Hold::Manual
-            | Hold::NotEnabled(_)
-            | Hold::ServesAgain => None,
+            Delay::Witness(_)
+            | Delay::Unproven(_)
+            | Delay::NoGoodReplica
+            | Delay::NoMajority
+            | Delay::Manual
+            | Delay::NotEnabled(_)
+            | Delay::ServesAgain => None,
         }
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct Work {
     pub(super) candidates: Candidates,
     /// Meaningful while a procedure runs.
     pub(super) term: LeaderTerm,
-    pub(super) hold: Option<Box<super::steps::hold::Hold>>,
+    pub(super) hold: Option<Box<super::steps::hold::ProxyHold>>,
     pub(super) inquiry: Option<Inquiry>,
     pub(super) questions: Vec<Question>,
     /// This process has granted a request while no plan was open, and has not led a plan since.

@@ -87,14 +87,14 @@ impl Drop for Draining<'_> {
 }
 
 /// One sentinel's hold. It ends when this is dropped.
-struct Hold<'a> {
+struct HoldGuard<'a> {
     gate: &'a Gate,
     config_epoch: u64,
     since: Moment,
     heard: Moment,
 }
 
-impl<'a> Hold<'a> {
+impl<'a> HoldGuard<'a> {
     fn begin(gate: &'a Gate, config_epoch: u64) -> Self {
         gate.holds.set(gate.holds.get() + 1);
         gate.changed.notify_waiters();
@@ -107,7 +107,7 @@ impl<'a> Hold<'a> {
     }
 }
 
-impl Drop for Hold<'_> {
+impl Drop for HoldGuard<'_> {
     fn drop(&mut self) {
         self.gate.holds.set(self.gate.holds.get() - 1);
         self.gate.changed.notify_waiters();
@@ -143,7 +143,7 @@ impl Holder {
         &'a self,
         address: &str,
         seen: &mut u64,
-        hold: &mut Option<Hold<'a>>,
+        hold: &mut Option<HoldGuard<'a>>,
     ) -> Result<Infallible> {
         let (mut sentinel, _) = self.sentinels.log_in(address).await?;
         loop {
@@ -174,7 +174,7 @@ impl Holder {
             if hold.is_some() {
                 let _ = timeout(LEASE, self.reached(config_epoch)).await;
             }
-            *hold = (number != 0).then(|| Hold::begin(&self.gate, config_epoch));
+            *hold = (number != 0).then(|| HoldGuard::begin(&self.gate, config_epoch));
             if let Some(hold) = hold {
                 tokio::select! {
                     _ = timeout(Duration::from_millis(LONGEST_DRAIN_MS), self.gate.drained()) => {}
@@ -197,7 +197,7 @@ impl Holder {
         REFUSED
     }
 
-    async fn expired(&self, hold: &Hold<'_>) {
+    async fn expired(&self, hold: &HoldGuard<'_>) {
         let left = Duration::from_millis(LONGEST_HOLD_MS).saturating_sub(hold.since.elapsed());
         let left = left.min(LEASE.saturating_sub(hold.heard.elapsed()));
         let _ = timeout(left, self.reached(hold.config_epoch.saturating_add(1))).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use metrics::{counter, describe_counter, describe_histogram};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use sentinel_core::commit::{Change, PlanOutcome};
-use sentinel_core::decide::groups::Hold;
+use sentinel_core::decide::groups::Delay;
 use sentinel_core::operators::Obstacle;
 use sentinel_proto::MasterName;
 
@@ -104,7 +104,7 @@ pub(crate) fn declare(master: &MasterName) {
 }
 
 /// A master is down, and is not replaced.
-pub(crate) fn held(master: &MasterName, hold: &Hold) {
+pub(crate) fn held(master: &MasterName, hold: &Delay) {
     let reason = Obstacle::Held(hold.clone()).name();
     counter!("sentinel_holds_total", "master" => master.to_string(), "reason" => reason).increment(1);
 }

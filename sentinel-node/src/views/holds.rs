@@ -11,7 +11,7 @@ use crate::clock::Moment;
 
 /// What `SENTINEL HOLD` answers.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Hold {
+pub struct HoldStatus {
     /// The failover epoch of the plan that asks for it, or 0 to resume.
     pub number: u64,
     /// The master's config epoch when the hold began or ended.
@@ -28,14 +28,14 @@ struct Proxy {
 /// Written by the quorum actor and by the proxies' connections.
 #[derive(Debug, Default)]
 pub struct Holds {
-    asked: watch::Sender<BTreeMap<MasterName, Hold>>,
+    asked: watch::Sender<BTreeMap<MasterName, HoldStatus>>,
     /// By client ID.
     proxies: watch::Sender<BTreeMap<u64, Proxy>>,
 }
 
 impl Holds {
     /// Begins or ends a hold.
-    pub(crate) fn set(&self, master: MasterName, hold: Hold) {
+    pub(crate) fn set(&self, master: MasterName, hold: HoldStatus) {
         self.asked.send_modify(|asked| asked.extend([(master, hold)]));
     }
 
@@ -54,7 +54,7 @@ impl Holds {
     }
 
     /// A proxy says for which hold it has drained. Answers when that is out of date, and otherwise after a while.
-    pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained: u64) -> Hold {
+    pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained: u64) -> HoldStatus {
         let proxy = Proxy {
             master: master.clone(),
             drained,
@@ -62,7 +62,7 @@ impl Holds {
         };
         self.proxies
             .send_modify(|proxies| drop(proxies.insert(client, proxy)));
-        let of = |asked: &BTreeMap<MasterName, Hold>| asked.get(master).copied().unwrap_or_default();
+        let of = |asked: &BTreeMap<MasterName, HoldStatus>| asked.get(master).copied().unwrap_or_default();
         let mut asked = self.asked.subscribe();
         let changed = async { drop(asked.wait_for(|asked| of(asked).number != drained).await) };
         let _ = tokio::time::timeout(Duration::from_millis(HOLD_POLL_MS), changed).await;

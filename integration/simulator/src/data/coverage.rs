@@ -81,7 +81,7 @@ impl DataCoverage {
             GroupsEffect::Execute { what, .. } => return self.order(what),
             GroupsEffect::ReplicaFlag(..) => "groups: replica flag",
             GroupsEffect::Answer { .. } => "groups: answer",
-            GroupsEffect::Hold { .. } => "groups: hold",
+            GroupsEffect::Delay { .. } => "groups: hold",
             GroupsEffect::Resume(..) => "groups: resume",
             GroupsEffect::Crash(_) => "groups: crash",
         });

@@ -9,7 +9,7 @@ use crate::time::MonoTime;
 
 /// Why an objectively down master is not failed over now.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Hold {
+pub enum Delay {
     /// This replica received data after the master fell silent for us.
     Witness(HostPort),
     /// No replica can be promoted, as far as any sentinel sees.
@@ -40,7 +40,7 @@ pub enum Hold {
     Unproven(crate::model::durability::Blocker),
 }
 
-impl fmt::Display for Hold {
+impl fmt::Display for Delay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Witness(replica) => {

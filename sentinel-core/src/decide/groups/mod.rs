@@ -20,8 +20,8 @@ mod types;
 pub(crate) mod unreachable;
 
 pub use self::core::GroupsCore;
+pub use delay::Delay;
 pub(crate) use delay::HeldClock;
-pub use delay::Hold;
 pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;

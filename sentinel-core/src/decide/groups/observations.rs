@@ -10,7 +10,7 @@ use super::odown_state::OdownState;
 use super::probe_level::Probing;
 use super::proposal::Proposing;
 use super::published::PublishedEvents;
-use super::{Executing, HeldClock, Hold, Timeline};
+use super::{Delay, Executing, HeldClock, Timeline};
 use crate::commit::Group;
 use crate::decide::data::RedisSentinel;
 use crate::model::instance::Instances;
@@ -45,7 +45,7 @@ pub struct GroupObservations {
     /// Whether the master is objectively down.
     pub odown: OdownState,
     /// Why it is not failed over.
-    pub hold: Option<Hold>,
+    pub hold: Option<Delay>,
     pub(crate) held: HeldClock,
     pub(crate) backoff: FailoverBackoff,
     pub(crate) probing: Probing,

@@ -7,7 +7,7 @@ use sentinel_proto::types::{MasterName, NodeId, WallTime};
 use super::opinion::{differs, own_opinion, show};
 use super::{grace_period, open, parking, recording};
 use crate::commit::{Command, Group};
-use crate::decide::groups::Hold;
+use crate::decide::groups::Delay;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::proposal::Proposing;
@@ -246,7 +246,7 @@ fn judge(
 
 pub(super) fn set_hold(
     observations: &mut GroupObservations,
-    hold: Option<Hold>,
+    hold: Option<Delay>,
     name: &MasterName,
     effects: &mut Vec<GroupsEffect>,
 ) {

@@ -5,9 +5,9 @@
 use sentinel_proto::types::MasterName;
 
 use crate::commit::{Command, Group};
+use crate::decide::groups::Delay;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::HeldClock;
-use crate::decide::groups::Hold;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
@@ -52,7 +52,7 @@ fn unrecorded(group: &Group, observations: &mut GroupObservations, now: MonoTime
     let is_down = observations.odown.since().is_some();
     let holds = matches!(
         observations.hold,
-        Some(Hold::Awaiting(_) | Hold::AwaitingElsewhere)
+        Some(Delay::Awaiting(_) | Delay::AwaitingElsewhere)
     );
     let is_parked = group.lineage.parked.is_some();
     let is_held = group.plan.is_none() && (is_parked || is_down && holds);

@@ -101,7 +101,7 @@ fn the_time_is_summed_in_the_log_and_ends_the_hold() {
         world.core.groups()[&name()]
             .hold
             .as_ref()
-            .is_some_and(|h| matches!(h, Hold::Awaiting(_)))
+            .is_some_and(|h| matches!(h, Delay::Awaiting(_)))
     );
     world.live(12_000);
     assert_eq!(world.held_ms(), 12_000);
@@ -175,6 +175,6 @@ fn a_candidate_that_only_another_sentinel_sees_is_held_too() {
         });
         world.apply_held();
     }
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::AwaitingElsewhere));
+    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::AwaitingElsewhere));
     assert_eq!(world.held_ms(), 5_000);
 }

@@ -16,8 +16,8 @@ use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::selection::{Criteria, Selection, is_to_serve_again, select};
 use crate::decide::data::witness::{evidence_since, is_own_error, linked_replica, witness_against};
+use crate::decide::groups::Delay;
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::Hold;
 use crate::decide::groups::candidates::Candidate;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::candidates::Occasion;
@@ -101,15 +101,15 @@ pub(crate) fn consider(
     observations.propose(name, command, now, effects);
 }
 
-fn is_bar(hold: &Hold) -> bool {
+fn is_bar(hold: &Delay) -> bool {
     matches!(
         hold,
-        Hold::NotEnabled(_) | Hold::NoMajority | Hold::Manual | Hold::MasterRests
+        Delay::NotEnabled(_) | Delay::NoMajority | Delay::Manual | Delay::MasterRests
     )
 }
 
 /// What keeps everybody from opening a failover; `Some(None)` = there is a plan, nothing holds.
-fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Hold>> {
+fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Delay>> {
     // Under `durability sync`, only a plan can make a restarted master serve again.
     let restores = || {
         group
@@ -121,13 +121,13 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
             })
     };
     match disabled_reason(&core.state, &group.name) {
-        Some(why) => Some(Some(Hold::NotEnabled(why))),
+        Some(why) => Some(Some(Delay::NotEnabled(why))),
         None if group.plan.is_some() => Some(None),
-        None if !group.options.auto_failover && !restores() => Some(Some(Hold::Manual)),
+        None if !group.options.auto_failover && !restores() => Some(Some(Delay::Manual)),
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
-            Some(Some(Hold::MasterRests))
+            Some(Some(Delay::MasterRests))
         }
-        None => (!core.has_majority).then_some(Some(Hold::NoMajority)),
+        None => (!core.has_majority).then_some(Some(Delay::NoMajority)),
     }
 }
 
@@ -286,14 +286,14 @@ pub(crate) fn decide(
     sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
-) -> Result<Decision, Hold> {
+) -> Result<Decision, Delay> {
     if observations.backoff.not_before().is_some_and(|t| t > now) {
-        return Err(Hold::Backoff);
+        return Err(Delay::Backoff);
     }
     // Reports are waited for from when they were asked for.
     let odown_since = match observations.probing.turn() {
         Turn::AtOnce => odown_since,
-        Turn::Awaited => return Err(Hold::Reports),
+        Turn::Awaited => return Err(Delay::Reports),
         Turn::Since(since) => odown_since.max(since),
     };
     if let Some(ledger) = &group.ledger {
@@ -314,7 +314,7 @@ pub(crate) fn decide(
         let followed = is_followed(&master.address, replicas.iter().copied());
         let enabled = enabled_at(group, observations.config_since, sentinels.presence, followed);
         if enabled.is_some_and(|at| at > now) {
-            return Err(Hold::NotEnabled(master.address.clone()));
+            return Err(Delay::NotEnabled(master.address.clone()));
         }
     }
     heed_witnesses(group, observations, sentinels, odown_since, now)?;
@@ -323,14 +323,14 @@ pub(crate) fn decide(
     if is_just_back(group, observations, now)
         && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
     {
-        return Err(Hold::Reports);
+        return Err(Delay::Reports);
     }
     let selection = observations.choose(group, Occasion::now(now), (now, wall));
     if is_early(group, observations, &selection, odown_since, (now, wall)) {
-        return Err(Hold::Reports);
+        return Err(Delay::Reports);
     }
     if is_to_serve_again(&view, &selection) {
-        return Err(Hold::ServesAgain);
+        return Err(Delay::ServesAgain);
     }
 
     if selection.chosen.is_some() && sentinels.watches {
@@ -348,12 +348,12 @@ pub(crate) fn decide(
     };
     match best_sighted(&observations.opinions, is_eligible) {
         Some((node, seen)) if seen > mine => Ok((node, None)),
-        _ if !selection.awaited.is_empty() => Err(Hold::Awaiting(selection.awaited)),
-        _ if held_by_others(observations, group, is_eligible) => Err(Hold::AwaitingElsewhere),
+        _ if !selection.awaited.is_empty() => Err(Delay::Awaiting(selection.awaited)),
+        _ if held_by_others(observations, group, is_eligible) => Err(Delay::AwaitingElsewhere),
         _ if observations
             .has_slow_candidate(&selection, |server| observations.is_slow(group, server, now)) =>
         {
-            Err(Hold::Reports)
+            Err(Delay::Reports)
         }
         _ => Err(nobody(&selection)),
     }
@@ -366,7 +366,7 @@ pub(crate) fn heed_witnesses(
     sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     now: MonoTime,
-) -> Result<(), Hold> {
+) -> Result<(), Delay> {
     if !heeds_witnesses(group, observations) {
         return Ok(());
     }
@@ -375,7 +375,7 @@ pub(crate) fn heed_witnesses(
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
     let linked = || linked_replica(&replicas, &group.address, heard == Heard::Yes, recent);
     if let Some(witness) = witness(group, observations, now).or_else(linked) {
-        return Err(Hold::Witness(witness.clone()));
+        return Err(Delay::Witness(witness.clone()));
     }
     let is_asked = heard == Heard::Asked
         && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(sentinels.round_trip_ms);
@@ -391,17 +391,17 @@ pub(crate) fn heed_witnesses(
             || doubted.is_some_and(|after| is_dialling(r, &group.address, after, now))
     };
     match is_asked || replicas.iter().any(is_early) {
-        true => Err(Hold::Reports),
+        true => Err(Delay::Reports),
         false => Ok(()),
     }
 }
 
 /// Why nobody can be promoted: the one on which somebody works comes to mind first.
-fn nobody(selection: &Selection) -> Hold {
+fn nobody(selection: &Selection) -> Delay {
     let mut refused = selection.refused.iter();
     let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
-    resting.map_or(Hold::NoGoodReplica, |refusal| {
-        Hold::ReplicaRests(refusal.replica.clone())
+    resting.map_or(Delay::NoGoodReplica, |refusal| {
+        Delay::ReplicaRests(refusal.replica.clone())
     })
 }
 

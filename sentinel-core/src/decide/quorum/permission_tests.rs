@@ -80,7 +80,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
             if observations.odown.since().is_some() {
                 assert_eq!(
                     observations.hold,
-                    why.map(Hold::NotEnabled),
+                    why.map(Delay::NotEnabled),
                     "{membership:?} {watchers:?}"
                 );
             }
@@ -177,7 +177,7 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
     let observations = &world.core.groups()[&name()];
     assert_eq!(
         observations.hold,
-        Some(Hold::NotEnabled(DisabledReason::Unjoined))
+        Some(Delay::NotEnabled(DisabledReason::Unjoined))
     );
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
 }
@@ -188,7 +188,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.everybody_sees_it_down();
     let hold = |world: &World| world.core.groups()[&name()].hold.clone();
-    assert_eq!(hold(&world), Some(Hold::NotEnabled(DisabledReason::NotEnabled)));
+    assert_eq!(hold(&world), Some(Delay::NotEnabled(DisabledReason::NotEnabled)));
     apply(&mut world.state, 6, &Command::EnableFailover { master: name() });
     let mut follower = World::new();
     follower.input(GroupsInput::Raft {
@@ -215,7 +215,10 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     };
     apply(&mut world.state, 8, &suspend);
     world.adopt();
-    assert_eq!(hold(&world), Some(Hold::NotEnabled(DisabledReason::Suspended(9))));
+    assert_eq!(
+        hold(&world),
+        Some(Delay::NotEnabled(DisabledReason::Suspended(9)))
+    );
     apply(&mut world.state, 9, &Command::Resume { master: name() });
     world.adopt();
     assert_eq!(hold(&world), None);

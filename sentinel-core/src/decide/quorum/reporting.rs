@@ -4,21 +4,21 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::commit::{EvidenceNote, Group};
-use crate::decide::groups::{GroupObservations, GroupsEffect, Hold};
+use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
 /// Says what an operator should know of a hold, once for each ODOWN and reason.
 pub(super) fn announce(
-    hold: &Hold,
+    hold: &Delay,
     observations: &mut GroupObservations,
     group: &Group,
     effects: &mut Vec<GroupsEffect>,
 ) {
     match hold {
-        Hold::NoGoodReplica | Hold::ReplicaRests(_) | Hold::Unproven(_) => {
+        Delay::NoGoodReplica | Delay::ReplicaRests(_) | Delay::Unproven(_) => {
             announce_no_good_replica(observations, &group.name, group, effects)
         }
-        Hold::Awaiting(servers) if observations.published.note_awaited(servers) => {
+        Delay::Awaiting(servers) if observations.published.note_awaited(servers) => {
             let master = InstanceRef::master(&group.name, &group.address);
             let event = Event::data_awaited(&master, servers, group.options.data_grace_ms);
             effects.push(GroupsEffect::Event(event));

@@ -5,7 +5,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::Group;
 use crate::decide::data::{GroupView, sync};
-use crate::decide::groups::{GroupObservations, GroupsEffect, Hold};
+use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::model::durability::{Blocker, Ledger};
 use crate::observe::delegation::{best_sighted, counts};
 use crate::observe::preflight::Finding;
@@ -90,12 +90,12 @@ pub(crate) fn decide(
     sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     (now, wall): (MonoTime, WallTime),
-) -> Result<Decision, Hold> {
+) -> Result<Decision, Delay> {
     let view = observations.view(group, now, wall);
     if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, observations, now, wall) {
         heed_witnesses(group, observations, sentinels, odown_since, now)?;
         if is_just_back(group, observations, now) {
-            return Err(Hold::Reports);
+            return Err(Delay::Reports);
         }
     }
     let Err(blocker) = sync::forecast(&view, ledger) else {
@@ -113,7 +113,9 @@ pub(crate) fn decide(
             && counts(sentinels.state, sentinels.me, node, &group.name)
     };
     let other = best_sighted(&observations.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
-    other.map(|(node, _)| (node, None)).ok_or(Hold::Unproven(blocker))
+    other
+        .map(|(node, _)| (node, None))
+        .ok_or(Delay::Unproven(blocker))
 }
 
 /// The state of `durability sync`.

@@ -7,7 +7,7 @@ use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
 use crate::commit::{Command, PlanOutcome, State, apply};
-use crate::decide::groups::Hold;
+use crate::decide::groups::Delay;
 use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
@@ -248,7 +248,7 @@ fn a_majority_that_is_cut_off_replaces_nobody() {
         }
         assert!(world.proposals().is_empty(), "{late_ms:?}");
         let hold = world.core.groups()[&name()].hold.clone();
-        assert!(matches!(hold, Some(Hold::Witness(_))), "{late_ms:?}: {hold:?}");
+        assert!(matches!(hold, Some(Delay::Witness(_))), "{late_ms:?}: {hold:?}");
     }
     // This one, too, but the third says that it hears the master.
     let mut cut_off = World::new();
@@ -334,7 +334,7 @@ fn a_witness_holds_the_failover_back_unless_told_otherwise() {
     });
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::Witness(at(6380))));
+    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Witness(at(6380))));
 }
 
 /// It has not read yet what the master sent it while it stood still.
@@ -350,7 +350,7 @@ fn a_replica_that_stood_still_until_now_is_heard_once_more() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::Reports));
+    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Reports));
 }
 
 #[test]
@@ -383,7 +383,7 @@ fn a_replica_that_is_a_master_holds_a_new_group_back() {
     assert!(world.proposals().is_empty());
     assert_eq!(
         world.core.groups()[&name()].hold,
-        Some(Hold::NotEnabled(at(6380)))
+        Some(Delay::NotEnabled(at(6380)))
     );
     for _ in 0..10 {
         world.pass(crate::observe::repair_delay::REPAIR_DELAY_MS / 10);
@@ -425,7 +425,7 @@ fn a_replica_that_the_master_itself_follows_needs_no_other_file() {
     world.hear(2, |_| {});
     assert_ne!(
         world.core.groups()[&name()].hold,
-        Some(Hold::NotEnabled(at(6380)))
+        Some(Delay::NotEnabled(at(6380)))
     );
     assert_eq!(
         world.proposals().len(),
@@ -522,7 +522,7 @@ fn without_auto_failover_only_an_operator_replaces_a_master() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Hold::Manual));
+    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Manual));
 }
 
 #[test]

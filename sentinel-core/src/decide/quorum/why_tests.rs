@@ -199,7 +199,7 @@ fn a_follower_names_what_holds_the_raft_leader_back() {
     });
     let explained = world.explain();
     assert_eq!(explained.stage, Stage::Down);
-    assert_eq!(explained.obstacle, Some(Obstacle::Held(Hold::Witness(at(6380)))));
+    assert_eq!(explained.obstacle, Some(Obstacle::Held(Delay::Witness(at(6380)))));
     assert!(explained.summary().ends_with(
         "is down. No failover is possible: replica 127.0.0.1:6380 still receives data from the master."
     ));
@@ -212,7 +212,7 @@ fn what_ends_by_itself_says_when() {
     world.hear(2, |_| {});
     let observations = world.core.core.groups.get_mut(&name()).unwrap();
     observations.backoff.delay_until(world.now.plus(700));
-    observations.hold = Some(Hold::Backoff);
+    observations.hold = Some(Delay::Backoff);
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));
     assert!(
@@ -231,7 +231,9 @@ fn every_standstill_has_a_name_and_a_remedy() {
         DisabledReason::Suspended(1),
         DisabledReason::Paused,
     ];
-    let named: BTreeSet<&str> = all.map(|why| Obstacle::Held(Hold::NotEnabled(why)).name()).into();
+    let named: BTreeSet<&str> = all
+        .map(|why| Obstacle::Held(Delay::NotEnabled(why)).name())
+        .into();
     assert_eq!(named.len(), all.len());
 }
 

@@ -11,13 +11,13 @@ use crate::time::MonoTime;
 
 /// A hold that this node has asked for.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub(crate) struct ProxyHold {
     failover_epoch: u64,
     /// `None` once the proxies have drained.
     awaited_until: Option<MonoTime>,
 }
 
-impl Hold {
+impl ProxyHold {
     pub(crate) fn acknowledge(&mut self, failover_epoch: u64) {
         self.awaited_until
             .take_if(|_| failover_epoch == self.failover_epoch);
@@ -38,11 +38,11 @@ pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
         .as_ref()
         .is_none_or(|hold| hold.failover_epoch != failover_epoch)
     {
-        cx.work.hold = Some(Box::new(Hold {
+        cx.work.hold = Some(Box::new(ProxyHold {
             failover_epoch,
             awaited_until: Some(cx.now.plus(drain_ms(cx.observations.round_trip_ms()))),
         }));
-        cx.effects.push(GroupsEffect::Hold {
+        cx.effects.push(GroupsEffect::ProxyHold {
             master: cx.group.name.clone(),
             failover_epoch,
             config_epoch: cx.group.config_epoch,
@@ -58,7 +58,8 @@ pub(crate) fn release(cx: &mut Context<'_>, is_leading: bool) {
         .plan
         .as_deref()
         .filter(|plan| is_leading && !matches!(plan.phase, Phase::Switched { .. }));
-    let is_over = |hold: &mut Box<Hold>| plan.is_none_or(|plan| plan.failover_epoch != hold.failover_epoch);
+    let is_over =
+        |hold: &mut Box<ProxyHold>| plan.is_none_or(|plan| plan.failover_epoch != hold.failover_epoch);
     if cx.work.hold.take_if(is_over).is_some() {
         cx.effects
             .push(GroupsEffect::Resume(cx.group.name.clone(), cx.group.config_epoch));

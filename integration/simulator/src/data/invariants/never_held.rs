@@ -2,7 +2,7 @@
 //!
 //! Source: docs/DATA.md, rule 2.
 
-use sentinel_core::decide::groups::Hold;
+use sentinel_core::decide::groups::Delay;
 
 use super::super::schedule::{Fault, Profile};
 use super::super::world::World;
@@ -16,7 +16,7 @@ impl World {
         }
         let cores = self.nodes.iter().flat_map(|node| &node.memory);
         let mut holds = cores.filter_map(|memory| memory.groups.groups().get(&self.master)?.hold.as_ref());
-        if let Some(hold) = holds.find(|hold| matches!(hold, Hold::Awaiting(_) | Hold::AwaitingElsewhere)) {
+        if let Some(hold) = holds.find(|hold| matches!(hold, Delay::Awaiting(_) | Delay::AwaitingElsewhere)) {
             self.invariants
                 .fail(Kind::NeverHeld, format!("held on an ordinary day: {hold:?}"));
         }
