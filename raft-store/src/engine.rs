@@ -55,7 +55,7 @@ pub(crate) enum Engine {
     /// No Raft.
     Unjoined(UnjoinedEngine),
     /// openraft.
-    Group(Box<GroupEngine>),
+    Cluster(Box<ClusterEngine>),
     /// Nothing, and why.
     Stopped(Arc<State>, String),
 }
@@ -64,7 +64,7 @@ impl Running {
     pub(crate) fn status(&self) -> RaftStatus {
         match &self.engine {
             Engine::Unjoined(unjoined) => unjoined.status(),
-            Engine::Group(group) => group.observer.status(),
+            Engine::Cluster(cluster) => cluster.observer.status(),
             Engine::Stopped(_, why) => RaftStatus::without_engine(&self.generation, Some(why.clone())),
         }
     }
@@ -72,14 +72,14 @@ impl Running {
     pub(crate) fn state(&self) -> Arc<State> {
         match &self.engine {
             Engine::Unjoined(unjoined) => unjoined.state(),
-            Engine::Group(group) => group.state(),
+            Engine::Cluster(cluster) => cluster.state(),
             Engine::Stopped(state, _) => Arc::clone(state),
         }
     }
 }
 
 /// openraft and what it works with, in one generation.
-pub(crate) struct GroupEngine {
+pub(crate) struct ClusterEngine {
     pub(crate) me: NodeId,
     pub(crate) cluster_id: u64,
     pub(crate) raft: Raft,
@@ -110,7 +110,7 @@ pub(crate) enum Announce {
     Replayed,
 }
 
-impl GroupEngine {
+impl ClusterEngine {
     /// Recovers the state and starts openraft. `shown` is the state to show until something is applied.
     pub(crate) async fn start(
         context: &Context,

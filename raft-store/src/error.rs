@@ -136,10 +136,10 @@ impl OpenError {
 pub enum ExchangeError {
     /// Only a lone node founds or enters a group.
     #[error("this sentinel already belongs to a cluster ({0:016x})")]
-    InGroup(u64),
+    InCluster(u64),
     /// Only a member leaves, or makes its group anew.
     #[error("this sentinel has not joined a cluster")]
-    NotInGroup,
+    NotInCluster,
     /// It cannot be done, or the caller's own check said no.
     #[error("{0}")]
     Refused(String),

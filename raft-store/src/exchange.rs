@@ -21,7 +21,7 @@ use sentinel_core::commit::{Command, State, apply, configured};
 use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{HostPort, NodeId};
 
-use crate::engine::{Announce, Engine, GroupEngine, Running, Stores};
+use crate::engine::{Announce, ClusterEngine, Engine, Running, Stores};
 use crate::error::{ExchangeError, OpenError};
 use crate::generation::Generation;
 use crate::handle::{RaftHandle, Shared, start_unjoined};
@@ -171,7 +171,7 @@ impl Shared {
         let mut slot = self.dir.lock().await;
         let unjoined = self.unjoined(&slot, cluster_id)?;
         let Engine::Unjoined(engine) = &unjoined.engine else {
-            return Err(ExchangeError::InGroup(unjoined.generation.cluster_id));
+            return Err(ExchangeError::InCluster(unjoined.generation.cluster_id));
         };
         let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
@@ -184,10 +184,10 @@ impl Shared {
             Ok(next) => next,
             Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
-        let group = self
-            .switch_to_group(&mut slot, next, settings, Announce::Changes)
+        let cluster = self
+            .switch_to_cluster(&mut slot, next, settings, Announce::Changes)
             .await?;
-        self.first_entry(&group).await
+        self.first_entry(&cluster).await
     }
 
     async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
@@ -195,13 +195,13 @@ impl Shared {
         let present = self.running.load_full();
         if cluster_id != 0
             && present.generation.cluster_id == cluster_id
-            && matches!(present.engine, Engine::Group(_))
+            && matches!(present.engine, Engine::Cluster(_))
         {
             return Ok(present.generation.clone());
         }
         let unjoined = self.unjoined(&slot, cluster_id)?;
         let Engine::Unjoined(engine) = &unjoined.engine else {
-            return Err(ExchangeError::InGroup(unjoined.generation.cluster_id));
+            return Err(ExchangeError::InCluster(unjoined.generation.cluster_id));
         };
         let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
@@ -213,7 +213,7 @@ impl Shared {
             Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
         let entered = self
-            .switch_to_group(&mut slot, next, settings, Announce::Nothing)
+            .switch_to_cluster(&mut slot, next, settings, Announce::Nothing)
             .await?;
         Ok(entered.generation.clone())
     }
@@ -229,8 +229,8 @@ impl Shared {
     {
         let mut slot = self.dir.lock().await;
         let member = self.member(&slot)?;
-        let Engine::Group(engine) = &member.engine else {
-            return Err(ExchangeError::NotInGroup);
+        let Engine::Cluster(engine) = &member.engine else {
+            return Err(ExchangeError::NotInCluster);
         };
         let left = left(&member.generation, why, others);
         let next = member.generation.followed(0, 0, left);
@@ -243,7 +243,7 @@ impl Shared {
         let held = held(engine).await.map_err(|e| e.to_string());
         let held = match held.and_then(|held| guard(&held).map(|()| held)) {
             Ok(held) => held,
-            Err(refusal) => return Err(self.resume_group(&mut slot, &member, refusal).await),
+            Err(refusal) => return Err(self.resume_cluster(&mut slot, &member, refusal).await),
         };
         let base = Arc::clone(&self.unjoined_base);
         let switched = with_dir(&mut slot, move |dir| {
@@ -288,8 +288,8 @@ impl Shared {
     {
         let mut slot = self.dir.lock().await;
         let member = self.member(&slot)?;
-        let Engine::Group(engine) = &member.engine else {
-            return Err(ExchangeError::NotInGroup);
+        let Engine::Cluster(engine) = &member.engine else {
+            return Err(ExchangeError::NotInCluster);
         };
         if cluster_id == 0 || cluster_id == member.generation.cluster_id {
             return Err(ExchangeError::Refused(format!(
@@ -317,7 +317,7 @@ impl Shared {
         };
         let content = match content {
             Ok(content) => content,
-            Err(refusal) => return Err(self.resume_group(&mut slot, &member, refusal).await),
+            Err(refusal) => return Err(self.resume_cluster(&mut slot, &member, refusal).await),
         };
         let prepared = with_dir(&mut slot, move |dir| dir.prepare(&next, &content).map(|()| next));
         let next = match prepared.await {
@@ -325,10 +325,10 @@ impl Shared {
             Err(e) => return Err(self.stopped(&slot, &member, &e)),
         };
         let published = engine.state();
-        let group = self
-            .switch_to_group(&mut slot, next, published, Announce::Changes)
+        let cluster = self
+            .switch_to_cluster(&mut slot, next, published, Announce::Changes)
             .await?;
-        self.first_entry(&group).await
+        self.first_entry(&cluster).await
     }
 
     /// The present generation, which must be lone, to go on as a member of `gid`.
@@ -340,14 +340,14 @@ impl Shared {
         if present.generation.is_unjoined() {
             Ok(present)
         } else {
-            Err(ExchangeError::InGroup(present.generation.cluster_id))
+            Err(ExchangeError::InCluster(present.generation.cluster_id))
         }
     }
 
     fn member(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
         if present.generation.is_unjoined() {
-            Err(ExchangeError::NotInGroup)
+            Err(ExchangeError::NotInCluster)
         } else {
             Ok(present)
         }
@@ -360,12 +360,12 @@ impl Shared {
         let present = self.running.load_full();
         match &present.engine {
             Engine::Stopped(_, why) => Err(ExchangeError::Stopped(why.clone())),
-            Engine::Unjoined(_) | Engine::Group(_) => Ok(present),
+            Engine::Unjoined(_) | Engine::Cluster(_) => Ok(present),
         }
     }
 
     /// Puts a prepared generation of a group in force and starts its engine.
-    async fn switch_to_group(
+    async fn switch_to_cluster(
         &self,
         slot: &mut Option<DataDir>,
         next: Generation,
@@ -382,16 +382,16 @@ impl Shared {
             Ok(stores) => stores,
             Err(e) => return Err(self.stopped(slot, &before, &e)),
         };
-        match GroupEngine::start(&self.context, &generation, stores, published, announce).await {
-            Ok(engine) => Ok(self.put_running(generation, Engine::Group(engine))),
+        match ClusterEngine::start(&self.context, &generation, stores, published, announce).await {
+            Ok(engine) => Ok(self.put_running(generation, Engine::Cluster(engine))),
             Err(e) => Err(self.stopped(slot, &before, &e.into())),
         }
     }
 
     /// Waits for the first entry of a group of one.
-    async fn first_entry(&self, group: &Running) -> Result<Generation, ExchangeError> {
-        match &group.engine {
-            Engine::Group(engine) if engine.lead_alone().await => Ok(group.generation.clone()),
+    async fn first_entry(&self, cluster: &Running) -> Result<Generation, ExchangeError> {
+        match &cluster.engine {
+            Engine::Cluster(engine) if engine.lead_alone().await => Ok(cluster.generation.clone()),
             _ => Err(ExchangeError::NotCommitted),
         }
     }
@@ -412,7 +412,7 @@ impl Shared {
     }
 
     /// After a refusal: the generation of `before` goes on, with a new engine.
-    async fn resume_group(
+    async fn resume_cluster(
         &self,
         slot: &mut Option<DataDir>,
         before: &Arc<Running>,
@@ -425,9 +425,9 @@ impl Shared {
             Err(e) => return self.stopped(slot, before, &e),
         };
         let (context, published) = (&self.context, before.state());
-        match GroupEngine::start(context, &generation, stores, published, Announce::Replayed).await {
+        match ClusterEngine::start(context, &generation, stores, published, Announce::Replayed).await {
             Ok(engine) => {
-                self.put_running(generation, Engine::Group(engine));
+                self.put_running(generation, Engine::Cluster(engine));
                 ExchangeError::Refused(refusal)
             }
             Err(e) => self.stopped(slot, before, &e.into()),
@@ -457,7 +457,7 @@ impl Shared {
 }
 
 /// Everything that an engine holds, also a stopped one.
-pub(crate) async fn held(engine: &GroupEngine) -> io::Result<Held> {
+pub(crate) async fn held(engine: &ClusterEngine) -> io::Result<Held> {
     let view = engine.view.borrow().clone();
     let mut state = match view.index {
         Some(_) => State::clone(&view.state),

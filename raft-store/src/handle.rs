@@ -19,7 +19,7 @@ use sentinel_proto::types::NodeId;
 use tokio::runtime;
 use tokio::sync::{Mutex, mpsc, watch};
 
-use crate::engine::{Announce, Context, Engine, GroupEngine, Running, Stores};
+use crate::engine::{Announce, ClusterEngine, Context, Engine, Running, Stores};
 use crate::error::OpenError;
 use crate::exchange::{self, Held};
 use crate::generation::Generation;
@@ -31,7 +31,7 @@ use crate::serve;
 use crate::settings::RaftSettings;
 use crate::status::RaftStatus;
 use crate::transport::Transport;
-use crate::unjoined::{self, NOT_IN_A_GROUP, UnjoinedEngine};
+use crate::unjoined::{self, NOT_IN_A_CLUSTER, UnjoinedEngine};
 
 /// The answer to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -123,8 +123,8 @@ impl RaftHandle {
         };
         let engine = match stores {
             None => Engine::Unjoined(start_unjoined(&context, &dir, unjoined, false).await),
-            Some(stores) => Engine::Group(
-                GroupEngine::start(&context, &generation, stores, unjoined, Announce::Nothing).await?,
+            Some(stores) => Engine::Cluster(
+                ClusterEngine::start(&context, &generation, stores, unjoined, Announce::Nothing).await?,
             ),
         };
         Ok(Self::running(
@@ -179,7 +179,7 @@ impl RaftHandle {
     #[must_use]
     pub fn is_initialised(&self) -> bool {
         match &self.shared.running.load().engine {
-            Engine::Group(group) => group.observer.is_initialised(),
+            Engine::Cluster(cluster) => cluster.observer.is_initialised(),
             Engine::Unjoined(_) | Engine::Stopped(..) => false,
         }
     }
@@ -204,7 +204,7 @@ impl RaftHandle {
         let running = self.shared.running.load_full();
         match &running.engine {
             Engine::Unjoined(unjoined) => unjoined.propose(command, deadline).await,
-            Engine::Group(group) => group.propose(command, deadline).await,
+            Engine::Cluster(cluster) => cluster.propose(command, deadline).await,
             Engine::Stopped(_, why) => Proposal::NoMajority(format!("this node has stopped: {why}")),
         }
     }
@@ -214,8 +214,8 @@ impl RaftHandle {
     pub async fn confirm_authority(&self, deadline: Duration) -> Authority {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Unjoined(_) => Authority::Denied(NOT_IN_A_GROUP.to_owned()),
-            Engine::Group(group) => group.confirm_authority(deadline).await,
+            Engine::Unjoined(_) => Authority::Denied(NOT_IN_A_CLUSTER.to_owned()),
+            Engine::Cluster(cluster) => cluster.confirm_authority(deadline).await,
             Engine::Stopped(_, why) => Authority::Denied(format!("this node has stopped: {why}")),
         }
     }
@@ -228,8 +228,8 @@ impl RaftHandle {
     pub async fn confirm_reads(&self, deadline: Duration) -> Result<u64, String> {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Unjoined(_) => Err(NOT_IN_A_GROUP.to_owned()),
-            Engine::Group(group) => group.confirmed(Confirm::Soon, deadline).await,
+            Engine::Unjoined(_) => Err(NOT_IN_A_CLUSTER.to_owned()),
+            Engine::Cluster(cluster) => cluster.confirmed(Confirm::Soon, deadline).await,
             Engine::Stopped(_, why) => Err(format!("this node has stopped: {why}")),
         }
     }
@@ -245,7 +245,7 @@ impl RaftHandle {
     #[must_use]
     pub fn leads(&self) -> bool {
         match &self.shared.running.load().engine {
-            Engine::Group(group) => group.leads(),
+            Engine::Cluster(cluster) => cluster.leads(),
             Engine::Unjoined(_) | Engine::Stopped(..) => false,
         }
     }
@@ -264,7 +264,7 @@ impl RaftHandle {
     pub async fn held_state(&self) -> std::io::Result<Held> {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Group(group) => exchange::held(group).await,
+            Engine::Cluster(cluster) => exchange::held(cluster).await,
             Engine::Unjoined(_) | Engine::Stopped(..) => {
                 Ok(Held::without_log(State::clone(&running.state())))
             }
@@ -289,8 +289,8 @@ impl RaftHandle {
     /// Text that says why it did not happen.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         match &self.shared.running.load_full().engine {
-            Engine::Group(group) => group.transfer_leadership(to).await,
-            Engine::Unjoined(_) => Err(NOT_IN_A_GROUP.to_owned()),
+            Engine::Cluster(cluster) => cluster.transfer_leadership(to).await,
+            Engine::Unjoined(_) => Err(NOT_IN_A_CLUSTER.to_owned()),
             Engine::Stopped(_, why) => Err(format!("this node has stopped: {why}")),
         }
     }
@@ -331,7 +331,7 @@ pub(crate) async fn start_unjoined(
 pub(crate) async fn stop(engine: &Engine) {
     match engine {
         Engine::Unjoined(unjoined) => drop(unjoined.stop().await),
-        Engine::Group(group) => group.stop().await,
+        Engine::Cluster(cluster) => cluster.stop().await,
         Engine::Stopped(..) => {}
     }
 }

@@ -19,21 +19,21 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use sentinel_proto::types::NodeId;
 
-use crate::engine::{Engine, GroupEngine};
+use crate::engine::{ClusterEngine, Engine};
 use crate::handle::RaftHandle;
 use crate::network::CallError;
 use crate::rpc::{Reply, Request};
 use crate::status::Config;
 use crate::transport::TransportError;
 use crate::types::{LogId, Membership, Raft, TypeConfig, index_of};
-use crate::unjoined::NOT_IN_A_GROUP;
+use crate::unjoined::NOT_IN_A_CLUSTER;
 
 /// Why the membership was not changed, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// This node has no engine of a group.
     #[error("{0}")]
-    NotInGroup(String),
+    NotInCluster(String),
     /// Only the Raft leader changes the membership. Nothing was changed.
     #[error("this sentinel is not the Raft leader")]
     NotLeader {
@@ -122,14 +122,14 @@ impl RaftHandle {
         deadline: Duration,
     ) -> Result<(), ChangeError> {
         let running = self.shared.running.load_full();
-        let group = group(&running.engine)?;
-        match group.observer.status().raft_leader {
-            Some(raft_leader) if raft_leader != group.me => {
-                group
+        let cluster = cluster(&running.engine)?;
+        match cluster.observer.status().raft_leader {
+            Some(raft_leader) if raft_leader != cluster.me => {
+                cluster
                     .remove_there(raft_leader, nodes, expected_config_index, deadline)
                     .await
             }
-            _ => group
+            _ => cluster
                 .remove_here(&nodes, expected_config_index, deadline)
                 .await
                 .map(|_| ()),
@@ -146,12 +146,12 @@ impl RaftHandle {
         deadline: Duration,
     ) -> Result<BTreeSet<NodeId>, ChangeError> {
         let running = self.shared.running.load_full();
-        let group = group(&running.engine)?;
-        let raft_leader = group.observer.status().raft_leader;
-        let Some(raft_leader) = raft_leader.filter(|raft_leader| *raft_leader != group.me) else {
+        let cluster = cluster(&running.engine)?;
+        let raft_leader = cluster.observer.status().raft_leader;
+        let Some(raft_leader) = raft_leader.filter(|raft_leader| *raft_leader != cluster.me) else {
             return Ok(BTreeSet::new());
         };
-        match group.ask(raft_leader, Request::Hears(nodes), deadline).await? {
+        match cluster.ask(raft_leader, Request::Hears(nodes), deadline).await? {
             Reply::Hears(heard) => Ok(heard),
             _ => Err(another_answer()),
         }
@@ -187,12 +187,12 @@ impl RaftHandle {
         deadline: Duration,
     ) -> Result<Config, ChangeError> {
         let running = self.shared.running.load_full();
-        let group = group(&running.engine)?;
-        let config = group.observer.config();
+        let cluster = cluster(&running.engine)?;
+        let config = cluster.observer.config();
         if !config.is_joint() && config.index == expected_config_index {
             return Ok(config);
         }
-        group
+        cluster
             .change((config.new, config.learners), expected_config_index, deadline)
             .await
     }
@@ -205,16 +205,16 @@ impl RaftHandle {
         plan: impl FnOnce(&Config) -> Result<Target, ChangeError>,
     ) -> Result<Config, ChangeError> {
         let running = self.shared.running.load_full();
-        let group = group(&running.engine)?;
-        group.change_as(expected, deadline, plan).await
+        let cluster = cluster(&running.engine)?;
+        cluster.change_as(expected, deadline, plan).await
     }
 }
 
-fn group(engine: &Engine) -> Result<&GroupEngine, ChangeError> {
+fn cluster(engine: &Engine) -> Result<&ClusterEngine, ChangeError> {
     match engine {
-        Engine::Group(group) => Ok(group.as_ref()),
-        Engine::Unjoined(_) => Err(ChangeError::NotInGroup(NOT_IN_A_GROUP.to_owned())),
-        Engine::Stopped(_, why) => Err(ChangeError::NotInGroup(format!("this node has stopped: {why}"))),
+        Engine::Cluster(cluster) => Ok(cluster.as_ref()),
+        Engine::Unjoined(_) => Err(ChangeError::NotInCluster(NOT_IN_A_CLUSTER.to_owned())),
+        Engine::Stopped(_, why) => Err(ChangeError::NotInCluster(format!("this node has stopped: {why}"))),
     }
 }
 
@@ -250,7 +250,7 @@ async fn commit(
     Ok(index_of(last_membership_log_id.as_ref()))
 }
 
-impl GroupEngine {
+impl ClusterEngine {
     async fn change_as(
         &self,
         expected: u64,

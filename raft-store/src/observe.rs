@@ -321,7 +321,7 @@ impl Observer {
                 continue;
             }
             if pulse.role != ServerState::Leader {
-                // It is on only after a failed transfer: see `GroupEngine::transfer_leadership`.
+                // It is on only after a failed transfer: see `ClusterEngine::transfer_leadership`.
                 raft.runtime_config().elect(false);
             }
             (told, published, looked) = (pulse, progress, now());

@@ -22,7 +22,7 @@ use sentinel_proto::types::NodeId;
 
 use crate::clock::{Instant, now};
 use crate::deadlines::BROKEN;
-use crate::engine::GroupEngine;
+use crate::engine::ClusterEngine;
 use crate::handle::{Authority, Proposal};
 use crate::network::CallError;
 use crate::rpc::{Proposed, Reply, Request};
@@ -41,7 +41,7 @@ pub(crate) struct Patience {
     deadline_ms: u64,
 }
 
-impl GroupEngine {
+impl ClusterEngine {
     pub(crate) fn patience(&self, deadline: Duration) -> Patience {
         Patience {
             least: now() + deadline,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 
 use crate::deadlines::RESTART;
-use crate::engine::{Announce, Engine, GroupEngine, Running, Stores};
+use crate::engine::{Announce, ClusterEngine, Engine, Running, Stores};
 use crate::error::ExchangeError;
 use crate::exchange::with_dir;
 use crate::handle::{Shared, start_unjoined};
@@ -35,13 +35,13 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
     let has_failed_sync = match &before.engine {
         _ if slot.is_none() => return Err(ExchangeError::ShutDown),
         // It stays in place meanwhile, because its status still describes the log.
-        Engine::Group(engine) if engine.observer.status().failed.is_some() => {
+        Engine::Cluster(engine) if engine.observer.status().failed.is_some() => {
             engine.stop().await;
             engine.log.has_failed_sync()
         }
         Engine::Stopped(..) => false,
         // The engine of an unjoined node tries each write anew.
-        Engine::Unjoined(_) | Engine::Group(_) => return Ok(()),
+        Engine::Unjoined(_) | Engine::Cluster(_) => return Ok(()),
     };
     let base = Arc::clone(&shared.unjoined_base);
     let opened = with_dir(slot, move |dir| {
@@ -58,9 +58,9 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
         false => Announce::Changes,
     };
     let engine = match stores {
-        Some(stores) => {
-            Engine::Group(GroupEngine::start(context, &generation, stores, before.state(), announce).await?)
-        }
+        Some(stores) => Engine::Cluster(
+            ClusterEngine::start(context, &generation, stores, before.state(), announce).await?,
+        ),
         None => Engine::Unjoined(start_unjoined(context, dir, settings, true).await),
     };
     shared.put_running(generation, engine);

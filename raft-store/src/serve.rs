@@ -12,7 +12,7 @@ use sentinel_proto::types::NodeId;
 use crate::clock::now;
 use crate::codec;
 use crate::deadlines::BROKEN;
-use crate::engine::{Engine, GroupEngine};
+use crate::engine::{ClusterEngine, Engine};
 use crate::propose::Confirm;
 use crate::rpc::{Envelope, Proposed, Reply, Request};
 use crate::types::{Snapshot, TypeConfig, Vote};
@@ -25,7 +25,7 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
             Reply::Refused("the request's sender does not match the connection".to_owned())
         }
         Ok(envelope) => match engine {
-            Engine::Group(group) => group.admit(envelope).await,
+            Engine::Cluster(cluster) => cluster.admit(envelope).await,
             Engine::Unjoined(_) => Reply::Refused("this node has not joined a cluster yet".to_owned()),
             Engine::Stopped(_, why) => Reply::Refused(format!("this node has stopped: {why}")),
         },
@@ -37,7 +37,7 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
     encoded.unwrap_or_default()
 }
 
-impl GroupEngine {
+impl ClusterEngine {
     async fn admit(&self, envelope: Envelope) -> Reply {
         let has_rejoined = || {
             self.observer.generation.left.iter().any(|left| {

@@ -32,7 +32,7 @@ const QUEUE: usize = 1024;
 const GROUP: usize = 256;
 
 /// Why a lone node does not do something.
-pub(crate) const NOT_IN_A_GROUP: &str = "this sentinel has not joined a cluster yet";
+pub(crate) const NOT_IN_A_CLUSTER: &str = "this sentinel has not joined a cluster yet";
 
 type Answer = oneshot::Sender<Proposal>;
 
@@ -100,7 +100,7 @@ impl UnjoinedEngine {
 
     pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         if !is_setting(&command, self.generation.raft_id) {
-            return Proposal::NoMajority(NOT_IN_A_GROUP.to_owned());
+            return Proposal::NoMajority(NOT_IN_A_CLUSTER.to_owned());
         }
         let (answer, answered) = oneshot::channel();
         match self.queue.try_send(Ask::Propose(Box::new(command), answer)) {

@@ -93,7 +93,7 @@ impl FromStr for Hello {
 /// The hello of this build: `2,host,port,myid,keyhash,gid,rank,name,settled,quorum`. It has one effect: its speaker is
 /// remembered for some seconds, and dialled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupHello {
+pub struct ClusterHello {
     /// Where the speaker accepts connections.
     pub address: HostPort,
     /// The speaker.
@@ -112,14 +112,14 @@ pub struct GroupHello {
     pub odown_quorum: u32,
 }
 
-/// First field of a [`GroupHello`]: its version.
-const GROUP_HELLO: &str = "2";
+/// First field of a [`ClusterHello`]: its version.
+const CLUSTER_HELLO: &str = "2";
 
-impl fmt::Display for GroupHello {
+impl fmt::Display for ClusterHello {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{GROUP_HELLO},{},{},{},{},{:016x},{:016x},{},{},{}",
+            "{CLUSTER_HELLO},{},{},{},{},{:016x},{:016x},{},{},{}",
             self.address.host,
             self.address.port,
             self.id,
@@ -133,7 +133,7 @@ impl fmt::Display for GroupHello {
     }
 }
 
-impl FromStr for GroupHello {
+impl FromStr for ClusterHello {
     type Err = HelloError;
 
     fn from_str(text: &str) -> Result<Self, HelloError> {
@@ -141,7 +141,7 @@ impl FromStr for GroupHello {
         let (rest, odown_quorum) = text.rsplit_once(',').ok_or(HelloError)?;
         let (rest, enabled) = rest.rsplit_once(',').ok_or(HelloError)?;
         let fields: Vec<&str> = rest.splitn(8, ',').collect();
-        let [GROUP_HELLO, host, port, id, key, cluster_id, rank, name] = fields.as_slice() else {
+        let [CLUSTER_HELLO, host, port, id, key, cluster_id, rank, name] = fields.as_slice() else {
             return Err(HelloError);
         };
         let hex = |text: &str| u64::from_str_radix(text, 16).map_err(|_| HelloError);
@@ -189,14 +189,14 @@ mod tests {
         let key = "00112233445566778899aabbccddeeff";
         for name in ["mymaster", "a,b"] {
             let text = format!("2,::1,26379,{id},{key},00000000000000ff,0000000000000001,{name},1,2");
-            let hello: GroupHello = text.parse().unwrap();
+            let hello: ClusterHello = text.parse().unwrap();
             assert_eq!((hello.cluster_id, hello.rank, hello.enabled), (255, 1, true));
             assert_eq!(hello.master_name.as_str(), name);
             assert_eq!(hello.to_string(), text);
             assert!(text.parse::<Hello>().is_err());
         }
         let good = format!("2,h,1,{id},{key},1,1,m,0,2");
-        assert!(good.parse::<GroupHello>().is_ok());
+        assert!(good.parse::<ClusterHello>().is_ok());
         for (from, to) in [
             ("2,h", "3,h"),
             ("m,0", "m,2"),
@@ -205,11 +205,11 @@ mod tests {
             (",h,", ",,"),
         ] {
             assert!(
-                good.replacen(from, to, 1).parse::<GroupHello>().is_err(),
+                good.replacen(from, to, 1).parse::<ClusterHello>().is_err(),
                 "{from} {to}"
             );
         }
-        assert!(TEXT.parse::<GroupHello>().is_err());
+        assert!(TEXT.parse::<ClusterHello>().is_err());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use raft_store::recode_rpc;
 use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
-    GroupStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, MasterStatement,
+    ClusterStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, MasterStatement,
     Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
@@ -102,12 +102,12 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         replicas: [HostPort::new("10.0.0.2", 6379)].into(),
         is_master: true,
         hears_itself: true,
-        hears_group: false,
+        hears_cluster: false,
         hears_anybody: true,
         meets_unjoined: false,
         redis_sentinel: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
     };
-    let group = GroupStatement {
+    let group = ClusterStatement {
         term: 4,
         last: (4, 17),
         config_index: 9,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sentinel_core::commit::{Command, PlanCause, PlanOutcome};
 use sentinel_core::membership::{Input, Request};
-use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::types::{HostPort, KeyHash, NodeId, PublicKey, WallTime};
 
 use super::disk::{Disk, Storage};
@@ -265,7 +265,7 @@ impl World {
         } else {
             self.rng.next() | 1
         };
-        let hello = GroupHello {
+        let hello = ClusterHello {
             address: self.directory.slots[slot].clone(),
             id: myid(7),
             key,

@@ -139,12 +139,12 @@ impl World {
         }
         self.operate(elapsed);
         let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
-        let one_group = cluster_ids.len() == 1 && !cluster_ids.contains(&0);
+        let one_cluster = cluster_ids.len() == 1 && !cluster_ids.contains(&0);
         let stable = self
             .watch
             .stable_since
             .is_some_and(|since| now - since >= STABLE_MS);
-        if good && one_group && stable && elapsed >= SHORTEST_MS {
+        if good && one_cluster && stable && elapsed >= SHORTEST_MS {
             self.coverage.note("end: one acts");
             self.end();
         } else if elapsed >= BOUND_MS && self.schedule.is_evicting {
@@ -294,7 +294,7 @@ impl World {
     }
 
     /// Groups of nodes that run, with the raft ids there.
-    fn live_groups(&self) -> BTreeMap<u64, BTreeSet<NodeId>> {
+    fn live_clusters(&self) -> BTreeMap<u64, BTreeSet<NodeId>> {
         let mut live: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
         for node in self.up().filter(|node| node.storage.disk.cluster_id != 0) {
             let disk = &node.storage.disk;
@@ -306,7 +306,7 @@ impl World {
     /// Why it may be that nobody acts on a name, seen from outside.
     fn excuse(&self, name: usize) -> Option<&'static str> {
         let named = &self.directory.names[name];
-        let live = self.live_groups();
+        let live = self.live_clusters();
         let enabled_live: Vec<u64> = live
             .keys()
             .copied()
@@ -462,7 +462,7 @@ impl World {
         if let Some(node) = silent {
             return Some(format!("n{} is outside and says no reason", node.number));
         }
-        let live = self.live_groups();
+        let live = self.live_clusters();
         let enabled: Vec<u64> = live
             .keys()
             .copied()

@@ -7,7 +7,7 @@ use sentinel_core::commit::{Command, State};
 use sentinel_core::membership::recovery::Roles;
 use sentinel_core::membership::{Dialled, Effect, Input, Local, MembershipCore, Topic};
 use sentinel_core::time::MonoTime;
-use sentinel_proto::hello::GroupHello;
+use sentinel_proto::hello::ClusterHello;
 use sentinel_proto::peer::{JoinAnswer, Statement};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
@@ -104,7 +104,7 @@ pub(crate) enum Out {
         connection: u64,
         item: Item,
     },
-    Hello(GroupHello),
+    Hello(ClusterHello),
     /// An exchange of the generation begins.
     Exchange,
     /// A proposal is on its way to Raft.

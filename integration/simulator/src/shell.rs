@@ -7,7 +7,7 @@ use std::sync::Arc;
 use sentinel_core::commit::bootstrap::{bootstrapped, departed, rebuilt};
 use sentinel_core::commit::{Command, Member, Outcome, State};
 use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
-use sentinel_proto::hello::GroupHello;
+use sentinel_proto::hello::ClusterHello;
 use sentinel_proto::peer::{Left, LeftBecause};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};
 
@@ -130,7 +130,7 @@ impl Node {
 
     fn publish(
         &mut self,
-        hello: GroupHello,
+        hello: ClusterHello,
         memory: &Memory,
         inputs: &mut VecDeque<Input>,
         cx: &mut Context<'_>,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sentinel_core::membership::{Dialled, Input, PeerConnected};
-use sentinel_proto::hello::GroupHello;
+use sentinel_proto::hello::ClusterHello;
 use sentinel_proto::peer::Statement;
 
 use super::coverage::Coverage;
@@ -52,7 +52,7 @@ pub(crate) enum Event {
     Hello {
         node: usize,
         boot: u64,
-        hello: Rc<GroupHello>,
+        hello: Rc<ClusterHello>,
     },
     RedisSentinelHello {
         node: usize,
@@ -214,7 +214,7 @@ impl World {
             } => self.deliver(from, to, connection, item),
             Event::Hello { node, boot, hello } => {
                 if self.nodes[node].boot == boot {
-                    let heard = Input::Heard(hello.master_name.clone(), GroupHello::clone(&hello));
+                    let heard = Input::Heard(hello.master_name.clone(), ClusterHello::clone(&hello));
                     self.with(node, |node, cx| node.step([heard], cx));
                 }
             }
@@ -471,7 +471,7 @@ impl World {
         }
     }
 
-    fn hello(&mut self, from: usize, hello: GroupHello) {
+    fn hello(&mut self, from: usize, hello: ClusterHello) {
         let Some(name) = self.directory.name_index(&hello.master_name) else {
             return;
         };
@@ -482,7 +482,7 @@ impl World {
     }
 
     /// To everybody who listens on a server of the name that the place is on.
-    pub(crate) fn broadcast(&mut self, from: Option<usize>, name: usize, hello: Rc<GroupHello>) {
+    pub(crate) fn broadcast(&mut self, from: Option<usize>, name: usize, hello: Rc<ClusterHello>) {
         let mut listeners = self.listeners(name);
         listeners.retain(|to| from.is_none_or(|from| self.net.same_servers(from, self.nodes[*to].slot)));
         for node in listeners {

@@ -17,8 +17,8 @@ use integration::harness::runs;
 use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use sentinel_proto::evidence::EvidenceClass;
-use sentinel_proto::hello::{GroupHello, HELLO_CHANNEL, Hello};
-use sentinel_proto::peer::{GroupStatement, JoinAnswer, MasterStatement, Opinion, PeerBody, Statement};
+use sentinel_proto::hello::{ClusterHello, HELLO_CHANNEL, Hello};
+use sentinel_proto::peer::{ClusterStatement, JoinAnswer, MasterStatement, Opinion, PeerBody, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
 use super::attacker::{Key, Link, connect};
@@ -174,7 +174,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         replicas: [HostPort::new("127.0.0.1", target.master)].into(),
         is_master: true,
         hears_itself: true,
-        hears_group: false,
+        hears_cluster: false,
         hears_anybody: false,
         meets_unjoined: false,
         redis_sentinel: BTreeMap::new(),
@@ -189,7 +189,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         left: Vec::new(),
         watches_all: true,
         names: [(MasterName::new(NAME)?, name)].into(),
-        group: boast.then(|| GroupStatement {
+        group: boast.then(|| ClusterStatement {
             term: 1 << 40,
             last: (1 << 40, 1 << 40),
             config_index: 1 << 40,
@@ -373,7 +373,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
         if !user.is_empty() {
             client.command(&[&["AUTH"], user].concat())?;
         }
-        let group = GroupHello {
+        let group = ClusterHello {
             address: HostPort::new("127.0.0.1", 1),
             id: SentinelId::new("e".repeat(40))?,
             key: Key::new(7)?.fingerprint()?,
@@ -391,17 +391,17 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             master: HostPort::new("127.0.0.1", target.replicas[0]),
             config_epoch: 1 << 50,
         };
-        let in_name = GroupHello {
+        let in_name = ClusterHello {
             id: SentinelId::new(target.ids[0].clone())?,
             ..group.clone()
         };
-        let same_cluster_id = GroupHello {
+        let same_cluster_id = ClusterHello {
             cluster_id: u64::from_str_radix(&target.cluster_id, 16)?,
             ..group.clone()
         };
         let texts = [
             group.to_string(),
-            GroupHello {
+            ClusterHello {
                 cluster_id: 0,
                 ..group.clone()
             }

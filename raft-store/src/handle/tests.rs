@@ -80,7 +80,7 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
         applied: sender,
         status: Arc::new(watch::Sender::new(RaftStatus::without_engine(&generation, None))),
     };
-    let engine = GroupEngine::start(&context, &generation, stores, Arc::default(), Announce::Changes)
+    let engine = ClusterEngine::start(&context, &generation, stores, Arc::default(), Announce::Changes)
         .await
         .unwrap();
     assert!(engine.lead_alone().await);

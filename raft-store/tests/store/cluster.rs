@@ -495,10 +495,10 @@ async fn a_node_of_another_group_is_not_served() {
         .handle
         .enter(crate::common::CLUSTER, crate::common::CLUSTER)
         .await;
-    assert!(matches!(again, Err(ExchangeError::InGroup(0xbad))), "{again:?}");
+    assert!(matches!(again, Err(ExchangeError::InCluster(0xbad))), "{again:?}");
     let bootstrapped = stranger.handle.bootstrap(1, 1, crate::common::first_state).await;
     assert!(
-        matches!(bootstrapped, Err(ExchangeError::InGroup(0xbad))),
+        matches!(bootstrapped, Err(ExchangeError::InCluster(0xbad))),
         "{bootstrapped:?}"
     );
     // Added under its raft id, it refuses what comes: it belongs elsewhere.

@@ -98,9 +98,9 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
     assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
     assert!(!node.handle.leads() && !node.handle.is_initialised());
     let change = node.handle.add_learner(NodeId(7), 0, SECOND).await;
-    assert!(matches!(change, Err(ChangeError::NotInGroup(_))), "{change:?}");
+    assert!(matches!(change, Err(ChangeError::NotInCluster(_))), "{change:?}");
     let left = node.handle.leave(LeftBecause::HalfMade, Vec::new()).await;
-    assert!(matches!(left, Err(ExchangeError::NotInGroup)), "{left:?}");
+    assert!(matches!(left, Err(ExchangeError::NotInCluster)), "{left:?}");
     let admit = Command::Admit {
         node: node.id,
         member: Box::new(first_state(node.id, State::default()).members[&node.id].clone()),
@@ -140,7 +140,10 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
         "one channel for all generations"
     );
     let again = node.handle.bootstrap(9, 9, first_state).await;
-    assert!(matches!(again, Err(ExchangeError::InGroup(CLUSTER))), "{again:?}");
+    assert!(
+        matches!(again, Err(ExchangeError::InCluster(CLUSTER))),
+        "{again:?}"
+    );
     node.must_set("grouped").await;
     let applied = published(&node, "all", |a| {
         a.last().is_some_and(|a| a.state.groups.len() == 2)

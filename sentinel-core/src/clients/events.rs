@@ -62,8 +62,8 @@ impl<'a> Seen<'a> {
 /// The events of an entry, or of a snapshot (no changes), or of the first state of another group that this node shows.
 #[must_use]
 pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
-    let other_group = before.state.membership.cluster_id != after.state.membership.cluster_id;
-    if changes.is_empty() || other_group {
+    let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
+    if changes.is_empty() || other_cluster {
         return jumped(before, after);
     }
     let mut events: Vec<Event> = changes

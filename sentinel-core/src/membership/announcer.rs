@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::types::MasterName;
 
 use super::knowledge::Knowledge;
@@ -76,7 +76,12 @@ impl Announcer {
     }
 
     /// Reacts to another sentinel's hello.
-    pub(super) fn answer(&mut self, known: &Knowledge, hello: &GroupHello, now: MonoTime) -> Option<Effect> {
+    pub(super) fn answer(
+        &mut self,
+        known: &Knowledge,
+        hello: &ClusterHello,
+        now: MonoTime,
+    ) -> Option<Effect> {
         let name = &hello.master_name;
         let is_stranger = match known.raft.cluster_id {
             0 => known.peers.find(hello.key).is_none(),
@@ -202,9 +207,9 @@ fn interval_ms(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<u6
     )
 }
 
-fn hello(known: &Knowledge, name: &MasterName) -> GroupHello {
+fn hello(known: &Knowledge, name: &MasterName) -> ClusterHello {
     let group = known.raft.state.groups.get(name);
-    GroupHello {
+    ClusterHello {
         address: known.address.clone(),
         id: known.local.myid.clone(),
         key: known.local.key.fingerprint(),

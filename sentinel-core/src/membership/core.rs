@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use sentinel_proto::hello::GroupHello;
+use sentinel_proto::hello::ClusterHello;
 use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
@@ -249,7 +249,7 @@ impl MembershipCore {
         is_applied && !is_enable && *topic != Topic::Merge
     }
 
-    fn record_hello(&mut self, hello: &GroupHello, is_shared: bool, now: MonoTime) -> Option<Effect> {
+    fn record_hello(&mut self, hello: &ClusterHello, is_shared: bool, now: MonoTime) -> Option<Effect> {
         let known = &mut self.known;
         if hello.key == known.local.key.fingerprint() {
             known.hellos.record_echo(&hello.master_name, now);

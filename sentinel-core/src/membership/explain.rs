@@ -121,7 +121,7 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
             _ if known.peers.find(*key).is_some() => "a request is pending".to_owned(),
             _ => "connecting".to_owned(),
         };
-        return Some(Reason::GroupNotReached {
+        return Some(Reason::ClusterNotReached {
             at: sender.address.clone(),
             cluster_id: sender.cluster_id,
             why,

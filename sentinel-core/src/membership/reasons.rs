@@ -32,7 +32,7 @@ pub enum Reason {
         why: JoinRefusal,
     },
     /// A cluster publishes hellos, but none of its members is connected and trusted.
-    GroupNotReached {
+    ClusterNotReached {
         /// The address in the hello.
         at: HostPort,
         /// The cluster's ID.
@@ -94,7 +94,7 @@ pub enum Reason {
         redis_sentinel: usize,
     },
     /// Another cluster monitors the master.
-    OtherGroup {
+    OtherCluster {
         /// Its ID, if it is connected.
         cluster_id: Option<u64>,
     },
@@ -189,7 +189,7 @@ impl fmt::Display for Reason {
             Self::Exchange(why) => write!(f, "the data directory cannot be written: {why}. Free or repair the disk of 'dir'"),
             Self::Refused { by, why } => write!(f, "the sentinel at {by} refuses to let this one join: {why}"),
             Self::Refusing { whom, why } => write!(f, "the sentinel at {whom} may not join: {why}"),
-            Self::GroupNotReached { at, cluster_id, why } => write!(
+            Self::ClusterNotReached { at, cluster_id, why } => write!(
                 f,
                 "a sentinel cluster ({cluster_id:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
             ),
@@ -229,8 +229,8 @@ impl fmt::Display for Reason {
                 write!(f, "{voters} voter(s), the quorum is {odown_quorum}: new members are joining")
             }
             Self::NoMajorityOfSentinels { .. } => f.write_str(&self.who_is_missing()),
-            Self::OtherGroup { cluster_id: Some(cluster_id) } => write!(f, "another sentinel cluster ({cluster_id:016x}) monitors it; the two will merge"),
-            Self::OtherGroup { cluster_id: None } => f.write_str(
+            Self::OtherCluster { cluster_id: Some(cluster_id) } => write!(f, "another sentinel cluster ({cluster_id:016x}) monitors it; the two will merge"),
+            Self::OtherCluster { cluster_id: None } => f.write_str(
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
             Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{GroupStatement, KnownCluster, LOG_VERSION, MasterStatement, Statement};
+use sentinel_proto::peer::{ClusterStatement, KnownCluster, LOG_VERSION, MasterStatement, Statement};
 use sentinel_proto::types::{KeyHash, MasterName};
 
 use super::RECENT_MS;
@@ -61,7 +61,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
                     .get(name)
                     .is_some_and(|masters| masters.contains(&group.address)),
                 hears_itself: !enabled && known.hears_itself(name, now),
-                hears_group: others().any(|(_, sender)| sender.is_enabled),
+                hears_cluster: others().any(|(_, sender)| sender.is_enabled),
                 hears_anybody: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
                 meets_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
                 redis_sentinel: hellos.redis_sentinels(name),
@@ -71,7 +71,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
         .collect()
 }
 
-fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
+fn cluster(known: &Knowledge, now: MonoTime) -> ClusterStatement {
     let raft = &known.raft;
     let raft_leader = match raft.leads {
         true => Some((known.address.clone(), known.local.key)),
@@ -82,7 +82,7 @@ fn cluster(known: &Knowledge, now: MonoTime) -> GroupStatement {
         true => (0, (0, 0)),
         false => (raft.term, raft.last),
     };
-    GroupStatement {
+    ClusterStatement {
         term,
         last,
         config_index: raft.config.index,

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::peer::{
-    GroupStatement, JoinAnswer, JoinRefusal, LOG_VERSION, MasterStatement, Statement,
+    ClusterStatement, JoinAnswer, JoinRefusal, LOG_VERSION, MasterStatement, Statement,
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
@@ -173,8 +173,8 @@ fn member(n: u8) -> Member {
     }
 }
 
-fn hello(n: u8, cluster_id: u64) -> GroupHello {
-    GroupHello {
+fn hello(n: u8, cluster_id: u64) -> ClusterHello {
+    ClusterHello {
         address: at(26_380 + u16::from(n)),
         id: id(n),
         key: key(n).fingerprint(),
@@ -195,7 +195,7 @@ fn about(master: HostPort) -> MasterStatement {
         replicas: BTreeSet::new(),
         is_master: true,
         hears_itself: true,
-        hears_group: false,
+        hears_cluster: false,
         hears_anybody: false,
         meets_unjoined: false,
         redis_sentinel: BTreeMap::new(),
@@ -204,7 +204,7 @@ fn about(master: HostPort) -> MasterStatement {
 
 /// What number `n` says: lone (gid 0), or a member of that group.
 fn said(n: u8, cluster_id: u64) -> Statement {
-    let group = (cluster_id != 0).then(|| GroupStatement {
+    let group = (cluster_id != 0).then(|| ClusterStatement {
         term: 0,
         last: (0, 0),
         config_index: 9,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::peer::{JoinAnswer, Left, LeftBecause, Statement, Support};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
@@ -202,9 +202,9 @@ pub enum Input {
     /// An address was dialled.
     Dialled(HostPort, Dialled),
     /// A server of this group delivered one of our hellos.
-    Heard(MasterName, GroupHello),
+    Heard(MasterName, ClusterHello),
     /// The same from a foreign server, which does not show that the sender monitors the same data.
-    HeardOnForeign(MasterName, GroupHello),
+    HeardOnForeign(MasterName, ClusterHello),
     /// A server of this group delivered a Redis Sentinel's hello.
     RedisSentinel(MasterName, Hello),
     /// A hello was published on a server of this group.
@@ -333,7 +333,7 @@ pub enum Effect {
     /// Publish a hello on the servers of its group.
     Publish {
         /// The message.
-        hello: GroupHello,
+        hello: ClusterHello,
         /// Use the master if no replica is reachable.
         allow_master: bool,
         /// Use all replicas instead of one in turn.

@@ -286,8 +286,8 @@ impl Gateway {
 
 /// What an entry publishes. Pure.
 fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
-    let other_group = before.state.membership.cluster_id != after.state.membership.cluster_id;
-    if entry.replayed && !entry.changes.is_empty() && !other_group {
+    let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
+    if entry.replayed && !entry.changes.is_empty() && !other_cluster {
         return Vec::new();
     }
     of_entry(&entry.changes, before, after)

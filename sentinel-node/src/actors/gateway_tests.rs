@@ -394,7 +394,7 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
 /// From the settings of a lone node into a group: it is shown once this node is in it, and nothing is said twice.
 #[test]
 fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
-    let (unjoined_me, group_me) = (NodeId(70), NodeId(71));
+    let (unjoined_me, cluster_me) = (NodeId(70), NodeId(71));
     let mut unjoined = Entries::of(State::default());
     let monitor = Command::Monitor {
         master: name(),
@@ -419,12 +419,12 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
     group
         .snapshot()
         .add(&replicas(&[6380, 6381]))
-        .add(&admit(group_me, 1))
+        .add(&admit(cluster_me, 1))
         .add(&replicas(&[6382]));
     let mut entries: Vec<(Option<NodeId>, Applied)> = Vec::new();
     // Known as another one already when the last entries come.
     entries.extend(unjoined.all.drain(1..).map(|entry| (None, entry)));
-    entries.extend(group.all.drain(..).map(|entry| (Some(group_me), entry)));
+    entries.extend(group.all.drain(..).map(|entry| (Some(cluster_me), entry)));
     let settings = Entries::of(State::default()).add(&monitor).state.clone();
     let seen = run_as(settings, unjoined_me, entries, 1);
     let events = events(&seen);
@@ -442,7 +442,7 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
         .collect();
     let expected = [
         Seen::Quorum(2),
-        Seen::Identity(group_me),
+        Seen::Identity(cluster_me),
         Seen::Quorum(4),
         Seen::Quorum(5),
     ];

@@ -29,7 +29,7 @@ fn name(snapshot: &MasterSnapshot) -> model::MemberName {
     model::MemberName {
         name: snapshot.name.to_string(),
         enabled: snapshot.enabled,
-        suspended_for: other_group(snapshot),
+        suspended_for: other_cluster(snapshot),
         paused: is_paused(snapshot),
         redis_sentinels: snapshot.redis_sentinel,
         reason: not_acting(Some(snapshot)),
@@ -56,7 +56,7 @@ fn member(snapshot: &MemberSnapshot) -> model::Member {
 }
 
 /// The group of sentinels that acts on it instead.
-pub(super) fn other_group(snapshot: &MasterSnapshot) -> Option<String> {
+pub(super) fn other_cluster(snapshot: &MasterSnapshot) -> Option<String> {
     snapshot
         .suspended_for
         .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id))

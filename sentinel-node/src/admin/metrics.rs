@@ -235,7 +235,7 @@ fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
     family(
         "suspended",
         "Another sentinel cluster manages the master.",
-        |name| u64::from(super::members::other_group(name).is_some()),
+        |name| u64::from(super::members::other_cluster(name).is_some()),
     );
     family("paused", "An operator has paused the master.", |name| {
         u64::from(super::members::is_paused(name))

@@ -133,7 +133,7 @@ fn summary(
             .as_deref()
             .map(|open| plan::phase(&open.phase).to_owned()),
         enabled: name.is_some_and(|name| name.enabled),
-        suspended_for: name.and_then(members::other_group),
+        suspended_for: name.and_then(members::other_cluster),
         paused: name.is_some_and(members::is_paused),
         not_acting: members::not_acting(name),
         downtimes: downtimes(group, now),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use sentinel_core::membership::{Dialled, Input, PeerConnected, Published};
-use sentinel_proto::hello::{GroupHello, Hello};
+use sentinel_proto::hello::{ClusterHello, Hello};
 use sentinel_proto::peer::{Digest, JoinAnswer, MergeMessage, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::sync::mpsc;
@@ -32,7 +32,7 @@ pub(super) enum Notice {
     /// One of our addresses, from the side of a connection.
     Local(IpAddr),
     /// One of our hellos, with the server that delivered it.
-    Heard(sentinel_proto::MasterName, HostPort, Box<GroupHello>),
+    Heard(sentinel_proto::MasterName, HostPort, Box<ClusterHello>),
     /// A message of a merge, not yet decoded.
     Merge(PublicKey, MergeMessage),
     /// A word of an operator.
@@ -86,7 +86,7 @@ impl Inputs {
         let input = match notice {
             HelloEvent::Heard(heard) => {
                 let (name, payload) = (heard.master.clone(), heard.payload.as_str());
-                if let Ok(hello) = payload.parse::<GroupHello>() {
+                if let Ok(hello) = payload.parse::<ClusterHello>() {
                     let _ = self
                         .queue
                         .try_send(Notice::Heard(name, heard.on.clone(), Box::new(hello)));

@@ -19,7 +19,7 @@ mod statement;
 
 pub use reachability::{REACHABILITY_SINCE, Reachability, Seen, Targets};
 pub use statement::{
-    GroupStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, MasterStatement, Statement,
+    ClusterStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, MasterStatement, Statement,
 };
 
 /// Version spoken by this build; carried in `SENTINEL PEER <version> ...`.

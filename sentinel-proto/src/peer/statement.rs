@@ -60,7 +60,7 @@ pub struct Statement {
     #[serde(deserialize_with = "packed")]
     pub names: BTreeMap<MasterName, MasterStatement>,
     /// About its group; `None` = it is lone, or has not got the group's log yet.
-    pub group: Option<GroupStatement>,
+    pub group: Option<ClusterStatement>,
     /// The keys of everybody whom its file names, and its own; `None` = the file names nobody, or somebody did not answer yet.
     /// Those who all expect the same need not wait for anybody else.
     pub expects: Option<BTreeSet<KeyHash>>,
@@ -95,7 +95,7 @@ pub struct MasterStatement {
     /// Its own hello came back on a server of this name, for a second at least, or complete peer lines stand for that.
     pub hears_itself: bool,
     /// It hears hellos of another cluster that has enabled failover for this master.
-    pub hears_group: bool,
+    pub hears_cluster: bool,
     /// It hears hellos of anybody else about this name.
     pub hears_anybody: bool,
     /// It knows of a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
@@ -106,7 +106,7 @@ pub struct MasterStatement {
 
 /// What a member says about its group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupStatement {
+pub struct ClusterStatement {
     /// Its raft_term.
     pub term: u64,
     /// Term and index of its last log entry; zeros while it knows a raft_leader.

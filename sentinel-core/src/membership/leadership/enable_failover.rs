@@ -198,7 +198,7 @@ impl EnableWaits {
             .filter(|_| listens && awaits_outsider)
             .map(|(cluster_id, _)| cluster_id);
         if is_managed || other.is_some() {
-            Err(Reason::OtherGroup {
+            Err(Reason::OtherCluster {
                 cluster_id: manager.or(other),
             })
         } else if now.ms_since(*disturbed_at) >= QUIET_MS

@@ -100,7 +100,7 @@ impl Reports {
             let report = self.masters.entry(name.clone()).or_default();
             if counts {
                 report.has_outsider |= about.meets_unjoined;
-                report.hears_other_cluster |= about.hears_group;
+                report.hears_other_cluster |= about.hears_cluster;
                 report.redis_sentinel.extend(about.redis_sentinel.clone());
             }
             report.hears_anybody |= is_own && about.hears_anybody;

@@ -117,7 +117,7 @@ fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
                 && statement
                     .names
                     .iter()
-                    .any(|(name, about)| about.hears_group && known.watches(name))
+                    .any(|(name, about)| about.hears_cluster && known.watches(name))
     };
     known
         .hellos

@@ -67,7 +67,7 @@ fn members_speak_of_a_name_at_the_same_time_and_once() {
     spoken_of(&mut node);
     let last = numbered(NAMES - 1);
     for expected in [vec![last.clone()], Vec::new()] {
-        let hello = GroupHello {
+        let hello = ClusterHello {
             master_name: last.clone(),
             ..hello(6, 50)
         };
