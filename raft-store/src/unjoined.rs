@@ -184,7 +184,7 @@ fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
     let known = known.or_else(|| state.members.values().find(|m| m.myid == *myid).cloned());
     state.members = known.into_iter().map(|member| (me, member)).collect();
     state.membership = Arc::new(Membership {
-        watched_by_all: state.membership.watched_by_all.clone(),
+        monitored_by_all: state.membership.monitored_by_all.clone(),
         expected: state.membership.expected.clone(),
         ..Membership::default()
     });

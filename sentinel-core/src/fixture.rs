@@ -69,10 +69,10 @@ pub(crate) fn enabled() -> Arc<Membership> {
 }
 
 /// Of the members, only these watch the group's name.
-pub(crate) fn watched_by(state: &mut State, nodes: &[u64]) {
+pub(crate) fn monitored_by(state: &mut State, nodes: &[u64]) {
     for (node, member) in &mut state.members {
-        member.watches_all = false;
-        member.watches = if nodes.contains(&node.0) {
+        member.monitors_all = false;
+        member.monitors = if nodes.contains(&node.0) {
             Arc::new(BTreeSet::from([name()]))
         } else {
             Arc::default()

@@ -95,7 +95,7 @@ fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {
 fn statement(master: &MasterName, address: &HostPort) -> Statement {
     let key = PublicKey([7; 32]).fingerprint();
     let name = MasterStatement {
-        watched: true,
+        monitored: true,
         enabled: true,
         address: address.clone(),
         config_epoch: 3,
@@ -137,7 +137,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
             why: LeftBecause::HalfMade,
             others: vec![address.clone()],
         }],
-        watches_all: true,
+        monitors_all: true,
         names: [(master.clone(), name)].into(),
         group: Some(group),
         expects: Some([key].into()),

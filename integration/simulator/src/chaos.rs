@@ -292,7 +292,7 @@ impl Node {
         }
         let state = Arc::clone(&memory.raft.state);
         let group = state.groups.values().find(|group| {
-            state.may_act(&group.name) && state.watches(self.storage.disk.raft_id, &group.name)
+            state.may_act(&group.name) && state.monitors(self.storage.disk.raft_id, &group.name)
         });
         let Some(group) = group.filter(|group| group.plan.is_none()) else {
             return;

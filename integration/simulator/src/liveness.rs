@@ -72,7 +72,7 @@ impl World {
         let direct = |a: &Actor, i: usize, j: usize| {
             let (x, y) = (&nodes[i], &nodes[j]);
             let same = x.file.domain == y.file.domain;
-            let reach = |node: &Node| net.reaches_servers(node.slot, a.name) && node.watches(a.name);
+            let reach = |node: &Node| net.reaches_servers(node.slot, a.name) && node.monitors(a.name);
             let runs = |node: &Node| node.paused_until <= now;
             let heard = refused & (1 << a.name) == 0;
             same && heard
@@ -118,7 +118,10 @@ impl World {
     }
 
     pub(crate) fn watchers(&self, name: usize) -> usize {
-        self.nodes.iter().filter(|n| n.is_up() && n.watches(name)).count()
+        self.nodes
+            .iter()
+            .filter(|n| n.is_up() && n.monitors(name))
+            .count()
     }
 
     fn quorum(&self, name: usize) -> usize {
@@ -286,7 +289,7 @@ impl World {
     /// A node that watches a name on which nobody acts, and does not say why.
     fn silent_node(&self, name: usize) -> Option<String> {
         let named = &self.directory.names[name];
-        let silent = self.up().filter(|node| node.watches(name)).find(|node| {
+        let silent = self.up().filter(|node| node.monitors(name)).find(|node| {
             let mut reasons = node.memory.iter().flat_map(|memory| memory.core.reasons());
             !reasons.any(|(of, _)| of.is_none_or(|of| of == named))
         });
@@ -415,7 +418,7 @@ impl World {
     fn is_unheard(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
         self.is_left_of(cluster_id, voters, other, |node, state| {
             let named = |name: usize| &self.directory.names[name];
-            let both = |name: &usize| node.watches(*name) && state.watches(other, named(*name));
+            let both = |name: &usize| node.monitors(*name) && state.monitors(other, named(*name));
             let mut common = (0..self.schedule.names).filter(both);
             common.all(|name| self.schedule.refused & (1 << name) != 0)
         })
@@ -451,7 +454,7 @@ impl World {
             return None;
         }
         let silent = self.up().find(|node| {
-            let mut names = (0..NAMES).filter(|n| node.watches(*n));
+            let mut names = (0..NAMES).filter(|n| node.monitors(*n));
             let acted_by_own = names.any(|name| {
                 let named = &self.directory.names[name];
                 node.memory.as_ref().is_some_and(|m| m.raft.state.may_act(named))

@@ -215,7 +215,7 @@ impl Node {
         MonoTime(self.offset + now * self.rate / 1_000)
     }
 
-    pub(crate) fn watches(&self, name: usize) -> bool {
+    pub(crate) fn monitors(&self, name: usize) -> bool {
         self.file.watch & (1 << name) != 0
     }
 
@@ -272,7 +272,7 @@ impl Node {
             ),
             key: disk.key,
             myid: disk.myid.clone(),
-            watches: Arc::new(names(&cx.directory.names, self.file.watch)),
+            monitors: Arc::new(names(&cx.directory.names, self.file.watch)),
             // No file of a history changes its quorum at run time.
             enough: names(&cx.directory.names, self.file.watch),
             peers: self

@@ -260,7 +260,7 @@ impl Schedule {
         let overlap = self.names == 2 && count >= 3 && rng.chance(6_600);
         let ids: Vec<u64> = (0..count).map(|_| rng.next() >> 20).collect();
         let watch: Vec<Bits> = (0..count)
-            .map(|i| watched_by(i, count, self.names, overlap))
+            .map(|i| monitored_by(i, count, self.names, overlap))
             .collect();
         let odd_files = rng.chance(3_000);
         let odd_one = rng.chance(400).then(|| rng.index(count));
@@ -514,7 +514,7 @@ fn bits(rng: &mut Rng, each: u32) -> Bits {
 }
 
 /// With two names: the first two thirds watch the first, the last two thirds the second.
-fn watched_by(i: usize, count: usize, names: usize, overlap: bool) -> Bits {
+fn monitored_by(i: usize, count: usize, names: usize, overlap: bool) -> Bits {
     match (names, overlap) {
         (1, _) => 1,
         (_, false) => 0b11,

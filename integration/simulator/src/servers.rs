@@ -52,8 +52,8 @@ impl Directory {
     /// The settings that a file makes.
     pub(crate) fn settings(&self, file: &File, own_place: usize, odown_quorum: [u32; NAMES]) -> State {
         let mut state = State::default();
-        let watched: Vec<usize> = (0..NAMES).filter(|n| file.watch & (1 << n) != 0).collect();
-        for n in watched.iter().copied() {
+        let monitored: Vec<usize> = (0..NAMES).filter(|n| file.watch & (1 << n) != 0).collect();
+        for n in monitored.iter().copied() {
             let (server, config_epoch) = file.master[n];
             let others = (0..SERVERS).filter(|other| *other != server && file.replicas);
             let command = Command::Import {
@@ -68,7 +68,7 @@ impl Directory {
             apply(&mut state, 0, &command);
         }
         let membership = Arc::make_mut(&mut state.membership);
-        for n in watched {
+        for n in monitored {
             let peers = file.peers.iter().filter(|slot| **slot != own_place);
             Arc::make_mut(&mut membership.expected).extend(peers.map(|slot| Expected {
                 master: self.names[n].clone(),

@@ -311,7 +311,7 @@ impl World {
         let Some(n) = self.directory.name_index(&enables.master) else {
             return Ok(());
         };
-        let watching = self.nodes.iter().filter(|node| node.is_up() && node.watches(n));
+        let watching = self.nodes.iter().filter(|node| node.is_up() && node.monitors(n));
         enables.check(watching.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
     }
 
@@ -498,7 +498,7 @@ impl World {
         let listens = |node: &&Node| {
             let named = &self.directory.names[name];
             let on =
-                |memory: &super::node::Memory| memory.servers_at <= self.now && memory.core.watches(named);
+                |memory: &super::node::Memory| memory.servers_at <= self.now && memory.core.monitors(named);
             node.memory.as_deref().is_some_and(on) && self.net.reaches_servers(node.slot, name)
         };
         self.nodes

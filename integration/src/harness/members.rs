@@ -50,7 +50,7 @@ pub struct MemberSeen {
     /// It is connected.
     pub healthy: bool,
     /// Names that it watches.
-    pub watches: BTreeSet<String>,
+    pub monitors: BTreeSet<String>,
 }
 
 impl Members {
@@ -152,7 +152,7 @@ impl MemberSeen {
             is_self: fields.yes("self")?,
             leads: fields.yes("raft-leader")?,
             healthy: fields.yes("healthy")?,
-            watches: fields.list("watches")?,
+            monitors: fields.list("watches")?,
         })
     }
 }

@@ -205,24 +205,24 @@ fn judge_loss(
     tally: &mut Tally,
 ) -> Result<()> {
     ensure!(waits != Waits::BeforeStarting, "asking first did not save it");
-    let (mut is_wiped, mut was_watched) = (false, false);
+    let (mut is_wiped, mut was_monitored) = (false, false);
     for (port, had) in better {
         match fate(cluster, port, had)? {
             Fate::CopiedByCommand => anyhow::bail!("{port} lost its data by an order"),
             Fate::Kept => ensure!(waits == Waits::Briefly, "{port} was not waited for"),
             Fate::CopiedUnasked => {
                 is_wiped = true;
-                was_watched |= starts.were_watched([port, old]);
+                was_monitored |= starts.were_monitored([port, old]);
             }
         }
     }
     ensure!(
-        !(was_watched && waits == Waits::Parked),
+        !(was_monitored && waits == Waits::Parked),
         "parking did not save it"
     );
     tally.taken_with_less += usize::from(!is_wiped);
     tally.wiped_by_the_returning_master += usize::from(is_wiped);
-    tally.of_these_in_sight_of_a_majority += usize::from(was_watched);
+    tally.of_these_in_sight_of_a_majority += usize::from(was_monitored);
     Ok(())
 }
 
@@ -381,7 +381,7 @@ struct Starts {
 
 impl Starts {
     /// A majority of the sentinels was there for long enough before these servers met.
-    fn were_watched(&self, pair: [u16; 2]) -> bool {
+    fn were_monitored(&self, pair: [u16; 2]) -> bool {
         let of_pair = self.servers.iter().filter(|(_, port)| pair.contains(port));
         let met = of_pair.map(|(at, _)| *at).max().unwrap_or(0);
         met > self.majority + SETTLING_MS

@@ -167,7 +167,7 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
 /// With a `boast` it claims to lead the group with a membership newer than all.
 fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
     let name = MasterStatement {
-        watched: true,
+        monitored: true,
         enabled: true,
         address: HostPort::new("127.0.0.1", target.replicas[0]),
         config_epoch: 1 << 40,
@@ -187,7 +187,7 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         cluster_id,
         rank: 1,
         left: Vec::new(),
-        watches_all: true,
+        monitors_all: true,
         names: [(MasterName::new(NAME)?, name)].into(),
         group: boast.then(|| ClusterStatement {
             term: 1 << 40,

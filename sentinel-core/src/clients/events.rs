@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use crate::commit::disabled::BY_OPERATOR;
 use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
-use crate::observe::delegation::{counts, watchers_differ, watches_here};
+use crate::observe::delegation::{counts, monitors_here, watchers_differ};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};
 
@@ -46,15 +46,15 @@ pub struct Seen<'a> {
 }
 
 impl<'a> Seen<'a> {
-    fn watches(self, master: &MasterName) -> bool {
-        watches_here(self.state, self.me, master)
+    fn monitors(self, master: &MasterName) -> bool {
+        monitors_here(self.state, self.me, master)
     }
 
     /// The others that watch a name.
     fn sentinels(self, master: &'a MasterName) -> impl Iterator<Item = &'a Member> {
         let Self { state, me } = self;
         let others = state.members.iter().filter(move |(node, _)| **node != me);
-        let watch = others.filter(move |(node, _)| state.watches(**node, master));
+        let watch = others.filter(move |(node, _)| state.monitors(**node, master));
         watch.map(|(_, member)| member)
     }
 }
@@ -93,24 +93,24 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
         | Change::FailoverLeaderChanged { .. }
         | Change::Switched { .. }
         | Change::PlanClosed { .. } => of_plan(change, before, seen),
-        Change::Monitored(group) => about_watched(seen, &group.name, |_| monitored(group, seen)),
+        Change::Monitored(group) => about_monitored(seen, &group.name, |_| monitored(group, seen)),
         Change::Removed(group) => {
-            let watched = Seen { state: before, me }.watches(&group.name);
+            let monitored = Seen { state: before, me }.monitors(&group.name);
             let event = || Event::about(EventName::MonitorEnd, &master_of(group));
-            watched.then(event).into_iter().collect()
+            monitored.then(event).into_iter().collect()
         }
-        Change::OptionSet(master, option) => about_watched(seen, master, |group| {
+        Change::OptionSet(master, option) => about_monitored(seen, master, |group| {
             let text = option.event_text();
             let (name, value) = text.split_once(' ').unwrap_or((&text, ""));
             vec![Event::set(&master_of(group), name, &[value])]
         }),
-        Change::Reset(master) => about_watched(seen, master, |group| {
+        Change::Reset(master) => about_monitored(seen, master, |group| {
             vec![Event::about(EventName::ResetMaster, &master_of(group))]
         }),
         Change::LossAccepted(_) | Change::Parked(_) | Change::Released(_) | Change::Downtime(..) => {
             servers::of_servers(change, seen)
         }
-        Change::ReplicaAdded(master, replica) => about_watched(seen, master, |group| {
+        Change::ReplicaAdded(master, replica) => about_monitored(seen, master, |group| {
             vec![Event::about(EventName::Slave, &replica_of(group, replica))]
         }),
         // Epochs rise only with a plan, whose events begin with the new epoch.
@@ -125,16 +125,16 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
         Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, seen),
         Change::MemberMoved(node, member, _) => member_moved(*node, member, seen),
         Change::MemberGone(node, member) => about_sentinel(EventName::SentinelEnd, *node, member, before),
-        Change::FailoverEnabled(master) => about_watched(seen, master, |_| {
+        Change::FailoverEnabled(master) => about_monitored(seen, master, |_| {
             vec![Event::enabled(master, seen.state.membership.cluster_id)]
         }),
         Change::Suspended(master, BY_OPERATOR) => {
-            about_watched(seen, master, |_| vec![Event::paused(master, true)])
+            about_monitored(seen, master, |_| vec![Event::paused(master, true)])
         }
         Change::Suspended(master, other) => {
-            about_watched(seen, master, |_| vec![Event::suspended(master, *other, true)])
+            about_monitored(seen, master, |_| vec![Event::suspended(master, *other, true)])
         }
-        Change::Resumed(master) => about_watched(seen, master, |_| {
+        Change::Resumed(master) => about_monitored(seen, master, |_| {
             let other = before.state.membership.suspended.get(master).copied();
             match other {
                 Some(BY_OPERATOR) => vec![Event::paused(master, false)],
@@ -150,8 +150,8 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
 fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
     let Seen { state: after, me } = seen;
     match change {
-        Change::PlanOpened(master) => about_watched(seen, master, |group| plan_opened(group, after, me)),
-        Change::ReplicaChosen(master, replica) => about_watched(seen, master, |group| {
+        Change::PlanOpened(master) => about_monitored(seen, master, |group| plan_opened(group, after, me)),
+        Change::ReplicaChosen(master, replica) => about_monitored(seen, master, |group| {
             if group
                 .plan
                 .as_deref()
@@ -165,7 +165,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
                 Event::about(EventName::FailoverStateSendSlaveofNoone, &replica),
             ]
         }),
-        Change::FailoverLeaderChanged { master, to, .. } => about_watched(seen, master, |group| {
+        Change::FailoverLeaderChanged { master, to, .. } => about_monitored(seen, master, |group| {
             failover_leader_changed(group, *to, after, me)
         }),
         Change::Switched {
@@ -175,7 +175,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
             failover_leader,
             ..
         } => about_group(after, master, |group| {
-            let mut events = match seen.watches(master) {
+            let mut events = match seen.monitors(master) {
                 true => before_switch(group, (from, to), *failover_leader, before, me),
                 false => Vec::new(),
             };
@@ -218,16 +218,16 @@ pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let some_are_gone = before.state.groups.len().saturating_add(new) > after.state.groups.len();
     // Most entries change nothing that is told, and there may be hundreds of groups.
     let mut events = match all || some_are_gone {
-        true => no_longer_watched(before, after),
+        true => no_longer_monitored(before, after),
         false => Vec::new(),
     };
     for group in changed {
         let name = &group.name;
         match before.state.groups.get(name) {
-            Some(known) if before.watches(name) && after.watches(name) => {
+            Some(known) if before.monitors(name) && after.monitors(name) => {
                 events.extend(difference(known, group, before, after));
             }
-            _ if after.watches(name) => events.extend(with_replicas(group, after)),
+            _ if after.monitors(name) => events.extend(with_replicas(group, after)),
             Some(known) if known.address != group.address => {
                 events.extend(moved(group, &known.address, &group.address));
             }
@@ -240,23 +240,23 @@ pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
 /// The names that this node watches from now on, and no longer, of those that the group had before and has now.
 fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let both = |name: &MasterName| before.state.groups.contains_key(name);
-    let mut events = no_longer_watched(before, after);
+    let mut events = no_longer_monitored(before, after);
     events.retain(|event| {
         let master = event.master.as_ref();
         master.is_some_and(|name| after.state.groups.contains_key(name))
     });
     for (name, group) in after.state.groups.iter() {
-        if both(name) && !before.watches(name) && after.watches(name) {
+        if both(name) && !before.monitors(name) && after.monitors(name) {
             events.extend(with_replicas(group, after));
         }
     }
     events
 }
 
-fn no_longer_watched(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+fn no_longer_monitored(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let groups = before.state.groups.values();
     groups
-        .filter(|group| before.watches(&group.name) && !after.watches(&group.name))
+        .filter(|group| before.monitors(&group.name) && !after.monitors(&group.name))
         .map(|group| Event::about(EventName::MonitorEnd, &master_of(group)))
         .collect()
 }
@@ -294,7 +294,7 @@ pub fn startup_events(seen: Seen<'_>) -> Vec<Event> {
         .state
         .groups
         .values()
-        .filter(|group| seen.watches(&group.name));
+        .filter(|group| seen.monitors(&group.name));
     groups
         .map(|group| Event::monitor(&master_of(group), group.options.odown_quorum))
         .collect()
@@ -324,12 +324,12 @@ fn about_group(state: &State, master: &MasterName, build: impl FnOnce(&Group) ->
 }
 
 /// The same, of a name that this node watches.
-fn about_watched(
+fn about_monitored(
     seen: Seen<'_>,
     master: &MasterName,
     build: impl FnOnce(&Group) -> Vec<Event>,
 ) -> Vec<Event> {
-    match seen.watches(master) {
+    match seen.monitors(master) {
         true => about_group(seen.state, master, build),
         false => Vec::new(),
     }
@@ -352,14 +352,14 @@ fn about_sentinel(name: EventName, node: NodeId, member: &Member, seen: Seen<'_>
     let Seen { state, me } = seen;
     let groups = state.groups.values();
     groups
-        .filter(|group| node != me && seen.watches(&group.name) && counts(state, me, node, &group.name))
+        .filter(|group| node != me && seen.monitors(&group.name) && counts(state, me, node, &group.name))
         .map(|group| Event::about(name, &sentinel_of(group, member)))
         .collect()
 }
 
 fn member_moved(node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
     let Seen { state, me } = seen;
-    let both = |group: &&Arc<Group>| seen.watches(&group.name) && counts(state, me, node, &group.name);
+    let both = |group: &&Arc<Group>| seen.monitors(&group.name) && counts(state, me, node, &group.name);
     let mut groups = state.groups.values().filter(both);
     let Some(first) = groups.next().filter(|_| node != me) else {
         return Vec::new();

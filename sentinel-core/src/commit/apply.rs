@@ -160,7 +160,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     if !state.may_act(master) {
         return Err(Rejection::NotEnabled);
     }
-    if !state.watches(*failover_leader, master) {
+    if !state.monitors(*failover_leader, master) {
         return Err(Rejection::NotAMember(*failover_leader));
     }
     // Epochs are one counter for all groups; gaps are harmless, so proposals for several groups may be on their way at once.
@@ -349,7 +349,7 @@ fn reassign(
     failover_leader: NodeId,
     at: WallTime,
 ) -> Applied {
-    if !state.watches(failover_leader, master) {
+    if !state.monitors(failover_leader, master) {
         return Err(Rejection::NotAMember(failover_leader));
     }
     let group = group_mut(state, master)?;

@@ -155,8 +155,8 @@ fn watch_by_all(state: &mut State, master: &MasterName) -> Result<Vec<Change>, R
     if !state.groups.contains_key(master) {
         return Err(Rejection::NoSuchMaster);
     }
-    if !state.membership.watched_by_all.contains(master) {
-        of(state).watched_by_all.insert(master.clone());
+    if !state.membership.monitored_by_all.contains(master) {
+        of(state).monitored_by_all.insert(master.clone());
     }
     Ok(Vec::new())
 }

@@ -22,7 +22,7 @@ pub fn bootstrapped(settings: &State, cluster_id: u64, node: NodeId, member: &Me
     state.membership = Arc::new(Membership {
         cluster_id,
         expected: unjoined.expected.clone(),
-        watched_by_all: unjoined.watched_by_all.clone(),
+        monitored_by_all: unjoined.monitored_by_all.clone(),
         ..Membership::default()
     });
     admit(&mut state, node, member);
@@ -77,7 +77,7 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
     for group in left.groups.values() {
         if let Some(own) = settings.groups.get_mut(&group.name) {
             Arc::make_mut(own).options = group.options.clone();
-        } else if left.membership.watched_by_all.contains(&group.name) {
+        } else if left.membership.monitored_by_all.contains(&group.name) {
             settings.groups.insert(
                 group.name.clone(),
                 Arc::new(super::Group {
@@ -86,7 +86,7 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
                 }),
             );
             Arc::make_mut(&mut settings.membership)
-                .watched_by_all
+                .monitored_by_all
                 .insert(group.name.clone());
         }
     }
@@ -131,7 +131,7 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
         !membership.cluster_id,
     );
     settings.current_epoch = left.current_epoch;
-    Arc::make_mut(&mut settings.membership).watched_by_all = membership.watched_by_all.clone();
+    Arc::make_mut(&mut settings.membership).monitored_by_all = membership.monitored_by_all.clone();
     let mut included: BTreeMap<u64, u64> = membership
         .predecessors
         .iter()

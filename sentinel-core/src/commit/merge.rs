@@ -74,7 +74,7 @@ pub struct Adopted {
     /// The options, for a master that is new here.
     pub options: GroupOptions,
     /// It was added with `SENTINEL MONITOR`.
-    pub is_watched_by_all: bool,
+    pub is_monitored_by_all: bool,
 }
 
 /// See [`super::apply`].
@@ -159,7 +159,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
     }
     if let Some(adopted) = &merged.adopted {
         group_mut(state, master)?.lineage = Arc::new(adopted.lineage.clone());
-        if adopted.is_watched_by_all {
+        if adopted.is_monitored_by_all {
             apply_command(
                 state,
                 index,

@@ -75,7 +75,7 @@ pub struct Membership {
     /// Groups that this one was made anew from, oldest first.
     pub predecessors: Vec<u64>,
     /// Names added by `SENTINEL MONITOR`: every member watches them.
-    pub watched_by_all: MasterSet,
+    pub monitored_by_all: MasterSet,
     /// Keys of members that an operator removed, oldest first, at most [`REMOVED_KEPT`].
     pub removed: VecDeque<PublicKey>,
     /// Every set of voters that ever was in force, each once, in order of appearance; in a joint configuration both sets
@@ -185,18 +185,18 @@ impl State {
 
     /// Whether a member watches a name: probes its servers, and is counted for it.
     #[must_use]
-    pub fn watches(&self, node: NodeId, master: &MasterName) -> bool {
+    pub fn monitors(&self, node: NodeId, master: &MasterName) -> bool {
         self.members.get(&node).is_some_and(|member| {
-            member.watches_all
-                || member.watches.contains(master)
-                || self.membership.watched_by_all.contains(master)
+            member.monitors_all
+                || member.monitors.contains(master)
+                || self.membership.monitored_by_all.contains(master)
         })
     }
 
     /// Members that watch a name.
     pub fn watchers<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = NodeId> + 'a {
         let members = self.members.keys().copied();
-        members.filter(|node| self.watches(*node, master))
+        members.filter(|node| self.monitors(*node, master))
     }
 }
 
@@ -210,9 +210,9 @@ pub struct Member {
     /// What it proves on every connection.
     pub key: PublicKey,
     /// Names in its file. Shared: each entry of the log begins with a copy of the state.
-    pub watches: Arc<BTreeSet<MasterName>>,
+    pub monitors: Arc<BTreeSet<MasterName>>,
     /// Its file has `sentinel peer` lines: it watches all names of the group.
-    pub watches_all: bool,
+    pub monitors_all: bool,
 }
 
 impl Member {
@@ -223,8 +223,8 @@ impl Member {
             myid,
             address,
             key: PublicKey::default(),
-            watches: Arc::default(),
-            watches_all: true,
+            monitors: Arc::default(),
+            monitors_all: true,
         }
     }
 }

@@ -31,17 +31,17 @@ pub(super) struct Announcer {
 impl Announcer {
     /// Publishes the hellos that are due.
     pub(super) fn tick(&mut self, known: &Knowledge, now: MonoTime, effects: &mut Vec<Effect>) {
-        let watched = known.watched();
+        let monitored = known.monitored();
         match round_ms(known) > HELLO_MS {
-            true => self.take_turns(known, &watched, now, effects),
+            true => self.take_turns(known, &monitored, now, effects),
             false => effects.extend(
-                watched
+                monitored
                     .iter()
                     .filter_map(|name| self.publish(known, name, false, now)),
             ),
         }
-        self.sent_at.retain(|name, _| watched.contains(name));
-        self.answered_at.retain(|name, _| watched.contains(name));
+        self.sent_at.retain(|name, _| monitored.contains(name));
+        self.answered_at.retain(|name, _| monitored.contains(name));
         self.announce_switches(known, now, effects);
     }
 
@@ -87,7 +87,7 @@ impl Announcer {
             0 => known.peers.find(hello.key).is_none(),
             cluster_id => cluster_id != hello.cluster_id,
         };
-        if !known.watches(name) {
+        if !known.monitors(name) {
             return None;
         }
         if is_stranger {
@@ -111,15 +111,15 @@ impl Announcer {
     fn take_turns(
         &mut self,
         known: &Knowledge,
-        watched: &BTreeSet<MasterName>,
+        monitored: &BTreeSet<MasterName>,
         now: MonoTime,
         effects: &mut Vec<Effect>,
     ) {
         let turn = self.turn.clone();
         let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
-        let names = u64::try_from(watched.len()).unwrap_or(u64::MAX);
+        let names = u64::try_from(monitored.len()).unwrap_or(u64::MAX);
         // Ticks are further apart once failover is enabled for all masters.
-        let longest_ms = match known.raft.state.membership.enabled.len() >= watched.len() {
+        let longest_ms = match known.raft.state.membership.enabled.len() >= monitored.len() {
             true => HELLO_WHEN_ENABLED_MS / 2,
             false => HELLO_MS,
         };
@@ -129,8 +129,8 @@ impl Announcer {
         let limit =
             usize::try_from(share.unwrap_or(0)).map_or(usize::MAX, |n| n.saturating_add(effects.len()));
         let had_turn = |name: &&MasterName| turn.as_ref().is_some_and(|(last, _)| *name <= last);
-        let next = watched.iter().skip_while(had_turn);
-        for name in next.chain(watched.iter().take_while(had_turn)) {
+        let next = monitored.iter().skip_while(had_turn);
+        for name in next.chain(monitored.iter().take_while(had_turn)) {
             if effects.len() >= limit {
                 break;
             }
@@ -180,7 +180,7 @@ impl Announcer {
 
 /// The time in which every master gets one hello during discovery.
 pub(super) fn round_ms(known: &Knowledge) -> u64 {
-    let names = known.raft.state.groups.len().max(known.local.watches.len());
+    let names = known.raft.state.groups.len().max(known.local.monitors.len());
     u64::try_from(names)
         .unwrap_or(u64::MAX)
         .saturating_mul(MS_PER_MASTER)

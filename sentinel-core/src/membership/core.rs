@@ -176,7 +176,7 @@ impl MembershipCore {
             Input::Heard(name, hello) if hello.master_name == name => {
                 effects.extend(self.record_hello(&hello, true, now))
             }
-            Input::RedisSentinel(name, hello) if known.watches(&name) => {
+            Input::RedisSentinel(name, hello) if known.monitors(&name) => {
                 if !is_leaving {
                     follow::redis_sentinel(known, &name, &hello, out);
                 }
@@ -309,8 +309,8 @@ impl MembershipCore {
 
     /// Whether this node monitors a master.
     #[must_use]
-    pub fn watches(&self, name: &MasterName) -> bool {
-        self.known.watches(name)
+    pub fn monitors(&self, name: &MasterName) -> bool {
+        self.known.monitors(name)
     }
 
     /// This node's current statement.

@@ -25,7 +25,7 @@ pub(super) fn unjoined(known: &Knowledge, out: &mut Output<'_>) {
         out.reasons.insert(None, reason);
     }
     let patience_ms = round_ms(known).saturating_mul(NO_SERVER_ROUNDS);
-    for name in known.watched() {
+    for name in known.monitored() {
         let is_deaf = !known.hellos.echoed_within(&name, patience_ms, now)
             && now.ms_since(known.started) >= patience_ms;
         if let Some(reason) = hello_refused(known, &name).or(is_deaf.then_some(Reason::NoServer)) {
@@ -41,7 +41,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
     }
     // R10 needs hellos.
     if known.raft.config.voters().len() == 2 && known.leaderless_ms(now) >= NO_LEADER_MS {
-        for name in known.watched() {
+        for name in known.monitored() {
             out.reasons
                 .extend(hello_refused(known, &name).map(|reason| (Some(name), reason)));
         }

@@ -104,7 +104,7 @@ fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
         .collect();
     let by_all = settings
         .membership
-        .watched_by_all
+        .monitored_by_all
         .iter()
         .filter(|master| settings.groups.contains_key(master));
     commands.extend(by_all.map(|master| Command::WatchByAll {

@@ -178,7 +178,7 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
 /// Whether a peer's cluster has enabled failover for servers that this node monitors.
 pub(super) fn manages_our_servers(known: &Knowledge, statement: &Statement) -> bool {
     let mut names = statement.names.iter();
-    names.any(|(name, about)| about.enabled && known.watches(name) && known.shares_servers(name, statement))
+    names.any(|(name, about)| about.enabled && known.monitors(name) && known.shares_servers(name, statement))
 }
 
 fn leads(statement: &Statement) -> bool {

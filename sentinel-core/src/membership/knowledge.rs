@@ -146,8 +146,8 @@ impl Knowledge {
             myid: self.local.myid.clone(),
             address: self.address.clone(),
             key: self.local.key,
-            watches: Arc::clone(&self.local.watches),
-            watches_all: !self.local.peers.is_empty(),
+            monitors: Arc::clone(&self.local.monitors),
+            monitors_all: !self.local.peers.is_empty(),
         }
     }
 
@@ -156,23 +156,23 @@ impl Knowledge {
     }
 
     /// Whether this node monitors a master.
-    pub(super) fn watches(&self, name: &MasterName) -> bool {
+    pub(super) fn monitors(&self, name: &MasterName) -> bool {
         let state = &self.raft.state;
         if !self.raft.has_log {
             return self.local.settings.groups.contains_key(name);
         }
-        self.local.watches.contains(name)
+        self.local.monitors.contains(name)
             || state.groups.contains_key(name)
-                && (!self.local.peers.is_empty() || state.membership.watched_by_all.contains(name))
+                && (!self.local.peers.is_empty() || state.membership.monitored_by_all.contains(name))
     }
 
     /// The masters that this node monitors.
-    pub(super) fn watched(&self) -> BTreeSet<MasterName> {
+    pub(super) fn monitored(&self) -> BTreeSet<MasterName> {
         if !self.raft.has_log {
             return self.local.settings.groups.keys().cloned().collect();
         }
-        let known = self.raft.state.groups.keys().filter(|name| self.watches(name));
-        known.chain(&*self.local.watches).cloned().collect()
+        let known = self.raft.state.groups.keys().filter(|name| self.monitors(name));
+        known.chain(&*self.local.monitors).cloned().collect()
     }
 
     pub(super) fn is_enabled(&self, name: &MasterName) -> bool {

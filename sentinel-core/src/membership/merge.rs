@@ -184,7 +184,7 @@ impl Sides<'_> {
                 ..Lineage::clone(&other.lineage)
             },
             options: other.options.clone(),
-            is_watched_by_all: self.theirs.membership.watched_by_all.contains(&other.name),
+            is_monitored_by_all: self.theirs.membership.monitored_by_all.contains(&other.name),
         }
     }
 

@@ -31,7 +31,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
         peer.statement
             .names
             .get(name)
-            .is_some_and(|about| about.watched && about.enabled != known.is_enabled(name))
+            .is_some_and(|about| about.monitored && about.enabled != known.is_enabled(name))
             && peer
                 .statement
                 .group
@@ -54,7 +54,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
 /// A majority of the master's own sentinels is no majority of the cluster.
 fn dependent(known: &Knowledge, name: &MasterName) -> Option<Finding> {
     let (state, voters) = (&known.raft.state, &known.raft.config.new);
-    let own = voters.iter().filter(|node| state.watches(**node, name)).count();
+    let own = voters.iter().filter(|node| state.monitors(**node, name)).count();
     (known.is_enabled(name) && own > 0 && own / 2 < voters.len() / 2).then(|| {
         Finding::new(
             "dependent-sentinels",

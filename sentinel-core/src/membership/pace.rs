@@ -161,7 +161,7 @@ pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
         cluster_id,
         rank,
         left,
-        watches_all,
+        monitors_all,
         names,
         group,
         expects,
@@ -170,7 +170,7 @@ pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
     } = new;
     (version, myid, raft_id, cluster_id) != (&old.version, &old.myid, &old.raft_id, &old.cluster_id)
         || (rank, left, group) != (&old.rank, &old.left, &old.group)
-        || (watches_all, expects, lines_applied) != (&old.watches_all, &old.expects, &old.lines_applied)
+        || (monitors_all, expects, lines_applied) != (&old.monitors_all, &old.expects, &old.lines_applied)
         || !names.keys().eq(old.names.keys())
         || !vouches.keys().eq(old.vouches.keys())
 }

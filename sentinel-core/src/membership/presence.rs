@@ -94,11 +94,11 @@ impl Knowledge {
 
     /// Silence is evidence only if this node receives its own hellos wherever the servers allow them.
     fn receives_hellos(&self, now: MonoTime) -> bool {
-        let watched = self.watched();
+        let monitored = self.monitored();
         let echoes =
             |name| self.hellos.echoed_within(name, 3 * HELLO_MS, now) || self.hears_itself(name, now);
-        watched.iter().any(echoes)
-            && watched
+        monitored.iter().any(echoes)
+            && monitored
                 .iter()
                 .all(|name| echoes(name) || self.hellos.refusal(name).is_some())
     }
@@ -107,9 +107,9 @@ impl Knowledge {
     /// who is at an address now, but not where a member has moved.
     pub(super) fn would_hear(&self, node: NodeId, now: MonoTime) -> bool {
         let mut shared = self
-            .watched()
+            .monitored()
             .into_iter()
-            .filter(|name| self.raft.state.watches(node, name));
+            .filter(|name| self.raft.state.monitors(node, name));
         shared.any(|name| match self.mutants.has(Mutant::RebuildDeaf) {
             true => self.hears_itself(&name, now) || self.hellos.echoed_within(&name, 3 * HELLO_MS, now),
             false => self.hellos.echoed_for(&name, GONE_MS, now),

@@ -54,7 +54,7 @@ pub struct MemberSnapshot {
     /// It is the Raft leader.
     pub leads: bool,
     /// The masters that it monitors.
-    pub watches: Arc<BTreeSet<MasterName>>,
+    pub monitors: Arc<BTreeSet<MasterName>>,
     /// It is connected, or this node itself, and its disk works.
     pub healthy: bool,
     /// Milliseconds since it was last heard, if it was since this node started.
@@ -123,18 +123,18 @@ pub(super) fn cluster(
 ) -> ClusterSnapshot {
     let raft = &known.raft;
     let mut members: Vec<MemberSnapshot> = match raft.cluster_id {
-        0 => vec![this_node(known, Role::Unjoined, Arc::new(known.watched()))],
+        0 => vec![this_node(known, Role::Unjoined, Arc::new(known.monitored()))],
         _ => raft
             .config
             .members()
             .into_iter()
-            .filter_map(|node| member(known, node, watched_by(known, node), now))
+            .filter_map(|node| member(known, node, monitored_by(known, node), now))
             .collect(),
     };
     members.extend(expected(known));
     members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberSnapshot {
         myid: Some(peer.statement.myid.clone()),
-        watches: Arc::new(peer.statement.names.keys().cloned().collect()),
+        monitors: Arc::new(peer.statement.names.keys().cloned().collect()),
         healthy: true,
         last_contact_ms: Some(0),
         stable_ms: Some(now.ms_since(peer.since)),
@@ -161,7 +161,7 @@ pub(super) fn refreshed(known: &Knowledge, before: &ClusterSnapshot, now: MonoTi
     let refresh = |old: &MemberSnapshot| {
         let new = old
             .node
-            .and_then(|node| member(known, node, Arc::clone(&old.watches), now));
+            .and_then(|node| member(known, node, Arc::clone(&old.monitors), now));
         new.unwrap_or_else(|| old.clone())
     };
     ClusterSnapshot {
@@ -187,7 +187,7 @@ pub(super) fn newcomers(
             && !is_member(&statement.myid)
             && known.is_trusted(key, peer, now)
         {
-            for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
+            for (name, _) in statement.names.iter().filter(|(_, about)| about.monitored) {
                 newcomers
                     .entry(name.clone())
                     .or_default()
@@ -198,14 +198,14 @@ pub(super) fn newcomers(
     newcomers
 }
 
-fn watched_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
+fn monitored_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
     let state = &known.raft.state;
     Arc::new(match node == known.raft.raft_id {
-        true => known.watched(),
+        true => known.monitored(),
         false => state
             .groups
             .keys()
-            .filter(|name| state.watches(node, name))
+            .filter(|name| state.monitors(node, name))
             .cloned()
             .collect(),
     })
@@ -220,7 +220,7 @@ fn unseen(address: &HostPort, role: Role) -> MemberSnapshot {
         role,
         is_self: false,
         leads: false,
-        watches: Arc::default(),
+        monitors: Arc::default(),
         healthy: false,
         last_contact_ms: None,
         last_index: None,
@@ -230,14 +230,14 @@ fn unseen(address: &HostPort, role: Role) -> MemberSnapshot {
     }
 }
 
-fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) -> MemberSnapshot {
+fn this_node(known: &Knowledge, role: Role, monitors: Arc<BTreeSet<MasterName>>) -> MemberSnapshot {
     let (raft, measured) = (&known.raft, known.measured_of(known.raft.raft_id));
     MemberSnapshot {
         node: Some(raft.raft_id),
         myid: Some(known.local.myid.clone()),
         is_self: true,
         leads: raft.leads,
-        watches,
+        monitors,
         healthy: known.copy_at.is_none() && known.store_error.is_none() && !measured.is_stalled(),
         measured,
         last_contact_ms: Some(0),
@@ -250,7 +250,7 @@ fn this_node(known: &Knowledge, role: Role, watches: Arc<BTreeSet<MasterName>>) 
 fn member(
     known: &Knowledge,
     node: NodeId,
-    watches: Arc<BTreeSet<MasterName>>,
+    monitors: Arc<BTreeSet<MasterName>>,
     now: MonoTime,
 ) -> Option<MemberSnapshot> {
     let raft = &known.raft;
@@ -260,7 +260,7 @@ fn member(
         Role::Learner
     };
     if node == raft.raft_id {
-        return Some(this_node(known, role, watches));
+        return Some(this_node(known, role, monitors));
     }
     let (member, measured) = (raft.state.members.get(&node)?, known.measured_of(node));
     let peer = known.peers.get(&member.key);
@@ -270,7 +270,7 @@ fn member(
         node: Some(node),
         myid: Some(member.myid.clone()),
         leads: raft.raft_leader == Some(node),
-        watches,
+        monitors,
         healthy: fellow.is_some() && !measured.is_stalled(),
         measured,
         last_contact_ms: known
@@ -299,11 +299,11 @@ fn expected(known: &Knowledge) -> Vec<MemberSnapshot> {
             .find(|row| row.address == expected.address && row.myid == expected.myid)
         {
             Some(row) => {
-                Arc::make_mut(&mut row.watches).insert(expected.master.clone());
+                Arc::make_mut(&mut row.monitors).insert(expected.master.clone());
             }
             None => rows.push(MemberSnapshot {
                 myid: expected.myid.clone(),
-                watches: Arc::new(BTreeSet::from([expected.master.clone()])),
+                monitors: Arc::new(BTreeSet::from([expected.master.clone()])),
                 ..unseen(&expected.address, Role::Expected)
             }),
         }

@@ -19,7 +19,7 @@ pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
         cluster_id: raft.cluster_id,
         rank: raft.rank,
         left: raft.left.clone(),
-        watches_all: !known.local.peers.is_empty(),
+        monitors_all: !known.local.peers.is_empty(),
         names: masters(known, now),
         group: (raft.cluster_id != 0 && raft.has_log).then(|| cluster(known, now)),
         expects: known.expected_keys(),
@@ -48,7 +48,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
             let enabled = known.is_enabled(name);
             let others = || hellos.other_members(name, raft.cluster_id, now);
             let about = MasterStatement {
-                watched: known.watches(name),
+                monitored: known.monitors(name),
                 enabled,
                 address: group.address.clone(),
                 config_epoch: group.config_epoch,
@@ -142,7 +142,7 @@ fn vouches(known: &Knowledge, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<Maste
         return vouches;
     }
     for (name, key, _) in known.hellos.senders() {
-        if known.hellos.has_heard(*key, name, now) && known.watches(name) {
+        if known.hellos.has_heard(*key, name, now) && known.monitors(name) {
             vouches.entry(*key).or_default().insert(name.clone());
         }
     }

@@ -129,7 +129,7 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
     }
     let is_rival = |statement: &Statement| {
         let mut names = statement.names.iter();
-        names.any(|(name, about)| about.enabled && known.watches(name))
+        names.any(|(name, about)| about.enabled && known.monitors(name))
     };
     let members = || {
         known
@@ -190,7 +190,7 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
                 .trusted(now)
                 .filter(|(_, peer)| support(known, peer, now).is_some())
         };
-        known.watched().iter().any(|name| {
+        known.monitored().iter().any(|name| {
             let hears = |about: &MasterStatement| about.hears_itself && known.hellos.refusal(name).is_none();
             known.hellos.echoed_within(name, SUPPORT_LASTS_MS, now)
                 || backers().any(|(_, peer)| peer.statement.names.get(name).is_some_and(hears))
@@ -232,7 +232,7 @@ fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
                 .is_some_and(|peer| support(known, peer, now).is_some() && is_admissible(peer))
     };
     let redis_sentinels: BTreeMap<SentinelId, HostPort> = known
-        .watched()
+        .monitored()
         .iter()
         .flat_map(|name| known.hellos.redis_sentinels(name))
         .collect();

@@ -56,7 +56,7 @@ impl Node {
             file_options: Arc::default(),
             key: key(5),
             myid: id(5),
-            watches: BTreeSet::from([name()]).into(),
+            monitors: BTreeSet::from([name()]).into(),
             enough: enough.then(name).into_iter().collect(),
             peers: Vec::new(),
             alone: false,
@@ -167,8 +167,8 @@ impl Node {
 fn member(n: u8) -> Member {
     Member {
         key: key(n),
-        watches: BTreeSet::from([name()]).into(),
-        watches_all: false,
+        monitors: BTreeSet::from([name()]).into(),
+        monitors_all: false,
         ..Member::unproven(id(n), at(26_380 + u16::from(n)))
     }
 }
@@ -188,7 +188,7 @@ fn hello(n: u8, cluster_id: u64) -> ClusterHello {
 
 fn about(master: HostPort) -> MasterStatement {
     MasterStatement {
-        watched: true,
+        monitored: true,
         enabled: false,
         address: master,
         config_epoch: 0,
@@ -224,7 +224,7 @@ fn said(n: u8, cluster_id: u64) -> Statement {
         cluster_id,
         rank: cluster_id,
         left: Vec::new(),
-        watches_all: false,
+        monitors_all: false,
         names: BTreeMap::<MasterName, _>::from([(name(), about(at(6379)))]),
         group,
         expects: None,

@@ -46,7 +46,7 @@ impl Knowledge {
     fn is_heard(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         let (hash, mut names) = (key.fingerprint(), peer.statement.names.iter());
         names.any(|(name, about)| {
-            about.watched && self.hellos.has_heard(hash, name, now) && self.watches(name)
+            about.monitored && self.hellos.has_heard(hash, name, now) && self.monitors(name)
         })
     }
 
@@ -64,7 +64,7 @@ impl Knowledge {
             .statement
             .names
             .keys()
-            .filter(|name| self.watches(name))
+            .filter(|name| self.monitors(name))
             .peekable();
         self.lists(key) && shared.peek().is_some() && shared.all(|name| self.hellos.refusal(name).is_some())
     }
@@ -96,8 +96,8 @@ impl Knowledge {
         let names = &peer.statement.names;
         names
             .keys()
-            .any(|name| self.raft.state.groups.contains_key(name) || self.watches(name))
-            || (names.is_empty() || self.watched().is_empty()) && self.is_listed(key, peer)
+            .any(|name| self.raft.state.groups.contains_key(name) || self.monitors(name))
+            || (names.is_empty() || self.monitored().is_empty()) && self.is_listed(key, peer)
     }
 
     /// Whether another cluster's master of this name has the same data as ours: that cluster publishes on our servers, or its
@@ -143,6 +143,6 @@ impl Knowledge {
     }
 
     fn is_listed(&self, key: PublicKey, peer: &Peer) -> bool {
-        self.lists(key) || peer.statement.watches_all && !self.local.peers.is_empty()
+        self.lists(key) || peer.statement.monitors_all && !self.local.peers.is_empty()
     }
 }

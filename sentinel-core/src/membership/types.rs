@@ -19,7 +19,7 @@ pub struct Local {
     /// The identity shown to clients.
     pub myid: SentinelId,
     /// The masters in the file.
-    pub watches: Arc<BTreeSet<MasterName>>,
+    pub monitors: Arc<BTreeSet<MasterName>>,
     /// The masters with quorum 1 in the file.
     pub enough: BTreeSet<MasterName>,
     /// The `sentinel peer` lines, which may include this node.

@@ -20,12 +20,12 @@ pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> b
         // A lone node watches all that its settings name.
         return node == me;
     }
-    state.watches(node, master)
+    state.monitors(node, master)
 }
 
 /// Whether this node watches a name.
 #[must_use]
-pub fn watches_here(state: &State, me: NodeId, master: &MasterName) -> bool {
+pub fn monitors_here(state: &State, me: NodeId, master: &MasterName) -> bool {
     state.groups.contains_key(master) && counts(state, me, me, master)
 }
 
@@ -35,7 +35,7 @@ pub fn watchers_differ(one: &State, other: &State) -> bool {
     let key = |m: &Membership| (m.cluster_id, m.dissolved);
     let (of_one, of_other) = (&one.membership, &other.membership);
     let same = Arc::ptr_eq(of_one, of_other)
-        || key(of_one) == key(of_other) && of_one.watched_by_all == of_other.watched_by_all;
+        || key(of_one) == key(of_other) && of_one.monitored_by_all == of_other.monitored_by_all;
     !same || one.members != other.members
 }
 
@@ -53,7 +53,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     let Membership {
         cluster_id: _,
         dissolved: _,
-        watched_by_all: _,
+        monitored_by_all: _,
         expected,
         enabled,
         suspended,
@@ -142,7 +142,7 @@ pub fn best_sighted(opinions: &Opinions, is_eligible: impl Fn(NodeId) -> bool) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{name, options, three_nodes, watched_by};
+    use crate::fixture::{monitored_by, name, options, three_nodes};
 
     fn nodes(ids: &[u64]) -> BTreeSet<NodeId> {
         ids.iter().copied().map(NodeId).collect()
@@ -153,11 +153,11 @@ mod tests {
         let mut state = three_nodes(options());
         state.membership = Arc::new(Membership::default());
         let me = NodeId(77);
-        assert!(watches_here(&state, me, &name()));
+        assert!(monitors_here(&state, me, &name()));
         assert!(!counts(&state, me, NodeId(1), &name()));
         assert_eq!(repairer(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
         state.groups = Default::default();
-        assert!(!watches_here(&state, me, &name()));
+        assert!(!monitors_here(&state, me, &name()));
     }
 
     #[test]
@@ -195,11 +195,11 @@ mod tests {
             Some(NodeId(1)),
             "a leader needs no link"
         );
-        watched_by(&mut state, &[2, 3]);
+        monitored_by(&mut state, &[2, 3]);
         assert_eq!(of(&state, 1, &all), Some(NodeId(2)));
         assert_eq!(of(&state, 1, &nodes(&[1])), Some(me));
         assert_eq!(repairer(&state, me, None, &all, &name()), None);
-        watched_by(&mut state, &[]);
+        monitored_by(&mut state, &[]);
         assert_eq!(of(&state, 1, &all), None);
     }
 
@@ -208,7 +208,7 @@ mod tests {
         let mut state = three_nodes(options());
         let (me, all) = (NodeId(1), nodes(&[2, 3]));
         assert_eq!(successor(&state, me, NodeId(2), &all, &name()), Some(me));
-        watched_by(&mut state, &[2, 3]);
+        monitored_by(&mut state, &[2, 3]);
         assert_eq!(successor(&state, me, NodeId(2), &all, &name()), Some(NodeId(3)));
         assert_eq!(successor(&state, me, NodeId(3), &all, &name()), Some(NodeId(2)));
         assert_eq!(successor(&state, me, NodeId(2), &nodes(&[2]), &name()), None);

@@ -348,7 +348,7 @@ pub enum NoChoice {
     NoRaftLeader,
     /// This node does not watch the master.
     #[error("this sentinel does not watch that master")]
-    NotWatched,
+    NotMonitored,
     /// Too many clients ask.
     #[error("too many failover requests are pending")]
     Busy,

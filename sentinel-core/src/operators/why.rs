@@ -24,7 +24,7 @@ use crate::decide::groups::candidates::Occasion;
 use crate::decide::quorum::open::{self, REPORT_PATIENCE_MS, Sentinels};
 use crate::model::durability::Blocker;
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::observe::delegation::{counts, watches_here};
+use crate::observe::delegation::{counts, monitors_here};
 use crate::time::MonoTime;
 
 /// How a master is.
@@ -179,7 +179,7 @@ impl GroupsCore {
                 now,
                 wall,
             )
-            .filter(|_| watches_here(&self.state, self.me, name)),
+            .filter(|_| monitors_here(&self.state, self.me, name)),
             server_notes: server_notes(group, observations, now, wall),
         })
     }
@@ -251,7 +251,7 @@ impl GroupsCore {
         let sentinels = Sentinels {
             state: &self.state,
             me: self.me,
-            watches: watches_here(&self.state, self.me, name),
+            monitors: monitors_here(&self.state, self.me, name),
             connected: &self.connected,
             presence: self.presence,
             round_trip_ms: self.infrastructure.round_trip_ms,

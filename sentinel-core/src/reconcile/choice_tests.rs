@@ -68,7 +68,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
         number: 99,
         requested: other,
     });
-    assert_eq!(world.answers[&99], Err(NoChoice::NotWatched));
+    assert_eq!(world.answers[&99], Err(NoChoice::NotMonitored));
 }
 
 #[test]

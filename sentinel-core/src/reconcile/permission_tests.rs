@@ -3,7 +3,7 @@
 use super::*;
 use crate::commit::Membership;
 use crate::decide::groups::proposal::Proposing;
-use crate::fixture::{every_membership, watched_by};
+use crate::fixture::{every_membership, monitored_by};
 use crate::model::history::{Position, Record};
 
 /// A group with a plan in this phase, executed by this node; a replica that goes astray; and a dead executor.
@@ -66,7 +66,7 @@ fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
             for failover_leader in [ME, OTHER] {
                 for watchers in [&[1, 2, 3][..], &[2, 3], &[1], &[]] {
                     let mut world = busy(phase, failover_leader);
-                    watched_by(&mut world.state, watchers);
+                    monitored_by(&mut world.state, watchers);
                     world.state.membership = Arc::new(membership.clone());
                     let may_act = world.state.may_act(&name());
                     // Proposals are looked at, not applied.
@@ -225,10 +225,10 @@ fn a_suspended_plan_goes_on_where_it_was_when_an_operator_says_so() {
 fn an_executor_that_no_longer_watches_the_name_gives_its_plan_away() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
-    watched_by(&mut world.state, &[1, 2, 3]);
+    monitored_by(&mut world.state, &[1, 2, 3]);
     world.probe();
     world.open(OTHER, false, None);
-    watched_by(&mut world.state, &[3]);
+    monitored_by(&mut world.state, &[3]);
     world.commits = false;
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     let commands = proposals(&mut world);
@@ -257,7 +257,7 @@ fn the_first_watcher_repairs_where_the_raft_leader_does_not_watch() {
         (&[], false),
     ] {
         let mut world = World::new();
-        watched_by(&mut world.state, watchers);
+        monitored_by(&mut world.state, watchers);
         world.input(GroupsInput::State(Arc::new(world.state.clone())));
         world.input(GroupsInput::Raft {
             raft_leader: Some(NodeId(3)),

@@ -16,7 +16,7 @@ use super::{repair, request, take_over};
 use crate::commit::{Group, Phase, Plan, PlanCause};
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{Executing, GroupObservations, GroupsCore, GroupsEffect};
-use crate::observe::delegation::watches_here;
+use crate::observe::delegation::monitors_here;
 use crate::operation::{Crash, FailoverRequest, Guard, Operation, OperationResult};
 use crate::time::MonoTime;
 
@@ -240,9 +240,9 @@ impl GroupReconciler {
 fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     let (node, name, plan) = (cx.node, &cx.group.name, cx.group.plan.as_deref());
     let (may_act, neglected_since) = (node.state.may_act(name), cx.work.repairs.neglected_since.take());
-    if let Some(plan) = plan
-        .filter(|plan| may_act && plan.failover_leader == node.me && watches_here(&node.state, node.me, name))
-    {
+    if let Some(plan) = plan.filter(|plan| {
+        may_act && plan.failover_leader == node.me && monitors_here(&node.state, node.me, name)
+    }) {
         return lead(cx, plan, procedure);
     }
     // After a standstill, the procedure starts again from the log.
@@ -252,7 +252,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     match plan {
         Some(plan) if may_act => take_over::step(cx, plan),
         None if may_act && node.records(name) => repair::step(cx),
-        None if may_act && node.has_majority && watches_here(&node.state, node.me, name) => {
+        None if may_act && node.has_majority && monitors_here(&node.state, node.me, name) => {
             repair::step_if_neglected(cx, neglected_since)
         }
         _ => {}

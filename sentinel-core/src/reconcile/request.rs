@@ -15,7 +15,7 @@ use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
-use crate::observe::delegation::{best_sighted, counts, watches_here};
+use crate::observe::delegation::{best_sighted, counts, monitors_here};
 use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
 /// Clients that may wait for one group.
@@ -47,12 +47,12 @@ pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
 fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoice> {
     let (state, me) = (&*node.state, node.me);
     // The entry that added the master may not have been applied here yet.
-    state.groups.get(master).ok_or(NoChoice::NotWatched)?;
+    state.groups.get(master).ok_or(NoChoice::NotMonitored)?;
     let raft_leader = node.raft_leader.ok_or(NoChoice::NoRaftLeader)?;
-    if watches_here(state, me, master) {
+    if monitors_here(state, me, master) {
         return Ok(me);
     }
-    if state.watches(raft_leader, master) {
+    if state.monitors(raft_leader, master) {
         return Ok(raft_leader);
     }
     let is_eligible = |other: NodeId| counts(state, me, other, master) && node.connected.contains(&other);
@@ -88,7 +88,7 @@ pub(super) fn ask(
             })
         }
         // Only a sentinel that watches the master can judge a named replica.
-        (Ok(_), _) => Err(NoChoice::NotWatched),
+        (Ok(_), _) => Err(NoChoice::NotMonitored),
     })
 }
 

@@ -34,7 +34,7 @@ fn state(watchers: &[u64]) -> State {
     assert_eq!(apply(&mut state, 1, &monitor).0, Outcome::Done);
     for n in 1..=3u8 {
         let mut member = Member::unproven(SentinelId::from_bytes([n; 20]), at(n.into()));
-        member.watches_all = watchers.contains(&n.into());
+        member.monitors_all = watchers.contains(&n.into());
         state.members.insert(NodeId(n.into()), member);
     }
     let membership = Arc::make_mut(&mut state.membership);
@@ -115,7 +115,7 @@ fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
     assert_eq!(ask(leading(&[(2, 1), (3, 2)]), None), Ok(left_to_3));
     assert_eq!(
         ask(leading(&[(2, 1), (3, 2)]), Some(at(6380))),
-        Err(NoChoice::NotWatched)
+        Err(NoChoice::NotMonitored)
     );
     assert_eq!(
         ask(leading(&[(2, 0), (3, 0)]), None),

@@ -21,7 +21,7 @@ pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
     let Some(seen) = &mut cx.work.seen else { return };
     let stalled = &node.infrastructure.stalled;
     let is_stalled = stalled.contains(&plan.failover_leader) && !stalled.contains(&node.me);
-    let is_present = node.state.watches(plan.failover_leader, name)
+    let is_present = node.state.monitors(plan.failover_leader, name)
         && node.connected.contains(&plan.failover_leader)
         && !is_stalled;
     // Followers note this too, so that a new Raft leader need not wait again.

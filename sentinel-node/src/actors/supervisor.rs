@@ -16,7 +16,7 @@ use arc_swap::ArcSwap;
 use futures::FutureExt;
 use sentinel_core::commit::{Group, Plan, State};
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::observe::delegation::{watchers_differ, watches_here};
+use sentinel_core::observe::delegation::{monitors_here, watchers_differ};
 use sentinel_core::observe::monitor::{
     Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, probe_pause_ms,
 };
@@ -153,7 +153,7 @@ impl Supervisor {
         let mut gone = Vec::new();
         for name in changed.iter().map(|group| &group.name).chain(removed) {
             let stays = |(name, address): &InstanceKey, child: &Child| {
-                watches_here(&state, me, name) && belongs(&state, name, address, child.incarnation)
+                monitors_here(&state, me, name) && belongs(&state, name, address, child.incarnation)
             };
             gone.extend(
                 self.children_of(name)
@@ -208,7 +208,7 @@ impl Supervisor {
     /// Starts or re-assigns the monitors of one group, if this node watches it. Returns whether any is new.
     fn reconcile(&mut self, group: &Group) -> bool {
         let mut started = false;
-        if !watches_here(&self.state, self.parts.view.node(), &group.name) {
+        if !monitors_here(&self.state, self.parts.view.node(), &group.name) {
             return false;
         }
         let members = Arc::new(group.addresses());

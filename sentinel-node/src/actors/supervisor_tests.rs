@@ -56,7 +56,7 @@ fn name(text: &str) -> MasterName {
 }
 
 /// The masters `a` and `b` of a group; this node watches these names.
-fn state(cluster_id: u64, first_index: u64, watches: &[&str]) -> State {
+fn state(cluster_id: u64, first_index: u64, monitors: &[&str]) -> State {
     let mut state = State::default();
     for (index, text) in (first_index..).zip(["a", "b"]) {
         let monitor = Command::Monitor {
@@ -68,8 +68,8 @@ fn state(cluster_id: u64, first_index: u64, watches: &[&str]) -> State {
         assert_eq!(apply(&mut state, index, &monitor).0, Outcome::Done);
     }
     let mut me = Member::unproven(SentinelId::from_bytes([1; 20]), HostPort::new("127.0.0.1", 2));
-    me.watches_all = false;
-    me.watches = Arc::new(watches.iter().map(|text| name(text)).collect());
+    me.monitors_all = false;
+    me.monitors = Arc::new(monitors.iter().map(|text| name(text)).collect());
     state.members.insert(ME, me);
     state.membership = Arc::new(Membership {
         cluster_id,

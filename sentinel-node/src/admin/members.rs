@@ -43,7 +43,7 @@ fn member(snapshot: &MemberSnapshot) -> model::Member {
         role: snapshot.role.name().to_owned(),
         this: snapshot.is_self,
         raft_leader: snapshot.leads,
-        watches: snapshot.watches.iter().map(ToString::to_string).collect(),
+        monitors: snapshot.monitors.iter().map(ToString::to_string).collect(),
         healthy: snapshot.healthy,
         last_contact_ms: snapshot.last_contact_ms,
         last_index: snapshot.last_index,

@@ -386,7 +386,8 @@ pub struct Member {
     /// It is the raft_leader.
     pub raft_leader: bool,
     /// Names that it watches.
-    pub watches: Vec<String>,
+    #[serde(rename = "watches")]
+    pub monitors: Vec<String>,
     /// Connected, or this node, and its disk works.
     pub healthy: bool,
     /// Microseconds for a ping from the answering sentinel; null = not connected, or the same sentinel.

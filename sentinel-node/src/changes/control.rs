@@ -39,7 +39,7 @@ impl From<NoChoice> for ControlError {
             NoChoice::DisabledReason(_) | NoChoice::NoRaftLeader => Self::NoMajority(why.to_string()),
             NoChoice::PlanOpen => Self::InProgress,
             NoChoice::NoGoodReplica => Self::NoGoodReplica,
-            NoChoice::NotWatched
+            NoChoice::NotMonitored
             | NoChoice::Busy
             | NoChoice::ForeignMaster(_)
             | NoChoice::NotAReplica(_)

@@ -75,7 +75,7 @@ fn sentinels(members: &Members) -> Vec<Vec<String>> {
             &or_dash(member.last_index.map(|index| index.to_string())),
             &or_dash(member.round_trip_us.map(milliseconds)),
             &or_dash(member.fsync_us.map(milliseconds)),
-            &watches(member),
+            &monitors(member),
         ]));
     }
     rows
@@ -103,14 +103,14 @@ fn state(member: &Member) -> &'static str {
     }
 }
 
-fn watches(member: &Member) -> String {
+fn monitors(member: &Member) -> String {
     let listed: Vec<&str> = member
-        .watches
+        .monitors
         .iter()
         .take(NAMES_IN_A_CELL)
         .map(String::as_str)
         .collect();
-    match member.watches.len().saturating_sub(listed.len()) {
+    match member.monitors.len().saturating_sub(listed.len()) {
         0 if listed.is_empty() => "-".to_owned(),
         0 => listed.join(" "),
         more => format!("{} and {more} more", listed.join(" ")),
@@ -154,7 +154,7 @@ mod tests {
             role: role.to_owned(),
             this: false,
             raft_leader: false,
-            watches: vec!["m".to_owned()],
+            monitors: vec!["m".to_owned()],
             healthy: true,
             last_contact_ms: Some(142),
             last_index: None,
@@ -182,7 +182,7 @@ mod tests {
             last_index: Some(17),
             round_trip_us: None,
             stable_since_ms: None,
-            watches: ["a", "b", "c", "d", "e"].map(str::to_owned).into(),
+            monitors: ["a", "b", "c", "d", "e"].map(str::to_owned).into(),
             ..member(1, "voter")
         };
         let away = Member {
@@ -264,7 +264,7 @@ mod tests {
     fn a_lone_sentinel_says_so() {
         let this = Member {
             this: true,
-            watches: Vec::new(),
+            monitors: Vec::new(),
             ..member(1, "lone")
         };
         let expected = Member {

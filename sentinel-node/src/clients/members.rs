@@ -41,7 +41,7 @@ fn member(view: &NodeView, snapshot: &MemberSnapshot) -> MemberDescription {
         role: snapshot.role.name(),
         is_self: snapshot.is_self,
         leads: snapshot.leads,
-        watches: snapshot.watches.iter().cloned().collect(),
+        monitors: snapshot.monitors.iter().cloned().collect(),
         healthy: snapshot.healthy,
         last_contact_ms: snapshot.last_contact_ms,
         last_index: snapshot.last_index,

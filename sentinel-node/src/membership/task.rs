@@ -316,7 +316,7 @@ impl Task {
     fn keep_own_settings(&self) {
         let raft = self.core.raft();
         let member = Member {
-            watches_all: true,
+            monitors_all: true,
             ..self.core.member()
         };
         if raft.cluster_id == 0 && raft.state.members.get(&raft.raft_id) != Some(&member) {

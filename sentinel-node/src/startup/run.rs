@@ -374,7 +374,7 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Loc
     Ok(Local {
         key: KeyPair::from_seed(dir.secret_key())?.public(),
         myid: dir.myid().clone(),
-        watches: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
+        monitors: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
         enough: enough.map(|master| master.name.clone()).collect(),
         peers: config.sentinel.peers.clone(),
         alone: config.sentinel.alone,

@@ -124,7 +124,7 @@ impl<'a> Reader<'a> {
 
     /// The groups that this node shows in lists.
     pub(crate) fn listed(&self) -> impl Iterator<Item = &Arc<Group>> {
-        self.state.groups.values().filter(|group| self.watches(group))
+        self.state.groups.values().filter(|group| self.monitors(group))
     }
 
     pub(crate) fn group_view(&self, group: &Group) -> Option<Arc<GroupView>> {

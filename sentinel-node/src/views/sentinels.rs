@@ -7,7 +7,7 @@
 //! | trusted sentinels that watch the name and are no members yet | connected |
 
 use sentinel_core::commit::{Group, Member};
-use sentinel_core::observe::delegation::watches_here;
+use sentinel_core::observe::delegation::monitors_here;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::reply::{Flags, InstanceKind, InstanceSummary, SentinelDescription};
 use sentinel_proto::{HostPort, NodeId, SentinelId};
@@ -23,15 +23,15 @@ enum Other<'a> {
 
 impl Reader<'_> {
     /// Whether this node watches the name. If not, its users do not find it in lists.
-    pub(crate) fn watches(&self, group: &Group) -> bool {
-        watches_here(&self.state, self.me, &group.name)
+    pub(crate) fn monitors(&self, group: &Group) -> bool {
+        monitors_here(&self.state, self.me, &group.name)
     }
 
     fn others<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Other<'a>> {
         let (state, me, myid) = (&**self.state, self.me, &self.view.myid);
         let name = &group.name;
         let members = state.members.iter().filter(move |(node, _)| **node != me);
-        let members = members.filter(move |(node, _)| state.watches(**node, name));
+        let members = members.filter(move |(node, _)| state.monitors(**node, name));
         let expected = state.membership.expected_for(name);
         let met: &[_] = self.unjoined_peers.get(name).map_or(&[], Vec::as_slice);
         let is_connected = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
@@ -61,7 +61,9 @@ impl Reader<'_> {
             Other::PeerConnected(..) => true,
         };
         let others = self.others(group).filter(usable).count();
-        others.saturating_add(usize::from(self.watches(group) && !self.view.is_stalled(self.me)))
+        others.saturating_add(usize::from(
+            self.monitors(group) && !self.view.is_stalled(self.me),
+        ))
     }
 
     /// Members that are not subjectively down, this node included, whatever they watch.
@@ -109,7 +111,7 @@ impl Reader<'_> {
         });
         let last_ok_ms = peer.map_or(0, |peer| self.age(peer.last_ok));
         let both =
-            |other: &&std::sync::Arc<Group>| self.watches(other) && self.state.watches(node, &other.name);
+            |other: &&std::sync::Arc<Group>| self.monitors(other) && self.state.monitors(node, &other.name);
         let shared = self.state.groups.values().filter(both).count();
         SentinelDescription {
             summary: InstanceSummary {

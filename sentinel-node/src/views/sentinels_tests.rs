@@ -32,15 +32,15 @@ fn state() -> State {
             at: WallTime(1),
         });
     }
-    for (n, watches) in [
+    for (n, monitors) in [
         (1u8, &["m"][..]),
         (2, &["m"]),
         (3, &["m", "other"]),
         (4, &["other"]),
     ] {
         let mut member = Member::unproven(id(n), at(n.into()));
-        member.watches_all = false;
-        member.watches = Arc::new(watches.iter().map(|text| name(text)).collect());
+        member.monitors_all = false;
+        member.monitors = Arc::new(monitors.iter().map(|text| name(text)).collect());
         commands.push(Command::Admit {
             node: NodeId(n.into()),
             member: Box::new(member),

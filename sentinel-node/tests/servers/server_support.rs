@@ -100,7 +100,7 @@ pub fn members() -> ClusterSnapshot {
         role: Role::Voter,
         is_self: number == 1,
         leads: number == 1,
-        watches: Arc::new([name("m")].into()),
+        monitors: Arc::new([name("m")].into()),
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(1),

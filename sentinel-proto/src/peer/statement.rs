@@ -55,7 +55,7 @@ pub struct Statement {
     /// Generations left, oldest first.
     pub left: Vec<Left>,
     /// The speaker's file has `sentinel peer` lines: it watches all names of its group.
-    pub watches_all: bool,
+    pub monitors_all: bool,
     /// Names in the speaker's file, and, when it is in a group, those of the group.
     #[serde(deserialize_with = "packed")]
     pub names: BTreeMap<MasterName, MasterStatement>,
@@ -81,7 +81,7 @@ fn packed<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<MasterName, Mas
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MasterStatement {
     /// It watches the name: it probes the servers, and may be counted.
-    pub watched: bool,
+    pub monitored: bool,
     /// Its group may act on it.
     pub enabled: bool,
     /// The master's address, as the speaker's file, settings or group has it.

@@ -21,7 +21,7 @@ pub struct MemberDescription {
     /// It is the raft_leader.
     pub leads: bool,
     /// Names that it watches.
-    pub watches: Vec<MasterName>,
+    pub monitors: Vec<MasterName>,
     /// It is connected.
     pub healthy: bool,
     /// Since it was last heard; `None` = never.
@@ -105,7 +105,7 @@ impl From<&MemberDescription> for Frame {
             ("raft-leader", flag(member.leads)),
             (
                 "watches",
-                Frame::bulks(member.watches.iter().map(MasterName::as_str)),
+                Frame::bulks(member.monitors.iter().map(MasterName::as_str)),
             ),
             ("healthy", flag(member.healthy)),
             ("last-contact-ms", number(member.last_contact_ms)),

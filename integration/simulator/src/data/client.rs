@@ -98,7 +98,7 @@ impl World {
         let memory = self.nodes[node].memory.as_ref()?;
         let majority = memory.raft.is_some_and(|(_, majority)| majority);
         // Without a majority it is named only while it is seen, and says that it is a master.
-        let seen = memory.watches.get(&server).is_some_and(|w| {
+        let seen = memory.monitors.get(&server).is_some_and(|w| {
             let facts = w.core.facts();
             facts.connected && facts.role() == Some(ReportedRole::Master)
         });

@@ -157,8 +157,8 @@ impl World {
         if !self.is_out(DataMutant::LateAnswerCounts) {
             return;
         }
-        let mut watches = self.nodes[node].memory.iter().flat_map(|memory| &memory.watches);
-        let promotion = watches.find_map(|(instance, watch)| match watch.commands.current.as_ref()? {
+        let mut monitors = self.nodes[node].memory.iter().flat_map(|memory| &memory.monitors);
+        let promotion = monitors.find_map(|(instance, watch)| match watch.commands.current.as_ref()? {
             Current {
                 number,
                 request:

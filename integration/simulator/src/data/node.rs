@@ -68,7 +68,7 @@ pub(crate) struct Watch {
 #[derive(Debug)]
 pub(crate) struct Memory {
     /// By instance.
-    pub(crate) watches: BTreeMap<usize, Watch>,
+    pub(crate) monitors: BTreeMap<usize, Watch>,
     pub(crate) groups: Engine,
     pub(crate) groups_wake: Option<u64>,
     pub(crate) probe_level: ProbeLevel,

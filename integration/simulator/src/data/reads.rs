@@ -31,7 +31,7 @@ impl World {
         let is_fresh = |until| now < until || self.is_out(DataMutant::FreshWithoutTime);
         let see = |server: &_| {
             Some(observation(
-                &memory.watches.get(&self.servers.instance_at(server)?)?.core,
+                &memory.monitors.get(&self.servers.instance_at(server)?)?.core,
             ))
         };
         let may_name = memory.fresh_until.is_some_and(is_fresh) || StaleReads::Auto.may_name(group, see, now);

@@ -398,7 +398,7 @@ impl World {
             return;
         };
         let armed = match which {
-            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
+            Which::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
             Which::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed.filter(|armed| **armed == Some(at)) else {
@@ -434,7 +434,7 @@ impl World {
             return;
         };
         let armed = match which {
-            Which::Monitor(instance) => memory.watches.get_mut(&instance).map(|w| &mut w.wake),
+            Which::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
             Which::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed else { return };
@@ -457,7 +457,7 @@ impl World {
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        let Some(watch) = memory.watches.get_mut(&instance) else {
+        let Some(watch) = memory.monitors.get_mut(&instance) else {
             return;
         };
         let mut effects = Vec::new();
@@ -510,7 +510,7 @@ impl World {
     }
 
     pub(crate) fn watch_mut(&mut self, node: usize, instance: usize) -> Option<&mut Watch> {
-        self.nodes[node].memory.as_mut()?.watches.get_mut(&instance)
+        self.nodes[node].memory.as_mut()?.monitors.get_mut(&instance)
     }
 
     fn report(&mut self, node: usize, instance: usize) {
@@ -615,7 +615,7 @@ impl World {
         let members = Arc::new(group.addresses());
         if let Some(memory) = self.nodes[node].memory.as_mut() {
             memory
-                .watches
+                .monitors
                 .retain(|_, watch| members.contains(&watch.core.facts().address));
         }
         for address in members.iter() {
@@ -648,7 +648,7 @@ impl World {
                     ..Conditions::default()
                 },
             };
-            match memory.watches.get_mut(&instance) {
+            match memory.monitors.get_mut(&instance) {
                 Some(watch) if watch.assignment == assignment => continue,
                 Some(watch) => {
                     watch.assignment = assignment.clone();
@@ -665,7 +665,7 @@ impl World {
                         commands: Commands::default(),
                         wake: None,
                     };
-                    memory.watches.insert(instance, watch);
+                    memory.monitors.insert(instance, watch);
                     self.inbox
                         .push_back((node, Inbound::Monitor(instance, MonitorInput::Timer)));
                 }
@@ -684,7 +684,7 @@ impl World {
         let state = Arc::clone(&self.log.states[of.applied]);
         let now = of.mono(self.now);
         of.memory = Some(Box::new(Memory {
-            watches: BTreeMap::new(),
+            monitors: BTreeMap::new(),
             groups: Engine::new(node_id(node), state, now),
             groups_wake: None,
             probe_level: ProbeLevel::default(),

@@ -5,9 +5,9 @@ use super::*;
 fn watching(n: u8, port: u16, names: &[&str]) -> Command {
     let myid = SentinelId::from_bytes([n; 20]);
     let mut member = Member::unproven(myid, at(port));
-    member.watches_all = false;
+    member.monitors_all = false;
     let names = names.iter().map(|name| MasterName::new(*name).unwrap());
-    member.watches = Arc::new(names.collect());
+    member.monitors = Arc::new(names.collect());
     Command::Admit {
         node: NodeId(n.into()),
         member: Box::new(member),

@@ -12,7 +12,7 @@ use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::attend;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
-use crate::observe::delegation::{counts, repairer, stand_in, watches_here};
+use crate::observe::delegation::{counts, monitors_here, repairer, stand_in};
 use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::time::MonoTime;
 
@@ -63,7 +63,7 @@ impl GroupsCore {
         let Some(observations) = self.groups.get_mut(name) else {
             return;
         };
-        let (me, watches) = (self.me, watches_here(&self.state, self.me, name));
+        let (me, monitors) = (self.me, monitors_here(&self.state, self.me, name));
         let count = observations.opinions.len();
         observations.opinions.retain(|node, (_, at)| {
             let fresh = *node == me || now.ms_since(*at) <= OPINION_TTL_MS;
@@ -75,7 +75,7 @@ impl GroupsCore {
         let opinion = observations
             .is_to_look(me, now)
             .then(|| own_opinion(group, observations, tilt, now, wall));
-        if let Some(opinion) = opinion.flatten().filter(|_| watches) {
+        if let Some(opinion) = opinion.flatten().filter(|_| monitors) {
             let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
                 .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
@@ -96,7 +96,7 @@ impl GroupsCore {
                 effects,
             );
         }
-        judge(group, observations, watches.then_some(me), now, wall, effects);
+        judge(group, observations, monitors.then_some(me), now, wall, effects);
         attend(
             group,
             observations,
@@ -106,7 +106,7 @@ impl GroupsCore {
             effects,
         );
         super::unrelated::warn(group, observations, (now, wall), effects);
-        if watches {
+        if monitors {
             super::sync::announce(&self.state, group, observations, (now, wall), effects);
         }
         super::discovery::discover(self, name, group, now, wall, effects);

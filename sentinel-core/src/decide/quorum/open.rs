@@ -24,7 +24,7 @@ use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::observe::delegation::{best_sighted, counts, watches_here};
+use crate::observe::delegation::{best_sighted, counts, monitors_here};
 use crate::observe::repair_delay::{Presence, enabled_at, is_followed};
 use crate::time::MonoTime;
 
@@ -64,7 +64,7 @@ pub(crate) fn consider(
     let sentinels = Sentinels {
         state: &core.state,
         me: core.me,
-        watches: watches_here(&core.state, core.me, name),
+        monitors: monitors_here(&core.state, core.me, name),
         connected: &core.connected,
         presence: core.presence,
         round_trip_ms: core.infrastructure.round_trip_ms,
@@ -273,7 +273,7 @@ pub(crate) struct Sentinels<'a> {
     pub(crate) state: &'a State,
     pub(crate) me: NodeId,
     /// This node watches the group.
-    pub(crate) watches: bool,
+    pub(crate) monitors: bool,
     pub(crate) connected: &'a BTreeSet<NodeId>,
     pub(crate) presence: Presence,
     /// The longest round trip to another sentinel.
@@ -333,18 +333,18 @@ pub(crate) fn decide(
         return Err(Delay::ServesAgain);
     }
 
-    if selection.chosen.is_some() && sentinels.watches {
+    if selection.chosen.is_some() && sentinels.monitors {
         return Ok((sentinels.me, Some(selection)));
     }
     // This node sees nobody to promote; another one may.
     let own = observations
         .opinions
         .get(&sentinels.me)
-        .filter(|_| sentinels.watches);
+        .filter(|_| sentinels.monitors);
     let mine = own.map_or(0, |(o, _)| o.promotable_replicas);
     let is_eligible = |node: NodeId| {
-        let watches = counts(sentinels.state, sentinels.me, node, &group.name);
-        watches && sentinels.connected.contains(&node)
+        let monitors = counts(sentinels.state, sentinels.me, node, &group.name);
+        monitors && sentinels.connected.contains(&node)
     };
     match best_sighted(&observations.opinions, is_eligible) {
         Some((node, seen)) if seen > mine => Ok((node, None)),

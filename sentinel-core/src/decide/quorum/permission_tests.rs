@@ -4,7 +4,7 @@ use super::*;
 use crate::commit::Group;
 use crate::commit::disabled::DisabledReason;
 use crate::commit::{Membership, Outcome, PlanCause, Rejection};
-use crate::fixture::{every_membership, watched_by};
+use crate::fixture::{every_membership, monitored_by};
 
 const EVERY_SET: [&[u64]; 8] = [&[], &[1], &[2], &[3], &[1, 2], &[1, 3], &[2, 3], &[1, 2, 3]];
 
@@ -43,7 +43,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
     for membership in every_membership() {
         for watchers in EVERY_SET {
             let mut world = World::new();
-            watched_by(&mut world.state, watchers);
+            monitored_by(&mut world.state, watchers);
             world.state.membership = Arc::new(membership.clone());
             if !watchers.contains(&1) && membership.cluster_id != 0 {
                 world.forget_instances();
@@ -92,7 +92,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
 #[test]
 fn what_strangers_and_non_watchers_say_is_not_even_kept() {
     let mut world = World::new();
-    watched_by(&mut world.state, &[1, 2]);
+    monitored_by(&mut world.state, &[1, 2]);
     world.adopt();
     world.see_master_down();
     for stranger in [3, 9, 1] {
@@ -104,7 +104,7 @@ fn what_strangers_and_non_watchers_say_is_not_even_kept() {
     world.hear(2, |_| {});
     assert_eq!(world.opened().len(), 1);
     // Who stops watching is forgotten at once.
-    watched_by(&mut world.state, &[1]);
+    monitored_by(&mut world.state, &[1]);
     world.adopt();
     assert_eq!(world.core.groups()[&name()].opinions.len(), 1);
 }
@@ -112,7 +112,7 @@ fn what_strangers_and_non_watchers_say_is_not_even_kept() {
 #[test]
 fn a_raft_leader_that_does_not_watch_opens_at_once_with_the_watcher_that_sees_most() {
     let mut world = World::new();
-    watched_by(&mut world.state, &[2, 3]);
+    monitored_by(&mut world.state, &[2, 3]);
     world.forget_instances();
     world.adopt();
     world.effects.clear();
@@ -147,7 +147,7 @@ fn the_first_watcher_records_what_the_raft_leader_cannot_see() {
         (&[2, 3], 1, true, false),
     ] {
         let mut world = World::new();
-        watched_by(&mut world.state, watchers);
+        monitored_by(&mut world.state, watchers);
         world.adopt();
         world.input(GroupsInput::Raft {
             raft_leader: Some(NodeId(leader)),

@@ -227,7 +227,7 @@ fn outsiders<'a>(
         let is_refused =
             !known.raft.config.has(statement.raft_id) && objection(known, *key, peer, now).is_some();
         (statement.cluster_id != own || is_refused)
-            && statement.names.get(name).is_some_and(|about| about.watched)
+            && statement.names.get(name).is_some_and(|about| about.monitored)
             && !known.is_other_deployment(statement, now)
     });
     let connected = connected.map(|(key, peer)| (key.fingerprint(), &peer.address));

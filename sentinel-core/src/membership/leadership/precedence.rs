@@ -110,7 +110,7 @@ fn shares_a_master(known: &Knowledge, other: &KnownCluster) -> bool {
         .state
         .groups
         .keys()
-        .chain(&*known.local.watches)
+        .chain(&*known.local.monitors)
         .peekable();
     other.names.is_empty() || names.peek().is_none() || names.any(|name| other.names.contains_key(name))
 }

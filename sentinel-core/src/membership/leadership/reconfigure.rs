@@ -89,13 +89,13 @@ fn admit(known: &Knowledge, key: PublicKey, peer: &Peer, out: &mut Output<'_>) -
     if known.raft.state.members.contains_key(&node) {
         return Some(ConfigChange::AddLearner(node));
     }
-    let watched = statement.names.iter().filter(|(_, about)| about.watched);
+    let monitored = statement.names.iter().filter(|(_, about)| about.monitored);
     let member = Box::new(Member {
         myid: statement.myid.clone(),
         address: peer.address.clone(),
         key,
-        watches: Arc::new(watched.map(|(name, _)| name.clone()).collect()),
-        watches_all: statement.watches_all,
+        monitors: Arc::new(monitored.map(|(name, _)| name.clone()).collect()),
+        monitors_all: statement.monitors_all,
     });
     out.propose(Topic::Admit(node), vec![Command::Admit { node, member }]);
     None

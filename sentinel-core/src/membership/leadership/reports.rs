@@ -81,7 +81,7 @@ impl Reports {
             let is_new =
                 statement.cluster_id == known.raft.cluster_id && !known.raft.config.has(statement.raft_id);
             if is_new && now.ms_since(peer.since) < ABSENT_MS && objection(known, key, peer, now).is_none() {
-                for (name, _) in statement.names.iter().filter(|(_, about)| about.watched) {
+                for (name, _) in statement.names.iter().filter(|(_, about)| about.monitored) {
                     self.masters.entry(name.clone()).or_default().has_newcomer = true;
                 }
             }

@@ -117,7 +117,7 @@ fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
                 && statement
                     .names
                     .iter()
-                    .any(|(name, about)| about.hears_cluster && known.watches(name))
+                    .any(|(name, about)| about.hears_cluster && known.monitors(name))
     };
     known
         .hellos
@@ -134,7 +134,7 @@ fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
         statement
             .names
             .iter()
-            .any(|(name, about)| about.enabled && known.watches(name))
+            .any(|(name, about)| about.enabled && known.monitors(name))
     };
     known
         .hellos
@@ -150,7 +150,7 @@ fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
 fn is_sole_sentinel(known: &Knowledge, now: MonoTime) -> bool {
     // A quorum that was lowered at run time does not show that no other sentinel will start.
     let file_agrees =
-        |name: &MasterName| !known.local.watches.contains(name) || known.local.enough.contains(name);
+        |name: &MasterName| !known.local.monitors.contains(name) || known.local.enough.contains(name);
     let is_silent = |name: &MasterName| {
         known.hellos.echoed_within(name, ECHO_GAP_MS, now)
             && !known.hellos.hears_anybody(name, SILENCE_MS, now)

@@ -50,7 +50,7 @@ fn silence_where_the_other_one_does_not_speak_says_nothing() {
     let mut node = deposed();
     let mut state = State::clone(&node.core.raft().state);
     let elsewhere = Member {
-        watches: BTreeSet::from([MasterName::new("another").unwrap()]).into(),
+        monitors: BTreeSet::from([MasterName::new("another").unwrap()]).into(),
         ..member(3)
     };
     state.members.insert(NodeId(3), elsewhere);

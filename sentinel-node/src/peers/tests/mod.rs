@@ -238,7 +238,7 @@ fn statement(n: u8, cluster_id: u64) -> Statement {
         cluster_id,
         rank: cluster_id,
         left: Vec::new(),
-        watches_all: false,
+        monitors_all: false,
         names: BTreeMap::new(),
         group: None,
         lines_applied: true,

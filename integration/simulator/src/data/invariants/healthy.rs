@@ -50,9 +50,9 @@ impl World {
             .enumerate()
             .filter(|(_, of)| of.starved.contains(&self.now));
         for (node, of) in starved {
-            let mut watches = of.memory.iter().flat_map(|memory| &memory.watches);
+            let mut monitors = of.memory.iter().flat_map(|memory| &memory.monitors);
             let began = Some(of.mono(of.starved.start));
-            if let Some((server, _)) = watches.find(|(_, watch)| watch.core.facts().sdown_since > began) {
+            if let Some((server, _)) = monitors.find(|(_, watch)| watch.core.facts().sdown_since > began) {
                 self.invariants.fail(
                     Kind::Healthy,
                     format!("n{node} has no descriptors, and calls R{server} down"),

@@ -31,12 +31,12 @@ impl World {
             return;
         };
         let (entries, orders) = (self.log.len(), self.invariants.orders.len());
-        let watches = self
+        let monitors = self
             .nodes
             .iter()
             .flat_map(|node| &node.memory)
-            .flat_map(|m| m.watches.values());
-        let waiting = watches.map(|watch| watch.commands.waiting.len()).max();
+            .flat_map(|m| m.monitors.values());
+        let waiting = monitors.map(|watch| watch.commands.waiting.len()).max();
         let password = group.options.auth_pass.as_ref().map_or(0, String::len);
         let before = &self.invariants.resources;
         for (what, count, most) in [
