@@ -66,7 +66,7 @@ impl Obstacle {
                 Delay::NotEnabled(DisabledReason::Suspended(_)) => "suspended",
                 Delay::NotEnabled(DisabledReason::Paused) => "paused",
                 Delay::Awaiting(_) | Delay::AwaitingElsewhere => "awaiting-data",
-                Delay::NotEnabled(_) => "another-master",
+                Delay::AnotherMaster(_) => "another-master",
                 Delay::ServesAgain => "serves-again",
                 Delay::Manual => "auto-failover-off",
                 Delay::MasterRests | Delay::ReplicaRests(_) => "downtime",
@@ -152,7 +152,7 @@ fn remedy_of_hold(hold: &Delay, master: &MasterName) -> String {
             "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
              FAILOVER {master} TO {host} {port}"
         ),
-        Delay::NotEnabled(_) => "start the missing sentinels: their files may name another master".to_owned(),
+        Delay::AnotherMaster(_) => "start the missing sentinels: their files may name another master".to_owned(),
     }
 }
 

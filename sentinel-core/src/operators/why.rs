@@ -300,7 +300,7 @@ impl GroupsCore {
             Delay::Awaiting(_) | Delay::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
-            Delay::NotEnabled(_) => {
+            Delay::AnotherMaster(_) => {
                 let at = crate::observe::repair_delay::enabled_at(
                     group,
                     observations.config_since,

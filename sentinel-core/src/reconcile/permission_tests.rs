@@ -281,11 +281,11 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     world.probe();
     world.commits = false;
     world.open(ME, false, None);
-    *world.core.failover_leader.group(&name()).proposing() = Proposing::default();
-    assert!(world.core.failover_leader.group(&name()).procedure.is_some());
+    *world.core.reconciler.group(&name()).proposing() = Proposing::default();
+    assert!(world.core.reconciler.group(&name()).procedure.is_some());
     let (before, me) = (world.state.clone(), NodeId(77));
     world.input(GroupsInput::Identity(me));
-    assert!(world.core.failover_leader.group(&name()).procedure.is_none());
+    assert!(world.core.reconciler.group(&name()).procedure.is_none());
     // The same master under another incarnation, in a group where this node is another one.
     let member = world.state.members.remove(&ME).unwrap();
     world.state.members.insert(me, member);
@@ -303,7 +303,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
         (observations.instances.values().count(), observations.incarnation),
         (3, 99)
     );
-    let failover_leader = world.core.failover_leader.group(&name());
+    let failover_leader = world.core.reconciler.group(&name());
     assert!(failover_leader.procedure.is_none() && failover_leader.work.seen.is_none());
     // It leads the new group, and puts things right there.
     world.input(GroupsInput::Raft {

@@ -196,7 +196,7 @@ impl World {
                 GroupsEffect::Event(event) => {
                     let _ = writeln!(self.transcript, "{event}");
                 }
-                GroupsEffect::Hold {
+                GroupsEffect::ProxyHold {
                     master,
                     failover_epoch,
                     ..

@@ -213,7 +213,7 @@ impl Quorum {
                     let _ = asker.send(answer);
                 }
             }
-            GroupsEffect::Hold {
+            GroupsEffect::ProxyHold {
                 master,
                 failover_epoch,
                 config_epoch,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use sentinel_core::commit::disabled::{BY_OPERATOR, DisabledReason};
-use sentinel_core::decide::groups::Hold;
+use sentinel_core::decide::groups::Delay;
 use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot};
 use sentinel_core::operators::Obstacle;
 use sentinel_proto::MasterName;
@@ -85,7 +85,7 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
         (
-            Obstacle::Held(Hold::NotEnabled(DisabledReason::Unjoined | DisabledReason::NotEnabled)),
+            Obstacle::Held(Delay::NotEnabled(DisabledReason::Unjoined | DisabledReason::NotEnabled)),
             Some(reason),
         ) => reason.clone(),
         _ => obstacle.remedy(master),

@@ -81,7 +81,7 @@ impl DataCoverage {
             GroupsEffect::Execute { what, .. } => return self.order(what),
             GroupsEffect::ReplicaFlag(..) => "groups: replica flag",
             GroupsEffect::Answer { .. } => "groups: answer",
-            GroupsEffect::Delay { .. } => "groups: hold",
+            GroupsEffect::ProxyHold { .. } => "groups: hold",
             GroupsEffect::Resume(..) => "groups: resume",
             GroupsEffect::Crash(_) => "groups: crash",
         });

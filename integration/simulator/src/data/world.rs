@@ -595,7 +595,7 @@ impl World {
                 self.command(node, instance, request);
             }
             GroupsEffect::Answer { number, answer } => self.failover_answered(node, number, answer),
-            GroupsEffect::Hold { failover_epoch, .. } => self.hold_proxies(node, failover_epoch),
+            GroupsEffect::ProxyHold { failover_epoch, .. } => self.hold_proxies(node, failover_epoch),
             GroupsEffect::Resume(_, config_epoch) => self.resume_proxies(node, config_epoch),
             GroupsEffect::Changed(_)
             | GroupsEffect::Digest(_)

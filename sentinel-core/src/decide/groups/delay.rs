@@ -35,7 +35,7 @@ pub enum Delay {
     /// Somebody works on this replica, and no other one can be promoted.
     ReplicaRests(HostPort),
     /// This replica says that it is a master, and the file of another sentinel may yet say so, too.
-    NotEnabled(HostPort),
+    AnotherMaster(HostPort),
     /// Under `durability sync`, no candidate can be proved to have every confirmed write.
     Unproven(crate::model::durability::Blocker),
 }
@@ -68,7 +68,7 @@ impl fmt::Display for Delay {
             Self::ServesAgain => f.write_str(
                 "the master reports that it is a replica; it has the most data, so it is being promoted again",
             ),
-            Self::NotEnabled(replica) => {
+            Self::AnotherMaster(replica) => {
                 write!(
                     f,
                     "replica {replica} is a master: waiting for the other sentinels' configuration"

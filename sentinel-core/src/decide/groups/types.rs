@@ -70,7 +70,7 @@ pub enum GroupsInput {
         /// What it wants.
         requested: FailoverRequest,
     },
-    /// The proxies have drained for the [`GroupsEffect::Delay`] with this failover epoch.
+    /// The proxies have drained for the [`GroupsEffect::ProxyHold`] with this failover epoch.
     Drained(MasterName, u64),
     /// What the latest survey of a `sync` group found, and whether the guarantee was in force then.
     Surveyed(MasterName, bool, Vec<crate::observe::preflight::Finding>),
@@ -142,7 +142,7 @@ pub enum GroupsEffect {
         answer: Result<FailoverPreview, NoChoice>,
     },
     /// Ask the master's proxies to hold their clients; answer with `Drained` if they all do.
-    Delay {
+    ProxyHold {
         /// The group.
         master: MasterName,
         /// Of the plan.

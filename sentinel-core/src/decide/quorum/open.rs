@@ -314,7 +314,7 @@ pub(crate) fn decide(
         let followed = is_followed(&master.address, replicas.iter().copied());
         let enabled = enabled_at(group, observations.config_since, sentinels.presence, followed);
         if enabled.is_some_and(|at| at > now) {
-            return Err(Delay::NotEnabled(master.address.clone()));
+            return Err(Delay::AnotherMaster(master.address.clone()));
         }
     }
     heed_witnesses(group, observations, sentinels, odown_since, now)?;

@@ -383,7 +383,7 @@ fn a_replica_that_is_a_master_holds_a_new_group_back() {
     assert!(world.proposals().is_empty());
     assert_eq!(
         world.core.groups()[&name()].hold,
-        Some(Delay::NotEnabled(at(6380)))
+        Some(Delay::AnotherMaster(at(6380)))
     );
     for _ in 0..10 {
         world.pass(crate::observe::repair_delay::REPAIR_DELAY_MS / 10);
@@ -425,7 +425,7 @@ fn a_replica_that_the_master_itself_follows_needs_no_other_file() {
     world.hear(2, |_| {});
     assert_ne!(
         world.core.groups()[&name()].hold,
-        Some(Delay::NotEnabled(at(6380)))
+        Some(Delay::AnotherMaster(at(6380)))
     );
     assert_eq!(
         world.proposals().len(),

@@ -8,7 +8,7 @@ use crate::commit::{Command, FOR_MERGE, is_cluster};
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
-use crate::membership::succession::Hold;
+use crate::membership::succession::ConditionTimer;
 use crate::membership::types::Topic;
 
 /// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
@@ -65,7 +65,7 @@ fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> 
 
 /// R8: ends the suspensions whose cause has been gone for ten seconds.
 #[derive(Debug, Default)]
-pub(super) struct Resumption(Hold);
+pub(super) struct Resumption(ConditionTimer);
 
 impl Resumption {
     pub(super) fn step(&mut self, known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
