@@ -63,6 +63,13 @@ impl Query<'_> {
         group.map(|group| &**group)
     }
 
+    /// Whether the open plan is a coordinated failover.
+    #[must_use]
+    pub fn is_coordinated(&self, state: &State) -> bool {
+        let plan = self.group(state).and_then(|group| group.plan.as_ref());
+        plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated)
+    }
+
     /// Whether the answer still waits. `seen` is the master of [`Self::group`], and `answered_probe` gives
     /// [`ServerObservation::answered_probe`] for its replicas.
     ///
@@ -77,8 +84,7 @@ impl Query<'_> {
         now: MonoTime,
     ) -> bool {
         // A coordinated failover closes the clients while the server is still a master. Only `INFO` shows that.
-        let plan = self.group(state).and_then(|group| group.plan.as_ref());
-        let is_coordinated = plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated);
+        let is_coordinated = self.is_coordinated(state);
         let serves = seen.is_some_and(|seen| {
             seen.role == Some(ReportedRole::Master)
                 && (!is_coordinated || seen.no_hand_over_after > Some(self.asked))

@@ -37,12 +37,18 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
     };
     let _ = tokio::time::timeout(2 * CONTACT, caught_up).await;
     let (asked, wall) = (context.clock.mono(), context.clock.wall());
+    let query = Query { master, asked, wall };
+    // Redis's own hand-over waits up to a second for an acknowledgement, and then opens a new connection.
+    let limit = match query.is_coordinated(&context.view.state.load()) {
+        true => 2 * CONTACT,
+        false => CONTACT,
+    };
     let switched = async {
-        while waits(context, Query { master, asked, wall }) {
+        while waits(context, query) {
             tokio::time::sleep(POLL_EVERY).await;
         }
     };
-    let _ = tokio::time::timeout(CONTACT, switched).await;
+    let _ = tokio::time::timeout(limit, switched).await;
     let is_fresh = context.view.freshness.is_fresh();
     super::sentinel::discovered(context, (is_fresh, &context.view.state.load()), master)
 }
