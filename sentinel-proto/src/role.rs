@@ -1,5 +1,6 @@
 //! What a data node (or a sentinel) answers to `ROLE`.
 
+use crate::info::{InstanceReport, ReportedRole};
 use crate::resp::Frame;
 use crate::types::HostPort;
 
@@ -54,6 +55,26 @@ pub enum RoleError {
 }
 
 impl RoleReport {
+    /// Derives the report from `INFO replication`, for users that may not run `ROLE`.
+    #[must_use]
+    pub fn from_info(info: &InstanceReport) -> Option<Self> {
+        match info.role? {
+            ReportedRole::Master => Some(Self::Master {
+                offset: info.master_repl_offset.unwrap_or(0),
+                replicas: info.replicas.iter().map(|r| (r.clone(), 0)).collect(),
+            }),
+            ReportedRole::Replica => Some(Self::Replica {
+                master: HostPort::new(info.master_host.clone()?, info.master_port?),
+                link: match (info.master_sync_in_progress, info.master_link_up) {
+                    (Some(true), _) => ReplicaLink::Sync,
+                    (_, Some(true)) => ReplicaLink::Connected,
+                    _ => ReplicaLink::Connect,
+                },
+                offset: info.slave_repl_offset.unwrap_or(-1),
+            }),
+        }
+    }
+
     /// Reads the reply.
     ///
     /// # Errors

@@ -9,8 +9,10 @@ use crate::commit::disabled::DisabledReason;
 use crate::commit::{Group, Phase, Plan, State};
 use crate::time::MonoTime;
 
+mod commands;
 mod recheck;
 
+pub use commands::RedisCommand;
 pub use recheck::{Condition, Recheck, Unfit};
 
 /// An order is sent no later than this after a majority was asked whether it stands behind the sender: its answer counts for half of that

@@ -26,11 +26,7 @@ use super::operate;
 use super::recheck::{AT_ONCE, look, prefetch_info};
 
 use crate::clock::Moment;
-use crate::deadlines::{CONNECT, PROBE_REPLY};
-
-/// How long a request waits for the answer to a PUBLISH that was sent before it came. Longer than a usual way there and
-/// back: a new connection takes several of them.
-const PUBLISH_GRACE: Duration = Duration::from_millis(50);
+use crate::deadlines::{CONNECT, PROBE_REPLY, PUBLISH_REPLY};
 
 /// Longer than most failovers take.
 const IDLE: Duration = Duration::from_secs(30);
@@ -48,7 +44,7 @@ pub(super) struct Commands {
     relay: Relay,
     link: Option<Link>,
     publishing: Option<Publishing>,
-    /// See [`operate::file_after`].
+    /// See [`Operation::rewrite_after_ms`].
     file_due: Option<Pin<Box<Sleep>>>,
     /// The connection is not only for hellos.
     was_asked: bool,
@@ -145,8 +141,8 @@ impl Commands {
             result,
             OperationResult::Done { .. } | OperationResult::Unanswered(_)
         );
-        if let Some(after) = operate::file_after(&what).filter(|_| may_be_done) {
-            self.file_due = Some(Box::pin(tokio::time::sleep(after)));
+        if let Some(after) = what.rewrite_after_ms().filter(|_| may_be_done) {
+            self.file_due = Some(Box::pin(tokio::time::sleep(Duration::from_millis(after))));
         }
         let deliver = &self.ports.deliver;
         // Clients wait for what a promotion is followed by, and for nothing that its monitor learns.
@@ -208,7 +204,7 @@ impl Commands {
         if self.publishing.is_none() {
             return;
         }
-        let ending = tokio::time::timeout(PUBLISH_GRACE, ended(&mut self.publishing));
+        let ending = tokio::time::timeout(PUBLISH_REPLY, ended(&mut self.publishing));
         let (link, result) = ending.await.unwrap_or_else(|_| {
             let why = "superseded by a newer command";
             (None, PublishResult::Unreachable(why.to_owned()))
@@ -330,11 +326,11 @@ async fn ended(publishing: &mut Option<Publishing>) -> (Option<Link>, PublishRes
 async fn publish_within(settings: &LinkSettings, mut commands: Channel, text: &str) -> PublishResult {
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("PUBLISH")).arg(HELLO_CHANNEL).arg(text);
-    let answer = operate::send(&mut commands, &pipe);
+    let answer = super::channel::send(&mut commands, &pipe);
     match tokio::time::timeout(settings.answer_limit, answer).await {
         Err(_) => PublishResult::Unreachable("no answer in time".to_owned()),
         Ok(Err(error)) => PublishResult::Unreachable(error.to_string()),
-        Ok(Ok(replies)) => match operate::first_error_text(&replies) {
+        Ok(Ok(replies)) => match super::reply::first_error_text(&replies) {
             Some(error) => PublishResult::Refused(error),
             None => PublishResult::Published,
         },

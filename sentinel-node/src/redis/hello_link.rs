@@ -17,10 +17,9 @@ use tokio::task::AbortHandle;
 
 use super::hello::{HelloEvent, HelloHeard, HelloSink, payload};
 use super::link::LinkSettings;
+use crate::deadlines::HELLO_SILENCE;
 use crate::net::stream::Stream;
 
-/// Without any message for this long the server is asked for one; without an answer for as long again the link is dead.
-const QUIET: Duration = Duration::from_secs(5);
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
 /// The same after a refusal that will not pass by itself; each is a line in the server's ACL LOG.
@@ -123,7 +122,7 @@ async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut b
             Ok(None) => {}
             Err(error) => return io::Error::other(error.to_string()),
         }
-        match tokio::time::timeout(QUIET, stream.read_buf(&mut buffer)).await {
+        match tokio::time::timeout(HELLO_SILENCE, stream.read_buf(&mut buffer)).await {
             Ok(Ok(0)) => return io::ErrorKind::UnexpectedEof.into(),
             Ok(Ok(_)) => asked = false,
             Ok(Err(error)) => return error,

@@ -8,7 +8,6 @@
 mod channel;
 mod command;
 mod connect;
-mod coordinated;
 #[cfg(test)]
 mod fake;
 pub mod hello;
@@ -23,5 +22,5 @@ pub mod probe;
 mod recheck;
 mod reply;
 pub(crate) mod survey;
-mod sync;
+mod transaction;
 mod warnings;

@@ -3,10 +3,8 @@
 use bytes::Bytes;
 use redis::Value;
 use sentinel_core::observe::monitor::{PingAnswer, RoleAnswer};
-use sentinel_proto::HostPort;
-use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::resp::Frame;
-use sentinel_proto::role::{ReplicaLink, RoleReport};
+use sentinel_proto::role::RoleReport;
 
 /// Text of an error reply, code first: `WRONGPASS invalid ...`.
 pub(super) fn error_text(value: &Value) -> Option<String> {
@@ -77,21 +75,6 @@ pub(super) fn role_of(frame: &Frame) -> RoleAnswer {
     RoleReport::from_frame(frame).map_or(RoleAnswer::Unusable, RoleAnswer::Role)
 }
 
-/// What INFO replication says, in the form of ROLE: for users without the right to ROLE.
-pub(super) fn role_from_info(info: &InstanceReport) -> Option<RoleReport> {
-    match info.role? {
-        ReportedRole::Master => Some(RoleReport::Master {
-            offset: info.master_repl_offset.unwrap_or(0),
-            replicas: info.replicas.iter().map(|r| (r.clone(), 0)).collect(),
-        }),
-        ReportedRole::Replica => Some(RoleReport::Replica {
-            master: HostPort::new(info.master_host.clone()?, info.master_port?),
-            link: match (info.master_sync_in_progress, info.master_link_up) {
-                (Some(true), _) => ReplicaLink::Sync,
-                (_, Some(true)) => ReplicaLink::Connected,
-                _ => ReplicaLink::Connect,
-            },
-            offset: info.slave_repl_offset.unwrap_or(-1),
-        }),
-    }
+pub(super) fn first_error_text(replies: &[Value]) -> Option<String> {
+    replies.iter().find_map(error_text)
 }

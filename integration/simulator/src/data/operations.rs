@@ -1,9 +1,8 @@
 //! What an operation does to a server when it arrives: what `sentinel-node` sends for it, and what it makes of the answers.
 
-use sentinel_core::operation::Recheck;
-use sentinel_core::operation::{Operation, OperationResult};
-use sentinel_proto::info::{InstanceReport, ReportedRole};
-use sentinel_proto::role::{ReplicaLink, RoleReport};
+use sentinel_core::operation::{Operation, OperationResult, Recheck, RedisCommand};
+use sentinel_proto::info::InstanceReport;
+use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::HostPort;
 
 use super::redis::{By, HandingOver};
@@ -99,23 +98,6 @@ fn answer(result: OperationResult) -> Came {
     }
 }
 
-/// What a server showed in the transaction: before it became a replica, or after it became a master.
-fn with_receipt(came: Came, snapshot: Option<Box<InstanceReport>>) -> Came {
-    match came {
-        Came::Answer {
-            result: OperationResult::Done { role, .. },
-            clients_cut,
-        } => Came::Answer {
-            result: OperationResult::Done {
-                role,
-                report: snapshot,
-            },
-            clients_cut,
-        },
-        other => other,
-    }
-}
-
 const NOTHING: OperationResult = OperationResult::Done {
     role: None,
     report: None,
@@ -128,99 +110,129 @@ impl Servers {
         if let Some(came) = recheck.and_then(|recheck| self.looks_other(server, recheck)) {
             return came;
         }
-        if let Some(master) = what.strict_role() {
-            return self.change_role_strictly(server, master, sending);
-        }
         match what {
-            Operation::CutConnections { .. } => answer(NOTHING),
-            Operation::PauseWrites { ms, .. } => self.pause_writes(server, *ms),
-            Operation::ResumeWrites => {
-                if let Some(error) = self.error_to(server, Asked::Pause) {
-                    return refused(error);
-                }
-                self.resume_writes(server);
-                answer(NOTHING)
+            Operation::ReadRole => return answer(self.read_role(server)),
+            Operation::ReadReplication => return answer(self.read_replication(server)),
+            Operation::Release { demoted: true } if self.process(server).is_some_and(|p| p.is_master()) => {
+                return refused("it is still a master");
             }
-            Operation::KillScript => self.kill_script(server),
-            // The core never asks for it by itself, and no disk hangs here.
-            Operation::RewriteFile => answer(NOTHING),
-            Operation::ReadRole => answer(self.read_role(server)),
-            Operation::ReadReplication => answer(self.read_replication(server)),
-            Operation::HandOver { to, ms } => self.request_hand_over(server, to, *ms),
-            Operation::CallOff => {
-                if let Some(process) = self.process_mut(server) {
-                    process.handing_over = None;
-                }
-                answer(self.read_replication(server))
-            }
-            Operation::Release { demoted } => {
-                let is_master = self.process(server).is_some_and(|p| p.is_master());
-                if *demoted && is_master {
-                    return refused("it is still a master");
-                }
-                self.transaction(server, None, true, sending)
-            }
-            Operation::ReadAll => answer(self.read_all(server)),
-            Operation::Protect { .. } => self.transaction(server, Some(Some(server)), false, sending),
-            Operation::Park { .. } => self.park(server, sending),
-            Operation::Unpark { .. } => self.unpark(server),
-            Operation::Promote { .. } | Operation::StepUp { .. } => {
-                self.transaction(server, Some(None), false, sending)
-            }
-            Operation::StepDown { .. } => self.step_down(server, sending),
-            Operation::TakeBack { master, .. } => match self.number_of(master) {
-                Some(master) => self.transaction(server, Some(Some(master)), false, sending),
-                None => refused("ERR no such master"),
-            },
-            Operation::Follow {
-                master,
-                resume_writes,
-                ..
-            } => match self.number_of(master) {
-                Some(master) => {
-                    let before = self.report(server).map(Box::new);
-                    with_receipt(
-                        self.transaction(server, Some(Some(master)), *resume_writes, sending),
-                        before,
-                    )
-                }
-                None => refused("ERR no such master"),
-            },
+            _ => {}
         }
-    }
-
-    /// MULTI, SLAVEOF, CLIENT KILL, CLIENT UNPAUSE, INFO, EXEC.
-    fn change_role_strictly(&mut self, server: usize, master: Option<&HostPort>, sending: Sending) -> Came {
-        if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
-            return refused(error);
+        let commands = match self.accepted(server, what, sending) {
+            Ok(commands) => commands,
+            Err(came) => return came,
+        };
+        let mut report = None;
+        for command in &commands {
+            if command.is_report() {
+                let text = self.info(server, *command == RedisCommand::Info);
+                report = text.map(|text| Box::new(InstanceReport::parse(text)));
+            } else if let Err(error) = self.apply(server, *command, sending) {
+                return refused(error);
+            }
         }
-        self.drop_replicas(server, 0);
-        // The model shows a parked server as a replica of itself.
-        match master.map(|master| self.number_of(master).unwrap_or(server)) {
-            Some(master) => self.follow(server, master, By::Order(sending.number)),
-            None => self.no_one(server),
+        let (now, may_rewrite) = (self.now, !self.list[server].settings.denied.config);
+        if let Some(ms) = what.rewrite_after_ms().filter(|_| may_rewrite)
+            && let Some(process) = self.process_mut(server)
+        {
+            process.rewrite_at = Some(now + ms);
         }
-        self.resume_writes(server);
-        let report = self.info(server, true).map(InstanceReport::parse);
         Came::Answer {
-            result: OperationResult::Done {
-                role: report.as_ref().and_then(role_of),
-                report: report.map(Box::new),
-            },
-            clients_cut: true,
+            result: self.result_of(server, what, report),
+            clients_cut: commands.contains(&RedisCommand::KillClients),
         }
     }
 
-    fn kill_script(&mut self, server: usize) -> Came {
-        if let Some(error) = self.error_to(server, Asked::ScriptKill) {
-            return refused(error);
+    /// The operation's commands, without the optional ones that the user may not run.
+    fn accepted<'a>(
+        &self,
+        server: usize,
+        what: &'a Operation,
+        sending: Sending,
+    ) -> Result<Vec<RedisCommand<'a>>, Came> {
+        let is_lenient = what.is_transaction() && what.strict_role().is_none();
+        let is_optional = |command: RedisCommand<'_>| is_lenient && !command.is_required();
+        let mut commands = what.commands();
+        let mut required = commands.iter().filter(|command| !is_optional(**command));
+        if let Some(error) = required.find_map(|command| self.refusal(server, *command)) {
+            return Err(refused(error));
         }
+        let count = commands.len();
+        commands.retain(|command| self.refusal(server, *command).is_none());
+        match commands.len() < count && !sending.again {
+            true => Err(Came::Again),
+            false => Ok(commands),
+        }
+    }
+
+    fn refusal(&self, server: usize, command: RedisCommand<'_>) -> Option<&'static str> {
+        use RedisCommand::*;
+        let denied = self.list[server].settings.denied;
+        let asked = match command {
+            KillClients | KillSubscribers | KillReplicas => return denied.kill.then_some("NOPERM"),
+            RewriteConfig => return denied.config.then_some("NOPERM"),
+            AbortFailover => return None,
+            ReplicaOf(_) => Asked::ReplicaOf,
+            Failover(..) => Asked::Failover,
+            Info | InfoReplication => Asked::Info,
+            Role => Asked::Role,
+            Pause(_) | Unpause => Asked::Pause,
+            KillScript => Asked::ScriptKill,
+        };
+        self.error_to(server, asked)
+    }
+
+    fn apply(
+        &mut self,
+        server: usize,
+        command: RedisCommand<'_>,
+        sending: Sending,
+    ) -> Result<(), &'static str> {
+        use RedisCommand::*;
         let now = self.now;
-        if let Some(process) = self.process_mut(server) {
-            // When it ended still counts.
-            process.busy_until = now;
+        let Some(process) = self.process_mut(server) else {
+            return Ok(());
+        };
+        match command {
+            // The node then sends `FAILOVER ABORT`.
+            ReplicaOf(_) if process.handing_over.take().is_some() => {
+                return Err("ERR REPLICAOF not allowed while failing over.");
+            }
+            ReplicaOf(None) => self.no_one(server),
+            ReplicaOf(Some(master)) => {
+                // The model shows a parked server as a replica of itself.
+                let master = self.number_of(master).unwrap_or(server);
+                self.follow(server, master, By::Order(sending.number));
+            }
+            Failover(to, ms) => return self.begin_hand_over(server, to, ms),
+            AbortFailover => process.handing_over = None,
+            KillReplicas => self.drop_replicas(server, 0),
+            Pause(ms) => self.pause(server, ms),
+            Unpause => self.resume_writes(server),
+            RewriteConfig => self.rewrite_config(server),
+            KillScript => process.busy_until = now,
+            // The caller reads reports and closes clients.
+            Info | InfoReplication | Role | KillClients | KillSubscribers => {}
         }
-        answer(NOTHING)
+        Ok(())
+    }
+
+    fn result_of(
+        &self,
+        server: usize,
+        what: &Operation,
+        report: Option<Box<InstanceReport>>,
+    ) -> OperationResult {
+        let role = match what {
+            Operation::HandOver { .. } | Operation::CallOff => return self.read_replication(server),
+            _ if what.strict_role().is_some() => report.as_deref().and_then(RoleReport::from_info),
+            _ if what.is_transaction() => match self.read_role(server) {
+                OperationResult::Done { role, .. } => role,
+                other => return other,
+            },
+            _ => None,
+        };
+        OperationResult::Done { role, report }
     }
 
     /// INFO, before a server is told to follow. `None` = it is what was recheck.
@@ -234,70 +246,6 @@ impl Servers {
                 .map(|unfit| answer(OperationResult::Unfit(unfit))),
             other => Some(answer(other)),
         }
-    }
-
-    /// MULTI, CLIENT KILL TYPE normal, INFO, SLAVEOF, EXEC, ROLE. The file is not rewritten.
-    fn step_down(&mut self, server: usize, sending: Sending) -> Came {
-        if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
-            return refused(error);
-        }
-        let before = self
-            .info(server, true)
-            .map(|text| Box::new(InstanceReport::parse(text)));
-        self.follow(server, server, By::Order(sending.number));
-        let result = match self.read_role(server) {
-            OperationResult::Done { role, .. } => OperationResult::Done { role, report: before },
-            other => other,
-        };
-        Came::Answer {
-            result,
-            clients_cut: true,
-        }
-    }
-
-    /// MULTI, INFO replication, SLAVEOF the parking address, CLIENT KILL, EXEC, ROLE.
-    fn park(&mut self, server: usize, sending: Sending) -> Came {
-        if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
-            return refused(error);
-        }
-        let before = self.report(server).map(Box::new);
-        self.drop_replicas(server, 0);
-        self.follow(server, server, By::Order(sending.number));
-        let result = self.read_role(server);
-        with_receipt(
-            Came::Answer {
-                result,
-                clients_cut: true,
-            },
-            before,
-        )
-    }
-
-    /// MULTI, SLAVEOF NO ONE, INFO replication, CLIENT KILL TYPE normal, EXEC, ROLE.
-    fn unpark(&mut self, server: usize) -> Came {
-        if let Some(error) = self.error_to(server, Asked::ReplicaOf) {
-            return refused(error);
-        }
-        self.no_one(server);
-        let came = Came::Answer {
-            result: self.read_role(server),
-            clients_cut: true,
-        };
-        with_receipt(came, self.report(server).map(Box::new))
-    }
-
-    fn pause_writes(&mut self, server: usize, ms: u64) -> Came {
-        if let Some(error) = self.error_to(server, Asked::Pause) {
-            return refused(error);
-        }
-        self.pause(server, ms);
-        answer(match self.info(server, true).map(InstanceReport::parse) {
-            Some(report) => OperationResult::Done {
-                role: None,
-                report: Some(Box::new(report)),
-            },
-            None => NOTHING,
-        })
     }
 
     fn pause(&mut self, server: usize, ms: u64) {
@@ -348,101 +296,20 @@ impl Servers {
         }
         let report = self.report(server);
         OperationResult::Done {
-            role: report.as_ref().and_then(role_of),
+            role: report.as_ref().and_then(RoleReport::from_info),
             report: report.map(Box::new),
         }
     }
 
-    fn request_hand_over(&mut self, server: usize, to: &HostPort, ms: u64) -> Came {
-        if let Some(error) = self.error_to(server, Asked::Failover) {
-            return refused(error);
-        }
+    fn begin_hand_over(&mut self, server: usize, to: &HostPort, ms: u64) -> Result<(), &'static str> {
         let target = self
             .number_of(to)
             .filter(|to| self.attached(server).any(|r| r == *to));
-        if !self.process(server).is_some_and(|p| p.is_master()) {
-            return refused("ERR FAILOVER is not valid when server is a replica.");
-        }
-        if self.error_to(server, Asked::Pause).is_none() {
-            self.pause(server, ms);
-        }
-        let Some(target) = target else {
-            return refused("ERR FAILOVER target HOST and PORT is not a replica.");
-        };
         let until = self.now + ms;
-        if let Some(process) = self.process_mut(server) {
-            process.handing_over = Some(HandingOver { to: target, until });
-        }
-        Came::Answer {
-            result: self.read_replication(server),
-            clients_cut: true,
-        }
+        let master = self.process_mut(server).filter(|p| p.is_master());
+        let master = master.ok_or("ERR FAILOVER is not valid when server is a replica.")?;
+        let to = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
+        master.handing_over = Some(HandingOver { to, until });
+        Ok(())
     }
-
-    /// MULTI, the order, CLIENT KILL, perhaps CLIENT UNPAUSE and CONFIG REWRITE, EXEC, ROLE.
-    fn transaction(
-        &mut self,
-        server: usize,
-        order: Option<Option<usize>>,
-        resume: bool,
-        sending: Sending,
-    ) -> Came {
-        let busy = self.error_to(server, Asked::ReplicaOf);
-        if let Some(error) = busy {
-            if order.is_some() {
-                return refused(error);
-            }
-        }
-        // Redis refuses REPLICAOF during a FAILOVER; the node then sends FAILOVER ABORT.
-        if order.is_some()
-            && self
-                .process_mut(server)
-                .is_some_and(|p| p.handing_over.take().is_some())
-        {
-            return refused("ERR REPLICAOF not allowed while failing over.");
-        }
-        let denied = self.list[server].settings.denied;
-        let may_not = denied.config || denied.kill || resume && denied.pause;
-        if may_not && !sending.again {
-            return Came::Again;
-        }
-        match order {
-            Some(Some(master)) => self.follow(server, master, By::Order(sending.number)),
-            Some(None) => self.no_one(server),
-            None => {}
-        }
-        if !denied.config {
-            self.rewrite_config(server);
-        }
-        if resume && !denied.pause {
-            self.resume_writes(server);
-        }
-        let came = Came::Answer {
-            result: self.read_role(server),
-            clients_cut: !denied.kill,
-        };
-        match order {
-            Some(None) => with_receipt(came, self.report(server).map(Box::new)),
-            _ => came,
-        }
-    }
-}
-
-/// The role that INFO tells.
-fn role_of(report: &InstanceReport) -> Option<RoleReport> {
-    Some(match report.role? {
-        ReportedRole::Master => RoleReport::Master {
-            offset: report.master_repl_offset.unwrap_or(0),
-            replicas: report.replicas.iter().map(|r| (r.clone(), 0)).collect(),
-        },
-        ReportedRole::Replica => RoleReport::Replica {
-            master: report.master()?,
-            link: match (report.master_sync_in_progress, report.master_link_up) {
-                (Some(true), _) => ReplicaLink::Sync,
-                (_, Some(true)) => ReplicaLink::Connected,
-                _ => ReplicaLink::Connect,
-            },
-            offset: report.slave_repl_offset.unwrap_or(-1),
-        },
-    })
 }

@@ -187,6 +187,8 @@ pub(crate) struct Process {
     /// The generation of the failover leader that is responsible for the pause.
     pub(crate) paused_by: Option<u32>,
     pub(crate) handing_over: Option<HandingOver>,
+    /// When a delayed `CONFIG REWRITE` arrives.
+    pub(crate) rewrite_at: Option<u64>,
     /// Snapshots fail: it refuses writes, and PING says so.
     pub(crate) disk_full: bool,
     /// Replicated commands that it acknowledged, but could not apply.

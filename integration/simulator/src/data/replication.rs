@@ -330,6 +330,7 @@ impl Servers {
             paused_since: 0,
             paused_by: None,
             handing_over: None,
+            rewrite_at: None,
             disk_full: false,
             failed_commands: 0,
             acknowledged_at: now,
@@ -426,6 +427,10 @@ impl Servers {
             let runs = |p: &Process| !p.is_hung(now) && !p.is_busy(now) && now >= p.loading_until;
             if !self.process(server).is_some_and(runs) {
                 continue;
+            }
+            let is_due = |p: &mut Process| p.rewrite_at.take_if(|at| *at <= now).is_some();
+            if self.process_mut(server).is_some_and(is_due) {
+                self.rewrite_config(server);
             }
             if self.process(server).is_some_and(Process::is_master) {
                 self.lead(server);

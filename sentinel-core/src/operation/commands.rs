@@ -1,0 +1,147 @@
+//! The Redis commands of each operation. The node sends them, and the simulator applies them to its model of a server.
+
+use sentinel_proto::types::HostPort;
+
+use super::Operation;
+
+/// One command to a Redis server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RedisCommand<'a> {
+    /// `SLAVEOF host port`, or `SLAVEOF NO ONE`.
+    ReplicaOf(Option<&'a HostPort>),
+    /// `FAILOVER TO host port TIMEOUT ms`.
+    Failover(&'a HostPort, u64),
+    /// `FAILOVER ABORT`.
+    AbortFailover,
+    /// `INFO`.
+    Info,
+    /// `INFO replication`.
+    InfoReplication,
+    /// `ROLE`.
+    Role,
+    /// `CLIENT KILL TYPE normal`.
+    KillClients,
+    /// `CLIENT KILL TYPE pubsub`.
+    KillSubscribers,
+    /// `CLIENT KILL TYPE slave`.
+    KillReplicas,
+    /// `CLIENT PAUSE ms WRITE`.
+    Pause(u64),
+    /// `CLIENT UNPAUSE`.
+    Unpause,
+    /// `CONFIG REWRITE`.
+    RewriteConfig,
+    /// `SCRIPT KILL`.
+    KillScript,
+}
+
+impl RedisCommand<'_> {
+    /// The command's name, before any `rename-command`, and its arguments.
+    #[must_use]
+    pub fn words(self) -> Vec<String> {
+        let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect();
+        match self {
+            Self::ReplicaOf(Some(master)) => owned(&["SLAVEOF", &master.host, &master.port.to_string()]),
+            Self::ReplicaOf(None) => owned(&["SLAVEOF", "NO", "ONE"]),
+            Self::Failover(to, ms) => {
+                let (port, ms) = (to.port.to_string(), ms.to_string());
+                owned(&["FAILOVER", "TO", &to.host, &port, "TIMEOUT", &ms])
+            }
+            Self::AbortFailover => owned(&["FAILOVER", "ABORT"]),
+            Self::Info => owned(&["INFO"]),
+            Self::InfoReplication => owned(&["INFO", "replication"]),
+            Self::Role => owned(&["ROLE"]),
+            Self::KillClients => owned(&["CLIENT", "KILL", "TYPE", "normal"]),
+            Self::KillSubscribers => owned(&["CLIENT", "KILL", "TYPE", "pubsub"]),
+            Self::KillReplicas => owned(&["CLIENT", "KILL", "TYPE", "slave"]),
+            Self::Pause(ms) => owned(&["CLIENT", "PAUSE", &ms.to_string(), "WRITE"]),
+            Self::Unpause => owned(&["CLIENT", "UNPAUSE"]),
+            Self::RewriteConfig => owned(&["CONFIG", "REWRITE"]),
+            Self::KillScript => owned(&["SCRIPT", "KILL"]),
+        }
+    }
+
+    /// Whether a transaction fails without this command. Under `durability async`, the others are left out if the server refuses them.
+    #[must_use]
+    pub fn is_required(self) -> bool {
+        matches!(self, Self::ReplicaOf(_) | Self::Failover(..) | Self::Info)
+    }
+
+    /// Whether its reply is the operation's report.
+    #[must_use]
+    pub fn is_report(self) -> bool {
+        matches!(self, Self::Info | Self::InfoReplication)
+    }
+}
+
+impl Operation {
+    /// The operation's commands, in order.
+    ///
+    /// `INFO` comes before a demotion, to show where the old stream ended, and after a promotion, to show the new replication ID.
+    /// Waiting clients are closed before a demotion: they would get `-UNBLOCKED` or `-READONLY`, and libraries look for the new
+    /// master only after a close. `CONFIG REWRITE` comes last, because it waits for the disk.
+    #[must_use]
+    pub fn commands(&self) -> Vec<RedisCommand<'_>> {
+        use RedisCommand::*;
+        if let Some(master) = self.strict_role() {
+            let role = ReplicaOf(master);
+            return vec![role, KillClients, KillSubscribers, KillReplicas, Unpause, Info];
+        }
+        let promote = || vec![ReplicaOf(None), InfoReplication, KillClients, KillSubscribers];
+        let fence = |parking| {
+            let role = ReplicaOf(Some(parking));
+            vec![InfoReplication, role, KillReplicas, KillClients, KillSubscribers]
+        };
+        match self {
+            // The connections to close are known only from `CLIENT LIST`.
+            Self::CutConnections { .. } => Vec::new(),
+            Self::PauseWrites { ms, .. } => vec![Pause(*ms), Info],
+            Self::RewriteFile => vec![RewriteConfig],
+            Self::ResumeWrites => vec![Unpause],
+            Self::KillScript => vec![KillScript],
+            Self::ReadRole => vec![Role],
+            Self::ReadReplication => vec![InfoReplication],
+            Self::ReadAll => vec![Info],
+            // `FAILOVER` pauses writes too, but answers them with an error once the server is a replica.
+            Self::HandOver { to, ms } => vec![Pause(*ms), KillClients, Failover(to, *ms)],
+            Self::CallOff => vec![AbortFailover],
+            Self::Release { .. } => vec![KillClients, KillSubscribers, Unpause, RewriteConfig],
+            Self::Promote { is_rehearsed, .. } if *is_rehearsed => promote(),
+            Self::Promote { .. } | Self::StepUp { .. } => [promote(), vec![RewriteConfig]].concat(),
+            Self::Follow {
+                master,
+                resume_writes: true,
+                ..
+            } => {
+                let role = ReplicaOf(Some(master));
+                vec![KillClients, InfoReplication, role, KillSubscribers, Unpause]
+            }
+            Self::Follow { master, .. } | Self::TakeBack { master, .. } => {
+                let role = ReplicaOf(Some(master));
+                vec![InfoReplication, role, KillClients, KillSubscribers, RewriteConfig]
+            }
+            Self::StepDown { parking, .. } => vec![KillClients, Info, ReplicaOf(Some(parking))],
+            Self::Park { parking, .. } => fence(parking),
+            Self::Protect { parking, .. } => [fence(parking), vec![RewriteConfig]].concat(),
+            Self::Unpark { .. } => vec![ReplicaOf(None), InfoReplication, KillClients],
+        }
+    }
+
+    /// Whether the commands are sent between `MULTI` and `EXEC`.
+    #[must_use]
+    pub fn is_transaction(&self) -> bool {
+        self.recheck().is_some() || matches!(self, Self::HandOver { .. } | Self::Release { .. })
+    }
+
+    /// When `CONFIG REWRITE` follows an operation that leaves it out because clients are waiting.
+    #[must_use]
+    pub fn rewrite_after_ms(&self) -> Option<u64> {
+        match self {
+            // By then clients have moved, and the other servers and the log are done with their disks.
+            Self::Promote { is_rehearsed, .. } => is_rehearsed.then_some(60),
+            // Soon, because the old master may be stopped once the failover is over.
+            Self::Follow { resume_writes, .. } => resume_writes.then_some(5),
+            _ => None,
+        }
+    }
+}
