@@ -22,3 +22,9 @@ pub(crate) const COMMIT_INDEX: Duration = Duration::from_millis(20);
 
 /// After a failed write, the disk is tried again this often.
 pub(crate) const RESTART: Duration = Duration::from_secs(1);
+
+/// Until the node has received what was applied, before its engine is stopped.
+pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Until openraft's metrics show what it has committed.
+pub(crate) const COMMIT_VISIBLE: Duration = Duration::from_secs(1);

@@ -7,7 +7,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
 use sentinel_core::commit::State;
@@ -16,7 +15,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::clock::{Instant, left, now};
-use crate::deadlines::{BROKEN, UNACKNOWLEDGED};
+use crate::deadlines::{BROKEN, DRAIN_DEADLINE, UNACKNOWLEDGED};
 use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
@@ -32,9 +31,6 @@ use crate::status::RaftStatus;
 use crate::transport::Transport;
 use crate::types::{Raft, index_of};
 use crate::unjoined::UnjoinedEngine;
-
-/// Time for the node to receive what was applied before its engine is stopped.
-pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
 /// What engines of all generations share.
 pub(crate) struct Context {

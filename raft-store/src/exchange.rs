@@ -66,7 +66,7 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`].
-    pub async fn found<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
+    pub async fn bootstrap<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, State) -> State + Send + 'static,
     {
@@ -164,7 +164,7 @@ impl RaftHandle {
 }
 
 impl Shared {
-    async fn found<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
+    async fn bootstrap<F>(&self, cluster_id: u64, rank: u64, base: F) -> Result<Generation, ExchangeError>
     where
         F: FnOnce(NodeId, State) -> State,
     {

@@ -19,6 +19,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use sentinel_proto::types::NodeId;
 
+use crate::deadlines::COMMIT_VISIBLE;
 use crate::engine::{ClusterEngine, Engine};
 use crate::handle::RaftHandle;
 use crate::network::CallError;
@@ -64,9 +65,6 @@ pub enum ChangeError {
     #[error("not known to be committed: {0}")]
     Unknown(String),
 }
-
-/// Time for openraft to show what it committed.
-const SHOW_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The voters and learners after a change.
 type Target = (BTreeSet<NodeId>, BTreeSet<NodeId>);
@@ -373,7 +371,7 @@ impl ClusterEngine {
             index_of(m.membership_config.log_id().as_ref()) >= index
                 && index_of(m.committed_membership_config.log_id().as_ref()) >= index
         };
-        let wait = self.raft.wait(Some(SHOW_DEADLINE));
+        let wait = self.raft.wait(Some(COMMIT_VISIBLE));
         // If it is not shown in time, what is there is as good.
         let _ = wait.metrics(published, "the membership").await;
         self.observer.config()

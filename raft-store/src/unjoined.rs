@@ -17,7 +17,7 @@ use sentinel_core::commit::{Change, Command, Membership, Outcome, Rejection, Sta
 use sentinel_proto::types::{NodeId, SentinelId};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::engine::DRAIN_DEADLINE;
+use crate::deadlines::DRAIN_DEADLINE;
 use crate::error::OpenError;
 use crate::generation::Generation;
 use crate::handle::Proposal;

@@ -25,3 +25,48 @@ pub(crate) const TASK: Duration = Duration::from_secs(15);
 
 /// An operator's whole request.
 pub(crate) const REQUEST: Duration = Duration::from_secs(20);
+
+/// The quorum actor's answer to `why`. It takes microseconds unless the actor is flooded.
+pub(crate) const EXPLANATION: Duration = Duration::from_secs(1);
+
+/// The whole header of an HTTP request, and the idle time before the next request.
+pub(crate) const HTTP_HEADER: Duration = Duration::from_secs(10);
+
+/// A silent majority's confirmation of a command to a server. The command is then decided again.
+pub(crate) const MAJORITY_CHECK: Duration = Duration::from_millis(500);
+
+/// Until queries show an applied write. The write is then answered anyway.
+pub(crate) const WRITE_VISIBLE: Duration = Duration::from_millis(400);
+
+/// The reply to `SENTINEL RESET`. Silent servers are still waited for afterwards.
+pub(crate) const RESET_REPLY: Duration = Duration::from_secs(1);
+
+/// The last reply to a client whose connection is being closed.
+pub(crate) const CLIENT_CLOSE: Duration = Duration::from_millis(500);
+
+/// The orderly shutdown of a peer connection.
+pub(crate) const PEER_CLOSE: Duration = Duration::from_millis(50);
+
+/// A DNS lookup. A slower one counts as failed until it ends.
+pub(crate) const LOOKUP: Duration = Duration::from_secs(1);
+
+/// The last log lines of a process that is exiting.
+pub(crate) const LOG_FLUSH: Duration = Duration::from_secs(1);
+
+/// Until a cluster that has just been bootstrapped accepts audit entries.
+pub(crate) const AUDIT_READY: Duration = Duration::from_millis(500);
+
+/// Until the Raft status shows a membership change.
+pub(crate) const MEMBERSHIP_VISIBLE: Duration = Duration::from_secs(1);
+
+/// How long a command waits for the cluster to form. Provisioning scripts start as soon as the sentinels list each other.
+pub(crate) const FORMING: Duration = Duration::from_secs(8);
+
+/// How long an operation waits behind an unanswered `PUBLISH` before it opens a new connection, which takes several round trips.
+pub(crate) const PUBLISH_REPLY: Duration = Duration::from_millis(50);
+
+/// Silence on a hello subscription before a `PING`, and again before the connection counts as dead.
+pub(crate) const HELLO_SILENCE: Duration = Duration::from_secs(5);
+
+/// How long address queries wait for a majority after a start or a suspension.
+pub(crate) const CATCH_UP: Duration = Duration::from_secs(2);

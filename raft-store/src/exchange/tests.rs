@@ -357,7 +357,7 @@ async fn a_joint_configuration_is_shown_and_finished() {
     let (live, _applied) = node(&root, true, StepHook::default()).await;
     wait(&live, |_| live.leads()).await;
     let running = live.shared.running.load_full();
-    let Engine::Group(engine) = &running.engine else {
+    let Engine::Cluster(engine) = &running.engine else {
         panic!("no group")
     };
     let me = engine.me;

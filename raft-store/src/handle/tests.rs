@@ -84,7 +84,7 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
         .await
         .unwrap();
     assert!(engine.lead_alone().await);
-    let engine = Engine::Group(engine);
+    let engine = Engine::Cluster(engine);
     let (node, _) = RaftHandle::running(dir, context, Arc::default(), Running { generation, engine });
     let first = node.propose(harmless(), Duration::from_secs(5)).await;
     assert!(matches!(first, Proposal::Yes { .. }), "{first:?}");
@@ -146,7 +146,7 @@ async fn a_node_that_voted_before_does_not_vote_within_a_lease_of_its_start() {
     };
     assert!(why.contains("just started"), "{why}");
     let running = node.shared.running.load_full();
-    let Engine::Group(engine) = &running.engine else {
+    let Engine::Cluster(engine) = &running.engine else {
         panic!("no group")
     };
     tokio::time::sleep_until(engine.no_votes_until.unwrap()).await;

@@ -270,7 +270,7 @@ impl Cluster {
                     .unwrap(),
             );
         }
-        found(&nodes[0]).await;
+        bootstrap(&nodes[0]).await;
         for node in &nodes[1..] {
             join(&nodes[0], node).await;
         }

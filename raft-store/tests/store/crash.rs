@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Net, Node, SECOND, found, master, open, wait};
+use crate::common::{Net, Node, SECOND, bootstrap, master, open, wait};
 use raft_store::RaftSettings;
 use sentinel_core::commit::Change;
 
@@ -30,7 +30,7 @@ async fn node(path: &Path) -> Node {
         .await
         .unwrap();
     if !node.handle.is_initialised() {
-        found(&node).await;
+        bootstrap(&node).await;
     }
     node
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, Cluster, Net, Node, SECOND, first_state, found, join, master, monitor, open, refused, wait,
+    CLUSTER, Cluster, Net, Node, SECOND, first_state, bootstrap, join, master, monitor, open, refused, wait,
 };
 use raft_store::{Applied, Authority, ChangeError, ExchangeError, Held, Proposal, RaftRole, RaftSettings};
 use sentinel_core::commit::{Change, Command, Membership, Rejection, State};
@@ -123,7 +123,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
     let (net, _root, node) = one().await;
     node.must_set("lone").await;
     let mut statuses = node.handle.watch();
-    found(&node).await;
+    bootstrap(&node).await;
     let status = node.handle.status();
     assert_eq!(
         (status.role, status.cluster_id, status.rank),
@@ -172,7 +172,7 @@ async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     a.must_set("of-the-group").await;
     b.must_set("of-the-lone").await;
-    found(&a).await;
+    bootstrap(&a).await;
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
     b.handle.enter(CLUSTER, CLUSTER).await.expect("again");
     let status = b.handle.status();
@@ -204,7 +204,7 @@ async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
 async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     b.must_set("of-the-lone").await;
-    found(&a).await;
+    bootstrap(&a).await;
     join(&a, &b).await;
     a.must_set("of-the-group").await;
     wait("applied", SECOND, || async { b.has("of-the-group") }).await;
@@ -245,7 +245,7 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
     // It can come back, as somebody else. The group of two has lost its majority: another one.
     let gone = a.handle.leave(LeftBecause::HalfMade, Vec::new()).await.unwrap();
     assert_eq!(gone.left.len(), 1);
-    found(&b).await;
+    bootstrap(&b).await;
     wait("known under the new id", SECOND, || async {
         a.handle.status().node == gone.raft_id
     })
@@ -264,7 +264,7 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
-    found(&a).await;
+    bootstrap(&a).await;
     join(&a, &b).await;
     a.must_set("committed").await;
     let enable_failover = Command::EnableFailover {
@@ -333,7 +333,7 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
-    found(&a).await;
+    bootstrap(&a).await;
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
     let index = a.handle.status().config.index;
     let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();
@@ -373,7 +373,7 @@ async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
-    found(&a).await;
+    bootstrap(&a).await;
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
     let index = a.handle.status().config.index;
     let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();

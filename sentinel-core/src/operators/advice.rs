@@ -152,7 +152,9 @@ fn remedy_of_hold(hold: &Delay, master: &MasterName) -> String {
             "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
              FAILOVER {master} TO {host} {port}"
         ),
-        Delay::AnotherMaster(_) => "start the missing sentinels: their files may name another master".to_owned(),
+        Delay::AnotherMaster(_) => {
+            "start the missing sentinels: their files may name another master".to_owned()
+        }
     }
 }
 

@@ -32,7 +32,7 @@ use crate::peers::Peers;
 use crate::redis::host_limit::{Hosts, takes_turns};
 use crate::redis::link::LinkHandle;
 use crate::views::counters::{self, Mailbox};
-use crate::views::holds::Hold;
+use crate::views::holds::HoldStatus;
 use crate::views::view::{GroupView, InstanceKey, NodeView};
 
 /// Messages that may wait.
@@ -64,7 +64,7 @@ pub struct QuorumPorts {
 
 /// A client wants a failover: who would promote whom? Who does not wait any more need not be answered.
 #[derive(Debug, Message)]
-#[rtype(result = "Result<Prospect, NoChoice>")]
+#[rtype(result = "Result<FailoverPreview, NoChoice>")]
 pub struct AskFailover(pub FailoverRequest);
 
 /// The actor.
@@ -220,7 +220,7 @@ impl Quorum {
             } => self.hold(master, failover_epoch, config_epoch, ctx),
             GroupsEffect::Resume(master, config_epoch) => self.view.holds.set(
                 master,
-                Hold {
+                HoldStatus {
                     number: 0,
                     config_epoch,
                 },
@@ -231,7 +231,8 @@ impl Quorum {
 
     fn hold(&self, master: MasterName, number: u64, config_epoch: u64, ctx: &Context<Self>) {
         let view = Arc::clone(&self.view);
-        view.holds.set(master.clone(), Hold { number, config_epoch });
+        view.holds
+            .set(master.clone(), HoldStatus { number, config_epoch });
         later(ctx, async move {
             // The core has stopped waiting long before this ends.
             let _ = tokio::time::timeout(crate::deadlines::STEP, view.holds.drained(&master, number)).await;

@@ -1,7 +1,6 @@
 //! Questions to the quorum actor: why is a master not failed over, and what would happen if it died now?
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use actix::{Message, Recipient};
 use futures::FutureExt as _;
@@ -9,10 +8,8 @@ use futures::future::BoxFuture;
 use sentinel_core::operators::Explanation;
 use sentinel_proto::MasterName;
 
+use crate::deadlines::EXPLANATION;
 use crate::views::view::NodeView;
-
-/// An operator waits no longer; the actor answers within microseconds unless it is flooded.
-const WITHIN: Duration = Duration::from_secs(1);
 
 /// Masters in one question: probes and failovers share the thread of the actor, and must not wait for an answer about thousands.
 const AT_ONCE: usize = 4;
@@ -37,7 +34,7 @@ pub fn port(quorum_actor: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
             let mut explained = Vec::new();
             for few in names.chunks(AT_ONCE) {
                 let asked = quorum_actor.send(AskWhy(few.to_vec()));
-                explained.extend(tokio::time::timeout(WITHIN, asked).await.ok()?.ok()?);
+                explained.extend(tokio::time::timeout(EXPLANATION, asked).await.ok()?.ok()?);
             }
             Some(explained)
         }

@@ -28,11 +28,10 @@ use tokio_util::sync::CancellationToken;
 use crate::config::os_text;
 
 use super::routes::{Admin, router};
+use crate::deadlines::HTTP_HEADER;
 
 /// Connections at a time; below the 256 descriptors that are kept from clients.
 const CONNECTIONS: usize = 64;
-/// For the whole head of a request, and for a connection that waits for its next one.
-const HEADER_DEADLINE: Duration = Duration::from_secs(10);
 /// Heads of real clients have less than 1 kB.
 const HEADER_BYTES: usize = 16 * 1024;
 /// A connection, with all its requests: whoever reads or writes slower than this is no dashboard.
@@ -181,7 +180,7 @@ impl Guests {
 
 /// Who does not finish the handshake in time, or is asked to go meanwhile, gets no answer.
 async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app: Router, place: Permit) {
-    let handshake = tokio::time::timeout(HEADER_DEADLINE, acceptor.accept(stream));
+    let handshake = tokio::time::timeout(HTTP_HEADER, acceptor.accept(stream));
     let accepted = tokio::select! {
         accepted = handshake => accepted,
         () = place.leave.cancelled() => return,
@@ -203,7 +202,7 @@ where
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEADER_DEADLINE)
+        .header_read_timeout(HTTP_HEADER)
         .max_buf_size(HEADER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(served);

@@ -40,7 +40,7 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
     let is_admin = admin.access.may_change(&headers, Role::Admin).is_ok();
     let (state, parameters) = (
         admin.context.view.state.load(),
-        admin.context.parameters.load().snapshot(crate::log::level()),
+        admin.context.parameters.load().shown(crate::log::level()),
     );
     let text = config::export(&state, &parameters, is_admin);
     Json(Export {

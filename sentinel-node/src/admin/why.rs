@@ -120,7 +120,7 @@ const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang c
 
 fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::Opinion>) -> Why {
     let forecast = &explained.forecast;
-    let remarks = explained.remarks.iter().map(|remark| Remark {
+    let remarks = explained.server_notes.iter().map(|remark| Remark {
         reason: remark.name().to_owned(),
         server: remark.server.to_string(),
         text: remark.text(),
@@ -201,7 +201,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         if members.names.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinel > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
-        why.server_notes.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
+        why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {
             reason: warning.code.to_owned(),
             server: why.address.clone(),
             text: format!("{}; {}", warning.what, warning.why),

@@ -21,11 +21,10 @@ use sentinel_core::operation::LEASE_MS;
 use tokio::sync::watch;
 
 use crate::clock::Moment;
+use crate::deadlines::MAJORITY_CHECK;
 
 /// For so long after the question an answer counts.
 const COUNTS_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
-/// How long to wait for a majority that is not heard. The command is then decided again.
-const WITHIN: Duration = Duration::from_millis(500);
 
 /// See the module's description. Cheap to clone; all clones are one.
 #[derive(Clone)]
@@ -56,7 +55,7 @@ impl MajorityCheck {
     /// Asks now, for orders that are to come. Who gets no answer in time finds that out with the first of them.
     pub async fn renew(&self) {
         let asked = Moment::now();
-        let answer = tokio::time::timeout(COUNTS_FOR, self.raft.confirm_authority(WITHIN));
+        let answer = tokio::time::timeout(COUNTS_FOR, self.raft.confirm_authority(MAJORITY_CHECK));
         if let Ok(Authority::Granted { .. }) = answer.await {
             self.heard(asked);
         }
@@ -81,7 +80,7 @@ impl MajorityCheck {
     /// Text that says what is missing.
     pub async fn confirm_afresh(&self) -> Result<(), String> {
         let asked = Moment::now();
-        match self.raft.confirm_authority(WITHIN).await {
+        match self.raft.confirm_authority(MAJORITY_CHECK).await {
             Authority::Denied(why) => Err(why),
             Authority::Granted { .. } => {
                 self.heard(asked);

@@ -25,16 +25,10 @@ use crate::changes::majority::MajorityCheck;
 use crate::changes::reset::{GonePort, forget_replicas};
 use crate::changes::sync::{self, SurveyPort};
 use crate::clock::{Moment, SharedClock};
-use crate::deadlines::{NO_MAJORITY, TASK};
+use crate::deadlines::{NO_MAJORITY, RESET_REPLY, TASK, WRITE_VISIBLE};
 
 /// Attempts to get a free failover epoch: others open failovers at the same time.
 const EPOCH_ATTEMPTS: usize = 16;
-
-/// A write that is applied and not shown by then is answered all the same.
-const SHOWN_WITHIN: Duration = Duration::from_millis(400);
-
-/// `SENTINEL RESET` is answered after this at the latest. Silent servers are still waited for afterwards.
-const RESET_WITHIN: Duration = Duration::from_secs(1);
 
 /// What a forced failover is opened with.
 #[derive(Debug, Clone)]
@@ -191,7 +185,7 @@ impl Proposals {
         // The actors take over each entry a moment after the log has applied it.
         let applied = self.raft.state().last_applied;
         let _ = tokio::time::timeout(
-            SHOWN_WITHIN,
+            WRITE_VISIBLE,
             self.snapshot.wait_for(|snapshot| *snapshot >= applied),
         )
         .await;
@@ -222,7 +216,7 @@ impl Proposals {
         {
             tracing::warn!("SENTINEL RESET did not forget the absent sentinels: {why}");
         }
-        let _ = tokio::time::timeout(RESET_WITHIN, forgetting).await;
+        let _ = tokio::time::timeout(RESET_REPLY, forgetting).await;
         Ok(())
     }
 

@@ -164,7 +164,7 @@ pub(crate) fn line(reader: &Reader<'_>, group: &Group) -> MasterLine {
         } else {
             MasterStatus::Ok
         },
-        address: reader.shown(&group.address),
+        address: reader.announced(&group.address),
         replicas: group.replicas.len(),
         sentinels: reader.other_sentinels(group).saturating_add(1),
     }

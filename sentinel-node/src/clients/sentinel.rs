@@ -264,7 +264,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             reason,
         } => Deferred::Downtime(server, seconds, reason),
         SentinelRequest::Drain(server) => Deferred::Drain(server),
-        SentinelRequest::RaftFound => Deferred::Write(Write::Members(MembersWrite::Found)),
+        SentinelRequest::RaftFound => Deferred::Write(Write::Members(MembersWrite::Bootstrap)),
         SentinelRequest::RaftRemove { myid, dry_run } => Deferred::RemoveSentinel(myid, dry_run),
         SentinelRequest::RaftResume(name) => of_master(context, &name, |master| Command::Resume { master })?,
         SentinelRequest::Peer {

@@ -4,7 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::io::AsyncWriteExt as _;
@@ -13,12 +12,8 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::config::os_text;
+use crate::deadlines::{CLIENT_CLOSE, STEP};
 use crate::net::stream::{Endpoint, Stream};
-
-/// A client that takes longer for its handshake holds a place for nothing.
-const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
-/// A last word to a client takes at most so long.
-const GOODBYE_DEADLINE: Duration = Duration::from_millis(500);
 
 /// One open listener.
 #[derive(Debug)]
@@ -87,20 +82,17 @@ impl Incoming {
 /// The handshake; an error is for the log.
 pub(super) async fn handshake(stream: TcpStream, rules: &TlsRules) -> Result<Stream, String> {
     let accept = TlsAcceptor::from(rules.0.load_full()).accept(stream);
-    match tokio::time::timeout(HANDSHAKE_DEADLINE, accept).await {
+    match tokio::time::timeout(STEP, accept).await {
         Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream.into()))),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!(
-            "no TLS handshake within {} s",
-            HANDSHAKE_DEADLINE.as_secs()
-        )),
+        Err(_) => Err(format!("no TLS handshake within {} s", STEP.as_secs())),
     }
 }
 
 /// Ends TLS in the way that tells the client that nothing is missing; nothing to do elsewhere.
 pub(super) async fn say_goodbye(stream: &mut Stream) {
     if stream.needs_flush() {
-        let _ = tokio::time::timeout(GOODBYE_DEADLINE, stream.shutdown()).await;
+        let _ = tokio::time::timeout(CLIENT_CLOSE, stream.shutdown()).await;
     }
 }
 
@@ -111,7 +103,7 @@ pub(super) async fn refuse(mut stream: Stream, reply: &[u8]) {
         stream.flush().await?;
         stream.shutdown().await
     };
-    let _ = tokio::time::timeout(GOODBYE_DEADLINE, last).await;
+    let _ = tokio::time::timeout(CLIENT_CLOSE, last).await;
 }
 
 /// The file of a Unix socket; removed when dropped.

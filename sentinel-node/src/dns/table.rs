@@ -11,13 +11,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{LookUp, Shared};
 use crate::clock::SharedClock;
+use crate::deadlines::LOOKUP;
 
 /// Lookups at the same time; others wait for their turn.
 const AT_A_TIME: usize = 16;
 /// Names kept; servers might report ever new ones.
 const MAX_NAMES: usize = 4_096;
-/// A lookup that takes longer counts as failed until it ends.
-const LATE: Duration = Duration::from_secs(1);
 
 /// What the task is told.
 #[derive(Debug)]
@@ -30,7 +29,7 @@ pub(super) enum Ask {
     Connected(String, IpAddr),
     /// A lookup ended.
     Ended(String, Result<Vec<IpAddr>, String>),
-    /// A lookup was asked for `LATE` ago.
+    /// A lookup was asked for `LOOKUP` ago.
     Late(String, u64),
 }
 
@@ -184,7 +183,7 @@ impl Table {
         if let Some(own) = self.own.upgrade() {
             let own = own.downgrade();
             tokio::spawn(async move {
-                tokio::time::sleep(LATE).await;
+                tokio::time::sleep(LOOKUP).await;
                 if let Some(own) = own.upgrade() {
                     let _ = own.send(Ask::Late(host, number)).await;
                 }

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::time::Duration;
 
 use sentinel_core::time::WallTime;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -18,13 +17,12 @@ use crate::config::{Config, LogLevel, LogStyle};
 use super::format::format_line;
 use super::layer::{RedisLayer, set_level};
 use super::syslog::Syslog;
+use crate::deadlines::LOG_FLUSH;
 
 /// Lines that may wait for a slow disk. Overflow policy: drop and count.
 const QUEUE_LINES: usize = 8192;
 /// Lines written with one system call at most.
 const BATCH_LINES: usize = 512;
-/// How long an ending process waits for its last lines.
-const FLUSH_DEADLINE: Duration = Duration::from_secs(1);
 
 static QUEUE: OnceLock<SyncSender<Item>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
@@ -94,7 +92,7 @@ pub fn flush() {
     };
     let (done, wait) = sync_channel(1);
     if queue.try_send(Item::Flush(done)).is_ok() {
-        let _ = wait.recv_timeout(FLUSH_DEADLINE);
+        let _ = wait.recv_timeout(LOG_FLUSH);
     }
 }
 

@@ -19,10 +19,8 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::NodeId;
 use std::collections::BTreeSet;
 
-use crate::deadlines::{CONTACT, NO_MAJORITY, STEP, TASK};
+use crate::deadlines::{AUDIT_READY, CONTACT, NO_MAJORITY, STEP, TASK};
 
-/// Until a group that was just founded takes signatures.
-const NOTE_WITHIN: Duration = Duration::from_millis(500);
 /// A sentinel knows within this time that its majority is gone.
 const NOTICED_WITHIN: Duration = CONTACT.saturating_add(NO_MAJORITY);
 /// The longest delay of a shutdown.
@@ -190,7 +188,7 @@ impl MembersHandle {
         let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
         let ready = self.until(|| is_ready(&self.raft.state()));
         // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
-        let _ = tokio::time::timeout(NOTE_WITHIN, ready).await;
+        let _ = tokio::time::timeout(AUDIT_READY, ready).await;
         let understand = Command::Understand {
             version: SIGNATURES_SINCE,
         };

@@ -26,13 +26,11 @@ use super::proposing::propose_all;
 use super::{allowlist, facts, merging};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
-use crate::deadlines::{NO_MAJORITY, STEP};
+use crate::deadlines::{MEMBERSHIP_VISIBLE, NO_MAJORITY, STEP};
 use crate::peers::{Allowlist, OwnAddress, Peers, own_address, own_address_change};
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 
-/// How long the status may take to show a change of the membership.
-const SHOWN_WITHIN: Duration = Duration::from_secs(1);
 /// An unchanged reason is logged again after this.
 const REPEAT_MS: u64 = 60_000;
 /// A reason that passes by itself is not worth a line in the log.
@@ -536,7 +534,7 @@ impl Task {
                     // The next one is decided on what the status says, which follows a moment later.
                     let mut status = raft.watch();
                     let snapshot = status.wait_for(|status| status.config.index >= config.index);
-                    let _ = tokio::time::timeout(SHOWN_WITHIN, snapshot).await;
+                    let _ = tokio::time::timeout(MEMBERSHIP_VISIBLE, snapshot).await;
                 }
                 Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
             }

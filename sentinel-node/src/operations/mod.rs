@@ -19,11 +19,10 @@ pub(crate) use boot_role::BootAnswer;
 
 use crate::changes::control::{Control, ControlError, Write};
 use crate::clock::SharedClock;
+use crate::deadlines::FORMING;
 use crate::views::instances::Reader;
 use crate::views::view::NodeView;
 
-/// Provisioning scripts send commands as soon as the sentinels list each other. Those wait this long for the cluster to form.
-const FORMING_WAIT: Duration = Duration::from_secs(8);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 
 type Result<T = ()> = std::result::Result<T, ControlError>;
@@ -71,7 +70,7 @@ impl Operations {
                 tokio::time::sleep(POLL_EVERY).await;
             }
         };
-        let _ = tokio::time::timeout(FORMING_WAIT, formed).await;
+        let _ = tokio::time::timeout(FORMING, formed).await;
     }
 
     /// The name, if such a master is monitored.

@@ -40,6 +40,7 @@ use super::reachability::look;
 use super::registry::{Note, Verdict};
 use super::service::{Said, Shared};
 use crate::clock::Moment;
+use crate::deadlines::PEER_CLOSE;
 use crate::net::stream::Stream;
 
 /// Requests handed to a connection and not yet written.
@@ -52,8 +53,6 @@ const BULK_LANE: usize = 4;
 const MAX_PENDING: usize = 1024;
 /// Requests of one peer that are served at the same time.
 const MAX_SERVING: usize = 128;
-/// For the end of the stream.
-const GOODBYE_DEADLINE: Duration = Duration::from_millis(50);
 /// Least time between two statements: what changes in between is in the second one.
 const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 /// Changes of what a peer says that are passed on at once; the sender paces itself to less.
@@ -258,7 +257,7 @@ pub(super) async fn run(
                 body: PeerBody::Goodbye(reason.clone()),
             };
             if let Ok(Encoded::Whole(bytes)) = encode(&goodbye) {
-                let _ = timeout(GOODBYE_DEADLINE, send(&mut write, &bytes)).await;
+                let _ = timeout(PEER_CLOSE, send(&mut write, &bytes)).await;
             }
             return Ended::Refused(reason);
         }
@@ -701,7 +700,7 @@ impl Writer {
                     Some(frame) => out.extend_from_slice(&frame),
                     None => {
                         // The end of TLS, and of the stream: the other side knows that nothing is missing.
-                        let _ = timeout(GOODBYE_DEADLINE, io.shutdown()).await;
+                        let _ = timeout(PEER_CLOSE, io.shutdown()).await;
                         return "closed".to_owned();
                     }
                 },

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
 use raft_store::{Applied, DataDir, DirOptions, LocalFacts, RaftHandle, RaftSettings};
-use sentinel_core::commit::{Author, Signature, State};
+use sentinel_core::commit::{Attribution, Author, State};
 use sentinel_core::membership::Local;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc;
@@ -435,7 +435,7 @@ fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: Local
 /// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
 async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
     let (myid, raft) = (lines.view.myid.clone(), lines.raft.clone());
-    let by = || Signature {
+    let by = || Attribution {
         author: Author {
             name: "sentinel.conf".to_owned(),
             request: "an edited line, at the start".to_owned(),

@@ -24,7 +24,7 @@ use sentinel_core::observe::infrastructure::RoundTrip;
 use tokio::sync::Notify;
 
 use crate::clock::{Moment, SharedClock};
-use crate::deadlines::{CONTACT, NO_MAJORITY, STEP};
+use crate::deadlines::{CATCH_UP, CONTACT, NO_MAJORITY, STEP};
 use crate::views::view::NodeView;
 
 /// Between two questions at least. The answer comes with a heartbeat, and the next one is asked then: nobody is woken for it.
@@ -32,8 +32,6 @@ const PAUSE: Duration = Duration::from_millis(40);
 /// Between two looks whether an entry is shown.
 const LOOK: Duration = Duration::from_millis(2);
 
-/// After a start or a suspension, address queries wait at most this long for a majority.
-const CATCH_UP: Duration = Duration::from_secs(2);
 /// The process notes this often that it runs ...
 const PULSE: Duration = Duration::from_millis(200);
 /// ... so a longer gap is a suspension.

@@ -190,7 +190,7 @@ impl<'a> Reader<'a> {
         let unanswered = view.as_ref().and_then(|view| view.unanswered());
         InstanceSummary {
             name,
-            address: self.snapshot(address),
+            address: self.announced(address),
             run_id: view
                 .as_ref()
                 .map_or_else(String::new, |view| view.run_id.to_string()),
@@ -272,7 +272,7 @@ impl<'a> Reader<'a> {
         let view = view.as_deref();
         let mut summary = self.summary(
             InstanceKind::Replica,
-            self.snapshot(address).to_string(),
+            self.announced(address).to_string(),
             group,
             address,
         );

@@ -51,7 +51,7 @@ impl Reader<'_> {
             let is_offered = self
                 .instance(group, replica)
                 .is_some_and(|view| view.announced && is_in_service(group, replica, &view.run_id, now));
-            let (address, seen) = (self.snapshot(replica), self.replication(group, replica));
+            let (address, seen) = (self.announced(replica), self.replication(group, replica));
             if is_offered || used.contains(&address) {
                 in_use.push(replica.clone());
             }

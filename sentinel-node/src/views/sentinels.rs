@@ -116,7 +116,7 @@ impl Reader<'_> {
         SentinelDescription {
             summary: InstanceSummary {
                 name: member.myid.to_string(),
-                address: self.snapshot(&member.address),
+                address: self.announced(&member.address),
                 run_id: member.myid.to_string(),
                 flags,
                 link_pending_commands: u64::from(pending.is_some()),
@@ -149,7 +149,7 @@ impl Reader<'_> {
         SentinelDescription {
             summary: InstanceSummary {
                 name: id.to_string(),
-                address: self.snapshot(address),
+                address: self.announced(address),
                 run_id: id.to_string(),
                 flags,
                 link_pending_commands: 0,

@@ -18,7 +18,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     );
     let all: Vec<_> = reader
         .listed()
-        .map(|group| (group, reader.snapshot(&group.address).to_string()))
+        .map(|group| (group, reader.announced(&group.address).to_string()))
         .collect();
     page.family("master_status", "gauge", "1 = ok.");
     for (group, address) in &all {

@@ -58,7 +58,12 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
         "gauge",
         "The server is fenced, protected or unrelated.",
     );
-    for Explanation { master, remarks, .. } in all {
+    for Explanation {
+        master,
+        server_notes: remarks,
+        ..
+    } in all
+    {
         for remark in remarks {
             let labels = [
                 ("master", master.as_str()),

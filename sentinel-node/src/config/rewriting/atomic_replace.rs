@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
-use rustix::process::{ClusterId, Uid, getegid, geteuid, getgroups};
+use rustix::process::{Gid, Uid, getegid, geteuid, getgroups};
 
 /// Appended to the name of the file for its successor.
 const ASIDE: &str = ".new";
@@ -62,11 +62,7 @@ fn fill(mut file: File, target: &Path, text: &[u8], new_mode: u32) -> io::Result
     match fs::metadata(target) {
         Ok(old) => {
             let new = file.metadata()?;
-            keep_owner(
-                &file,
-                (new.uid(), new.cluster_id()),
-                (old.uid(), old.cluster_id()),
-            )?;
+            keep_owner(&file, (new.uid(), new.gid()), (old.uid(), old.gid()))?;
             file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
         }
         Err(_) => file.set_permissions(Permissions::from_mode(new_mode))?,
@@ -90,7 +86,7 @@ fn keep_owner(file: &File, new: (u32, u32), old: (u32, u32)) -> io::Result<()> {
 }
 
 /// chown(2): root gives to anyone, others their own files to groups that they are in. Users and groups of the file.
-fn may_give(me: Uid, groups: &[ClusterId], from: (u32, u32), to: (u32, u32)) -> bool {
+fn may_give(me: Uid, groups: &[Gid], from: (u32, u32), to: (u32, u32)) -> bool {
     me.is_root() || (from.0 == to.0 && groups.iter().any(|group| group.as_raw() == to.1))
 }
 
@@ -100,7 +96,7 @@ mod tests {
 
     #[test]
     fn owners_are_given_as_the_kernel_allows_it() {
-        let groups = [101, 7].map(ClusterId::from_raw);
+        let groups = [101, 7].map(Gid::from_raw);
         let redis = Uid::from_raw(100);
         assert!(may_give(redis, &groups, (100, 101), (100, 7)));
         assert!(!may_give(redis, &groups, (100, 101), (100, 0)));

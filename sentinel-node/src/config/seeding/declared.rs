@@ -43,7 +43,7 @@ pub(crate) fn differences(declared: &[MasterConfig], state: &State) -> Vec<Diffe
 
 /// Addresses that the text has differently: they are left alone.
 #[must_use]
-pub(crate) fn server_notes(declared: &[MasterConfig], state: &State) -> Vec<String> {
+pub(crate) fn remarks(declared: &[MasterConfig], state: &State) -> Vec<String> {
     let moved = |master: &MasterConfig| {
         let group = state.groups.get(&master.name)?;
         (group.address != master.address).then(|| {
@@ -191,7 +191,7 @@ mod tests {
         let expected = expected.map(|(a, b, c)| (a, b.to_owned(), c.to_owned()));
         assert_eq!(told, expected);
         assert_eq!(
-            server_notes(&declared(after), &state).len(),
+            remarks(&declared(after), &state).len(),
             1,
             "the address is the group's"
         );
