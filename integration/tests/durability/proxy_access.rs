@@ -96,8 +96,8 @@ fn tls_sentinel(world: &World, master: &Daemon, options: &[&str]) -> Result<Daem
 fn tls_proxy(world: &World, sentinel: &Daemon, ca: &Ca, more: &str) -> Result<Proxy> {
     let options = format!(
         "--tls-servers --tls-sentinels --tls-cert-file {} --tls-key-file {} --tls-ca-cert-file {} {more}",
-        world.shown.cert.display(),
-        world.shown.key.display(),
+        world.certificate.cert.display(),
+        world.certificate.key.display(),
         ca.file.display()
     );
     Proxy::start(&addresses(&[sentinel.port()]), options.trim_end())
@@ -124,7 +124,7 @@ fn tls_works_on_all_links_across_a_failover() -> Result<()> {
     };
     let proxy = start(&world.ca)?;
     proxy.await_metric("ready 1")?;
-    let ask = |line| world.ask(proxy.port(), Some(&world.shown), &words(line));
+    let ask = |line| world.ask(proxy.port(), Some(&world.certificate), &words(line));
     wait("a write is confirmed", || contains(ask("SET key kept")?, "OK"))?;
 
     let other = Ca::new(world.path(), "other");

@@ -239,8 +239,8 @@ fn notice_nothing(
     let options = format!(
         "--user proxy --password proxy-secret --sentinel-password secret --tls-servers --tls-sentinels --tls-ca-cert-file {} --tls-cert-file {} --tls-key-file {} {}",
         tls.ca.file.display(),
-        tls.shown.cert.display(),
-        tls.shown.key.display(),
+        tls.certificate.cert.display(),
+        tls.certificate.key.display(),
         if durability == "sync" {
             "--require-sync"
         } else {

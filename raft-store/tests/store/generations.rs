@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, Cluster, Net, Node, SECOND, first_state, bootstrap, join, master, monitor, open, refused, wait,
+    CLUSTER, Cluster, Net, Node, SECOND, bootstrap, first_state, join, master, monitor, open, refused, wait,
 };
 use raft_store::{Applied, Authority, ChangeError, ExchangeError, Held, Proposal, RaftRole, RaftSettings};
 use sentinel_core::commit::{Change, Command, Membership, Rejection, State};
