@@ -1,4 +1,4 @@
-//! Memory of idle connections. Alone in its process: the resident size is the measure.
+//! Tests the memory use of idle connections. It measures the process's resident size, so it needs its own test binary.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -29,7 +29,7 @@ async fn idle_connections_hold_no_buffers() {
         clients.push(client);
     }
     let each = rss_kb().saturating_sub(before) / 1500;
-    // Both ends are in this process; 16 kB buffers on the server's side alone would be more.
+    // This includes both ends of the connection. A 16 kB buffer on the server side alone would exceed it.
     assert!(each < 14, "{each} kB per connection");
     drop(clients);
 }

@@ -1,4 +1,4 @@
-//! One client: waits for a server, is relayed to it, and moves to the next one if it can.
+//! Serves one proxy client: waits for a usable server, relays to it, and moves to the next server when that is safe.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,15 +27,15 @@ use super::upstream::tune;
 
 const RETRY: Duration = Duration::from_millis(100);
 const UNBLOCK_AGAIN: Duration = Duration::from_millis(5);
-/// Idle clients move at random times within this, so that the busy ones go first.
+/// Idle clients move after a random delay of up to this long, so that busy clients go first.
 const IDLE_MOVE_MS: u64 = 1_000;
 
-/// What all clients share.
+/// State shared by all clients.
 pub(super) struct Front {
     pub(super) tls: Option<Tls>,
     pub(super) servers: Rc<Servers>,
     pub(super) pool: Rc<Pool>,
-    /// Those with the master. `None` if the servers do not use TLS.
+    /// Paces TLS handshakes with the master. `None` if the servers do not use TLS.
     pub(super) handshakes: Option<Rc<Handshakes>>,
     pub(super) sessions: watch::Receiver<Offer>,
     /// How long a client waits for a master.
@@ -129,7 +129,7 @@ impl Front {
             if obstacle.is_some() {
                 let _ = timeout(STEP, client.stream.shutdown()).await;
             }
-            // A close by a server that still serves, as for CLIENT KILL, is passed on.
+            // If a healthy server closed the connection, as for CLIENT KILL, close the client too.
             if Box::pin(self.still_serves(session)).await {
                 return Ok(());
             }
@@ -145,7 +145,7 @@ impl Front {
         session.ended.run_until_cancelled(check).await.flatten().is_some()
     }
 
-    /// The session's server, through the current control connection. A replica's clients never outlast theirs.
+    /// The current session for the same server. A replica's clients never outlast its control connection, so theirs is reused.
     fn same_server(&self, session: &Session) -> Option<Session> {
         if session.is_replica {
             return Some(session.clone());

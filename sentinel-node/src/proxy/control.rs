@@ -1,4 +1,5 @@
-//! The commands of the control connection, which it runs for all clients together.
+//! Runs the proxy's control connection to a server, which batches barriers, role checks, unblocking and script loading for
+//! all clients. A barrier is an `SPUBLISH` followed by `WAIT`. It confirms that a replica has received all earlier writes.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -25,11 +26,11 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const QUEUE: usize = 4096;
 const WAIT_MS: &str = "100";
 
-/// Each is answered only if it succeeds.
+/// Work for the control connection. On failure, the sender is dropped without a reply.
 pub(super) enum Request {
-    /// A barrier that is sent after this request.
+    /// Waits for a barrier that is sent after this request.
     Barrier(oneshot::Sender<()>),
-    /// The same for a check that the server still has its role.
+    /// Waits for a role check that is sent after this request.
     Check(oneshot::Sender<()>),
     /// `CLIENT UNBLOCK`. The answer says whether that client was blocked.
     Unblock(u64, oneshot::Sender<bool>),
@@ -41,7 +42,7 @@ pub(super) fn down_after(routes: &watch::Receiver<Option<Route>>) -> Duration {
     Duration::from_millis(routes.borrow().as_ref().map_or(0, |route| route.down_after_ms))
 }
 
-/// What the control connections to all servers share.
+/// State shared by all control connections.
 pub(super) struct Servers {
     pub(super) upstream: Upstream,
     pub(super) routes: watch::Receiver<Option<Route>>,
@@ -90,7 +91,7 @@ pub(super) struct Control<'a> {
 }
 
 impl Control<'_> {
-    /// A session, and its requests for [`Self::run`].
+    /// Creates a session, and the receiver to pass to [`Self::run`].
     pub(super) fn session(
         &self,
         route: &Route,
@@ -166,7 +167,7 @@ impl Control<'_> {
         }
     }
 
-    /// A master's error reply passes: without barriers, the proxy needs no rights on it.
+    /// An error reply from a master is accepted, because without barriers the proxy needs no permissions there.
     async fn check_role(&mut self) -> Result<()> {
         let reply = ask(&mut self.server, &["ROLE"], down_after(&self.servers.routes)).await?;
         let field = |index: usize| reply.elements()?.get(index)?.as_str();
@@ -248,7 +249,7 @@ impl Control<'_> {
     }
 }
 
-/// The server is running a script. Clients must still reach it, to kill that.
+/// The server is running a script. Clients must still reach it, so that they can kill the script.
 pub(super) fn is_busy(error: &str) -> bool {
     error.starts_with("BUSY")
 }

@@ -1,4 +1,5 @@
-//! `--detach`: starts the proxy as another process, and exits once that serves. systemd's reload needs a command that ends.
+//! Implements `--detach`, which starts the proxy in a child process and exits once that is serving. systemd requires a reload
+//! command that terminates.
 
 use std::io::Read as _;
 use std::os::fd::OwnedFd;

@@ -1,4 +1,4 @@
-//! Follows one sentinel, as any client does: an event is only a reason to ask again.
+//! Polls one sentinel for the route: the master's address, config epoch and durability mode. Events only trigger an early poll.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -60,7 +60,7 @@ async fn listen(
     let (mut previous, mut was_quiet) = (None, false);
     loop {
         let known = routes.borrow().clone();
-        // A step back needs a sentinel that has a majority and has had time to catch up.
+        // Only a sentinel that has a majority, and has had time to catch up, may move the route back to an older state.
         let is_current = was_quiet
             && previous != known
             && ask(&mut queries, &["SENTINEL", "CKQUORUM", master], STEP)

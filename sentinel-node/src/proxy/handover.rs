@@ -1,7 +1,7 @@
 //! `--handover`: a running proxy passes its listening sockets to its successor over a Unix socket.
 //!
 //! The predecessor sends one message: whether it has a master, the master's name, the Unix socket itself and its TCP sockets. It
-//! serves on until the successor answers with one byte, so a successor that fails to start changes nothing.
+//! keeps serving until the successor replies with one byte, so a successor that fails to start changes nothing.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener};

@@ -1,4 +1,4 @@
-//! Clients take turns at TLS handshakes with a server, in order of arrival. [`Pace`] says how many at once.
+//! Limits concurrent TLS handshakes with a server. Clients queue in order of arrival, and [`Pace`] sets the limit.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -34,7 +34,7 @@ impl Handshakes {
     }
 }
 
-/// The right to one handshake.
+/// Permission to run one handshake.
 pub(super) struct Turn {
     of: Rc<Handshakes>,
     running_at_start: u64,

@@ -1,4 +1,4 @@
-//! Holds: during a planned failover, its leader asks the proxies to stop between commands.
+//! Implements holds: during a planned failover, the failover leader asks the proxies to pause clients between commands.
 //!
 //! The proxy polls each sentinel with `SENTINEL HOLD`, naming the last hold that it has drained. A hold ends when its sentinel
 //! resumes, when any sentinel names a later master, or by itself.
@@ -26,7 +26,7 @@ const RECONNECT: Duration = Duration::from_millis(500);
 const REFUSED: Duration = Duration::from_secs(30);
 const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
 
-/// Tells the connections to stop, and counts those that are not clean yet.
+/// Tells the connections to pause, and counts those that are still draining.
 #[derive(Default)]
 pub(super) struct Gate {
     holds: Cell<usize>,
@@ -129,9 +129,9 @@ impl Holder {
         let mut seen = 0;
         loop {
             let mut hold = None;
-            // `discovery` reports a sentinel that cannot be asked.
+            // `discovery` logs unreachable sentinels.
             let Err(_) = self.poll(&address, &mut seen, &mut hold).await;
-            // Its successor may still switch.
+            // Keep holding, because the next failover leader may still switch the master.
             if let Some(hold) = hold {
                 self.expired(&hold).await;
             }

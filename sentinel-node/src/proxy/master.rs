@@ -1,7 +1,8 @@
 //! Keeps a control connection to the master, and offers clients a session while that is usable.
 //!
 //! A client's connection to the server is opened after the control connection has answered. Every role change and every
-//! restart closes the control connection. So a barrier that succeeds on it comes from the same master as the client's replies.
+//! restart closes the control connection. So a barrier (the `WAIT` that confirms replication under `durability sync`) that
+//! succeeds on it comes from the same master as the client's replies.
 
 use std::convert::Infallible;
 use std::rc::Rc;
@@ -118,7 +119,7 @@ impl Keeper {
                 "it refuses barriers ({error}); set --user and --password to a user with +spublish +wait &__sentinel__:barrier"
             );
         }
-        // The master's name may lead to another host now, while the old one is silent.
+        // The master's host name may now resolve to another host, while the old one is unresponsive.
         if clients.0 != control.address || clients.1.is_cancelled() {
             std::mem::replace(clients, (control.address.clone(), moved.child_token()))
                 .1

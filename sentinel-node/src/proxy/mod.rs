@@ -1,10 +1,10 @@
-//! `sentinel-node proxy`: one address that leads to the master, and optionally one for the replicas.
+//! Implements `sentinel-node proxy`, which offers one fixed address for the master, and optionally one for the replicas.
 //!
 //! `discovery` follows the sentinels. `master` keeps one control connection to the master that they name, and offers a
 //! session while it is usable. `client` ties each client to a session, and `relay` carries its bytes by the rules of
-//! [`sentinel_core::proxy`]. Under `durability sync`, replies first wait for a barrier on the control connection. `hold` stops
-//! the clients for a planned failover. `replicas` does for the replicas what `discovery` and `master` do for the master, and `pool`
-//! spreads clients over them. Everything runs on one thread.
+//! [`sentinel_core::proxy`]. Under `durability sync`, replies first wait for a barrier: a `WAIT` on the control connection that
+//! confirms replication. `hold` pauses the clients for a planned failover. `replicas` does for the replicas what `discovery`
+//! and `master` do for the master, and `pool` spreads clients over them. Everything runs on one thread.
 
 mod client;
 mod control;
@@ -49,7 +49,7 @@ use replicas::Replicas;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// So many clients beyond the limit are being answered at a time. Further ones are closed without an answer.
+/// How many clients over the limit can be sent an error concurrently. Further clients are closed without a reply.
 const REFUSALS: usize = 64;
 const WARN_EVERY: Duration = Duration::from_secs(60);
 

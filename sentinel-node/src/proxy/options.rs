@@ -1,4 +1,4 @@
-//! The proxy's command line.
+//! Defines the proxy's command-line options, and builds its connection settings from them.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -114,7 +114,7 @@ fn listen_address(text: &str) -> Result<String, String> {
 }
 
 impl ProxyArgs {
-    /// TLS for clients, and the ways to the servers and to the sentinels.
+    /// Returns the TLS configuration for clients, and the connectors for the servers and for the sentinels.
     pub(super) fn links(
         &self,
         stop: &CancellationToken,

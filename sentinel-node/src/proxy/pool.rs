@@ -1,4 +1,4 @@
-//! The replicas that take clients of the replica address, and how many each has.
+//! Balances the clients of `--replica-listen` over the usable replicas by connection count.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -11,12 +11,12 @@ use super::handshakes::Handshakes;
 use super::session::Session;
 use crate::clock::Moment;
 
-/// Connections spread out for this long after a replica has arrived. Later, short-lived ones would keep the others moving.
+/// Rebalancing stops this long after a replica opens. Otherwise short-lived connections would keep the others moving.
 const SPREADING: Duration = Duration::from_secs(10);
 
 /// A replica with a working control connection.
 pub(super) struct Replica {
-    /// As the sentinels name it.
+    /// The address that the sentinels report.
     pub(super) name: HostPort,
     pub(super) session: Session,
     pub(super) handshakes: Rc<Handshakes>,
@@ -108,7 +108,7 @@ impl Pool {
         usable.min_by_key(|replica| replica.clients.get()).cloned()
     }
 
-    /// The replica with the fewest clients. Equal ones take turns.
+    /// Picks the replica with the fewest clients. Ties are broken round-robin.
     pub(super) fn lease(&self) -> Option<Lease> {
         let replica = self.least_loaded()?;
         self.replicas

@@ -1,4 +1,7 @@
-//! Carries bytes between a client and one server connection. Each direction holds at most one chunk.
+//! Relays bytes between a client and one server connection. Each direction buffers at most one chunk.
+//!
+//! Requests wait during a planned failover (see `hold`). Under `durability sync`, replies wait for a barrier, which confirms
+//! that a replica has the writes (see `control`).
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -31,7 +34,7 @@ thread_local! {
     static CHUNK: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK_BYTES]);
 }
 
-/// What outlasts a server connection.
+/// The client state that survives a move to another server.
 pub(super) struct Client {
     pub(super) stream: Stream,
     pub(super) connection: Connection,
@@ -46,11 +49,11 @@ pub(super) struct Client {
 pub(super) enum End {
     /// The client has gone.
     Left,
-    /// The connection is clean, and another server suits it better.
+    /// Nothing is in flight, and the client should move to another server.
     Moving,
     /// The client must be closed, for the reason that the metric shows.
     Closed(&'static str),
-    /// The server connection has ended, or its master was replaced. With the reason if that interrupted a reply.
+    /// The server connection ended, or the master was replaced. Holds a reason if that interrupted a reply.
     Lost(Option<Reason>),
 }
 
@@ -136,7 +139,7 @@ enum Sending {
     /// The client has no more requests. The server is told, and its remaining replies are awaited.
     Ending,
     Ended,
-    /// The server takes no more. Its last replies, such as a protocol error, are still delivered.
+    /// Writing to the server failed. Its last replies, such as a protocol error, are still delivered.
     Broken,
 }
 
@@ -149,7 +152,7 @@ struct Relay<'a> {
     sending: Sending,
     lease: Option<&'a Lease>,
     is_held: bool,
-    /// The barrier of the first reply under `async`. It runs beside the first request, so it costs no round trip.
+    /// Under `async`, the first reply waits for this. It runs alongside the first request, so it adds no round trip.
     role_check: Option<LocalBoxFuture<'a, bool>>,
     /// The client's replies wait for this.
     barrier: Option<LocalBoxFuture<'a, bool>>,

@@ -31,7 +31,7 @@ pub(super) struct Replicas {
     pub(super) servers: Rc<Servers>,
     pub(super) pool: Rc<Pool>,
     pub(super) max_lag: u64,
-    /// By sentinel.
+    /// Keyed by sentinel address.
     pub(super) reports: RefCell<BTreeMap<String, Report>>,
     /// The replicas in use, each with the route under which it was chosen. Dropping an entry sends its clients away.
     pub(super) chosen: RefCell<BTreeMap<HostPort, (Route, DropGuard)>>,
@@ -42,7 +42,7 @@ impl Replicas {
     /// Polls one sentinel. While none answers, the last choice stays.
     pub(super) async fn follow(self: Rc<Self>, sentinel: String) {
         loop {
-            // `discovery` reports a sentinel that cannot be asked.
+            // `discovery` logs unreachable sentinels.
             let Err(_) = self.poll(&sentinel).await;
             self.reports.borrow_mut().remove(&sentinel);
             sleep(POLL).await;

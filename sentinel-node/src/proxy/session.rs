@@ -1,4 +1,5 @@
-//! A server that clients may use, with the way to its control connection.
+//! A session is a client's handle to a usable server. It sends requests, such as role checks and replication barriers, to
+//! that server's control connection (see `control`).
 
 use sentinel_core::proxy::route::Route;
 use tokio::sync::{mpsc, oneshot, watch};

@@ -1,4 +1,4 @@
-//! The proxy's health checks and metrics.
+//! Serves the proxy's health checks and metrics.
 
 use std::future::ready;
 
@@ -78,7 +78,7 @@ fn declare_metrics() {
     }
 }
 
-/// Starts to record metrics, and returns the pages.
+/// Installs the metrics recorder and returns the HTTP routes.
 pub(super) fn routes(sessions: watch::Receiver<Offer>, stop: CancellationToken) -> anyhow::Result<Router> {
     let recorded = PrometheusBuilder::new().install_recorder()?;
     declare_metrics();

@@ -1,4 +1,4 @@
-//! The proxy's connections to servers and sentinels.
+//! Opens and authenticates the proxy's connections to servers and sentinels.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

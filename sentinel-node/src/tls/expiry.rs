@@ -1,4 +1,4 @@
-//! When the loaded certificates expire.
+//! Determines when the loaded certificates expire, and publishes those times as a metric.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use x509_cert::der::Decode as _;
 
 const METRIC: &str = "sentinel_certificate_expiry_timestamp_seconds";
 
-/// Seconds since 1970, for the `server`, `client` and `ca` certificates that exist.
+/// Expiry times in Unix seconds, for whichever of the `server`, `client` and `ca` certificates are configured.
 #[derive(Debug, Clone, Default)]
 pub struct Expiry(pub Vec<(&'static str, u64)>);
 
@@ -30,7 +30,8 @@ fn end(certificate: &Certificate) -> u64 {
 }
 
 impl Expiry {
-    /// A chain ends with its first certificate to expire. Of the trusted CAs, the one that issued a chain counts, or else the newest.
+    /// A chain expires as soon as any of its certificates does. `ca` reports the trusted CA that issued a chain or, if none
+    /// did, the CA that expires last.
     pub(super) fn of(own: &[(&'static str, &Arc<CertifiedKey>)], trusted: &[CertificateDer<'_>]) -> Self {
         let trusted = parsed(trusted);
         let (mut ends, mut issuers) = (Vec::new(), Vec::new());

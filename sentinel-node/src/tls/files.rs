@@ -1,4 +1,4 @@
-//! From PEM files to certificates and keys; every error names the file and what to do.
+//! Loads certificates and private keys from PEM files. Errors name the directive and the file to correct.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::verify::Trust;
 use super::version1::Version1;
 use crate::config::{KeyPair, os_text};
 
-/// Directives of a certificate, its key and the key's password.
+/// The names of the directives for a certificate, its key and the key's password, for use in errors.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Directives {
     cert: &'static str,
@@ -29,18 +29,18 @@ pub(super) const SERVER: Directives = Directives {
     key: "tls-key-file",
     pass: "tls-key-file-pass",
 };
-/// The one for outgoing connections.
+/// The certificate for outgoing connections.
 pub(super) const CLIENT: Directives = Directives {
     cert: "tls-client-cert-file",
     key: "tls-client-key-file",
     pass: "tls-client-key-file-pass",
 };
 
-/// Largest file that is read: a bundle of all public CAs has a quarter of a megabyte.
+/// For comparison, a bundle of all public CAs is about a quarter of a megabyte.
 const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
-/// A certificate and its key, `None` when neither is configured. Of the pair for outgoing connections half is like
-/// none, as in Redis.
+/// Loads a certificate and its key, or returns `None` if no certificate is configured. As in Redis, an incomplete pair for
+/// outgoing connections is ignored.
 pub(super) fn own(
     pair: &KeyPair,
     names: Directives,
@@ -86,7 +86,7 @@ pub(super) fn own(
     }
 }
 
-/// Whether the key is that of the certificate.
+/// Checks that the private key matches the certificate.
 fn belong_together(own: &CertifiedKey) -> Result<(), Error> {
     match (
         own.end_entity_cert().ok().and_then(Version1::parse),
@@ -98,7 +98,7 @@ fn belong_together(own: &CertifiedKey) -> Result<(), Error> {
     }
 }
 
-/// What `tls-ca-cert-file` and `tls-ca-cert-dir` trust; `None` when neither is configured.
+/// Loads the CAs in `tls-ca-cert-file` and `tls-ca-cert-dir`. Returns `None` if neither is configured.
 pub(super) fn trust(file: Option<&Path>, dir: Option<&Path>) -> Result<Option<Trust>, TlsError> {
     if file.is_none() && dir.is_none() {
         return Ok(None);
@@ -118,7 +118,7 @@ pub(super) fn trust(file: Option<&Path>, dir: Option<&Path>) -> Result<Option<Tr
         let named = |reason: String| TlsError::new("tls-ca-cert-dir", reason);
         let paths = entries(dir)
             .map_err(|reason| named(format!("cannot read the folder '{}': {reason}", dir.display())))?;
-        // Such a folder may hold anything; what is no certificate is passed over, as OpenSSL does.
+        // Like OpenSSL, skip files that are not certificates.
         let found = paths
             .iter()
             .filter_map(|path| certificates(path, "tls-ca-cert-dir").ok());
@@ -135,7 +135,7 @@ pub(super) fn trust(file: Option<&Path>, dir: Option<&Path>) -> Result<Option<Tr
     Ok(Some(trust))
 }
 
-/// Files of a folder by name.
+/// The files in `dir`, sorted by name.
 pub(super) fn entries(dir: &Path) -> Result<Vec<PathBuf>, String> {
     let entries = std::fs::read_dir(dir).map_err(|error| os_text(&error))?;
     let mut paths: Vec<PathBuf> = entries
@@ -217,7 +217,7 @@ fn private_key(
     })
 }
 
-/// PKCS#8 with PBES2, what `openssl genpkey` and `openssl pkcs8 -topk8` write.
+/// Decrypts PKCS#8 with PBES2, the format of `openssl genpkey` and `openssl pkcs8 -topk8`.
 fn decrypt(pem: &str, password: &str) -> Result<PrivateKeyDer<'static>, String> {
     const END: &str = "-----END ENCRYPTED PRIVATE KEY-----";
     let end = pem.find(END).ok_or("the end of the PEM section is missing")?;

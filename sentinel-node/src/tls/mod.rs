@@ -1,17 +1,13 @@
-//! TLS on all links: what the `tls-*` lines and their files become, loaded again when the files change.
+//! Builds the rustls configurations for all connections from the `tls-*` directives, and reloads them when the files change.
 //!
-//! ```text
-//! file (lines) -> files (PEM) -> verify (who is trusted) -> ServerConfig, ClientConfig
-//!                            ^                                            |  swapped as a whole
-//!                          watch (SIGHUP, changed files)                  v
-//!                                            clients/listen.rs accepts, net/outgoing.rs connects
-//! ```
+//! `files` reads the PEM files, and `verify` decides which certificates to trust. On SIGHUP or a file change, `watch` rebuilds
+//! the configurations and swaps them in.
 //!
-//! - The admin port (`admin-tls`) asks nobody for a certificate: tokens say who may do what.
-//! - Names in certificates are not verified, only that a trusted CA has issued them, as in Redis: certificates of
-//!   Redis servers rarely carry the addresses under which sentinels know them. A certificate that a CA has issued
-//!   to anybody is therefore good for every server and every client of that CA.
-//! - A new connection uses what was loaded last; those that exist stay as they are.
+//! - The admin port (`admin-tls`) does not request client certificates, because tokens authorize its requests.
+//! - As in Redis, a certificate must come from a trusted CA, but its host names are not verified: the certificates of Redis
+//!   servers rarely list the addresses that sentinels use. Any certificate from that CA is therefore accepted for any server
+//!   or client.
+//! - A reload affects only new connections.
 //! - References: Redis `tls.c` (`tlsConfigure`, `createSSLContext`).
 
 mod expiry;
@@ -43,11 +39,11 @@ use sessions::Sessions;
 use verify::{CheckClient, CheckServer, Trust};
 pub use watch::watch_ca;
 
-/// Why there can be no TLS: the directive to look at, and a text with the remedy.
+/// An error in the TLS settings or in a file that they name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{directive}: {reason}")]
 pub struct TlsError {
-    /// Directive of `sentinel.conf`.
+    /// The `sentinel.conf` directive to correct.
     pub directive: &'static str,
     /// What is wrong, and what to do.
     pub reason: String,
@@ -62,7 +58,7 @@ impl TlsError {
     }
 }
 
-/// Certificates, keys and rules in force. Cheap to clone; all clones see a reload.
+/// The current TLS configurations. Cloning is cheap, and all clones see a reload.
 #[derive(Clone)]
 pub struct Tls {
     settings: Arc<TlsConfig>,
@@ -70,11 +66,11 @@ pub struct Tls {
     server: Arc<ArcSwap<ServerConfig>>,
     admin: Arc<ArcSwap<ServerConfig>>,
     client: Arc<ArcSwap<ClientConfig>>,
-    /// As first loaded.
+    /// From the initial load. Reloads do not update it.
     expiry: Expiry,
 }
 
-/// When the certificates in these files expire. It is empty if they cannot be loaded.
+/// Returns the expiry times of the configured certificates, or an empty list if they cannot be loaded.
 #[must_use]
 pub fn expiry(settings: &TlsConfig) -> Expiry {
     let clock: SharedClock = Arc::new(SystemClock::start());
@@ -85,7 +81,7 @@ pub fn expiry(settings: &TlsConfig) -> Expiry {
         .unwrap_or_default()
 }
 
-/// Whether the files can be read and fit each other; else the directive to look at, and what is wrong.
+/// Checks that the files load and are consistent. An error holds the directive to correct and the reason.
 pub fn check(settings: &TlsConfig) -> Result<(), (&'static str, String)> {
     let clock: SharedClock = Arc::new(SystemClock::start());
     let loaded = Tls::load(settings, &clock);
@@ -103,10 +99,10 @@ impl std::fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Reads the files; `None` when neither `tls-port` nor `tls-replication` nor `admin-tls` asks for TLS.
+    /// Reads the files. Returns `None` unless `tls-port`, `tls-replication` or `admin-tls` enables TLS.
     ///
     /// # Errors
-    /// What is missing or wrong in the lines or in the files they name.
+    /// Fails if a directive, or a file that it names, is missing or invalid.
     pub fn load(settings: &TlsConfig, clock: &SharedClock) -> Result<Option<Self>, TlsError> {
         if !settings.is_used() {
             return Ok(None);
@@ -122,25 +118,25 @@ impl Tls {
         }))
     }
 
-    /// For incoming connections.
+    /// The configuration for incoming connections.
     #[must_use]
     pub fn server(&self) -> Arc<ArcSwap<ServerConfig>> {
         Arc::clone(&self.server)
     }
 
-    /// For the admin port; `None` without `admin-tls`.
+    /// The configuration for the admin port, if `admin-tls` is enabled.
     #[must_use]
     pub fn admin(&self) -> Option<Arc<ArcSwap<ServerConfig>>> {
         self.settings.admin.then(|| Arc::clone(&self.admin))
     }
 
-    /// For outgoing connections; `None` without `tls-replication`.
+    /// The configuration for outgoing connections, if `tls-replication` is enabled.
     #[must_use]
     pub fn client(&self) -> Option<Arc<ArcSwap<ClientConfig>>> {
         self.settings.replication.then(|| Arc::clone(&self.client))
     }
 
-    /// Reads the files again. On an error everything stays as it is.
+    /// Reloads the files. After an error, the previous configurations stay in use.
     ///
     /// # Errors
     /// As [`Tls::load`].
@@ -152,7 +148,7 @@ impl Tls {
         Ok(expiry)
     }
 
-    /// All files and folders that the lines name.
+    /// All files and directories that the directives name.
     fn paths(&self) -> Vec<PathBuf> {
         let tls = &self.settings;
         let paths = [
@@ -167,7 +163,7 @@ impl Tls {
     }
 }
 
-/// For clients, for the admin port, and for connections that this node makes.
+/// The configurations for the client port, the admin port and outgoing connections, and the expiry times.
 type Rules = (ServerConfig, ServerConfig, ClientConfig, Expiry);
 
 fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
@@ -204,7 +200,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     let expiry = Expiry::of(&chains, &trust.certificates);
     let certificate = certificate.unwrap_or_else(|| Arc::clone(&own));
     let server = server_config(settings, &provider, Arc::clone(&own), &trust, clock)?;
-    // Tokens say who may do what there; no browser has a certificate of its own.
+    // The admin port authorizes by token, and browsers have no client certificate.
     let for_anybody = TlsConfig {
         auth_clients: AuthClients::No,
         ..settings.clone()
@@ -214,7 +210,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     Ok((server, admin, client, expiry))
 }
 
-/// The versions and the suites must go together: checked here, since each line alone may be right.
+/// The protocol versions and the cipher suites can each be valid, yet have no usable combination.
 fn no_version(error: &tokio_rustls::rustls::Error) -> TlsError {
     TlsError::new(
         "tls-protocols",
@@ -242,7 +238,7 @@ fn server_config(
     config.ignore_client_order = settings.prefer_server_ciphers;
     if settings.session_caching {
         config.session_storage = Arc::new(Sessions::new(settings, clock));
-        // One is enough for the next connection; each takes room in the cache.
+        // The next connection needs only one ticket, and each takes space in the cache.
         config.send_tls13_tickets = 1;
     } else {
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -251,10 +247,10 @@ fn server_config(
     Ok(config)
 }
 
-/// For a client without a certificate: whatever a CA of this file has issued is trusted.
+/// Builds the configuration of a client that has no certificate and trusts the CAs in `ca_file`.
 ///
 /// # Errors
-/// What is wrong with the file.
+/// Fails if the file is unreadable or invalid.
 pub fn asking(ca_file: &Path) -> Result<Arc<ClientConfig>, TlsError> {
     trusting(ca_file).map(|(config, _)| config)
 }
@@ -285,7 +281,7 @@ fn client_config(
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),
     };
-    // Links live long, and each new one shall see the certificate of the other side, as in Redis.
+    // Connections are long-lived, and each new one should verify the server's certificate, as in Redis.
     config.resumption = Resumption::disabled();
     Ok(config)
 }

@@ -1,4 +1,4 @@
-//! Sessions that clients may resume, for as long as `tls-session-cache-timeout` says.
+//! Caches TLS sessions so that clients can resume them within `tls-session-cache-timeout`.
 
 use std::sync::Arc;
 
@@ -8,12 +8,11 @@ use tokio_rustls::rustls::server::{ServerSessionMemoryCache, StoresServerSession
 use crate::clock::SharedClock;
 use crate::config::TlsConfig;
 
-/// Sessions kept at most, whatever the file says: each takes one to two kilobytes.
+/// Caps `tls-session-cache-size`, because each session takes one to two kilobytes.
 const MAX_SESSIONS: u32 = 65_536;
-/// Bytes of the time before each session.
 const TIME_BYTES: usize = 8;
 
-/// A cache of rustls whose entries begin with the time at which they were put there.
+/// Adds expiry to the rustls cache by prefixing each entry with its insertion time.
 #[derive(Debug)]
 pub(super) struct Sessions {
     cache: Arc<ServerSessionMemoryCache>,
@@ -22,7 +21,6 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// As `tls-session-cache-size` and `tls-session-cache-timeout` say.
     pub(super) fn new(settings: &TlsConfig, clock: &SharedClock) -> Self {
         let size = match settings.session_cache_size {
             0 => MAX_SESSIONS,

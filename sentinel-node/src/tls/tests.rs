@@ -1,4 +1,4 @@
-//! Whole handshakes in memory between two configurations, with certificates made here.
+//! Tests TLS configurations by running in-memory handshakes with generated certificates.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::config::ciphers;
 
 type Issuer = CertifiedIssuer<'static, KeyPair>;
 
-/// A clock that stands where it is put.
+/// A clock that the test sets manually.
 #[derive(Debug, Default)]
 struct Hand(AtomicU64);
 
@@ -66,7 +66,7 @@ fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
     path
 }
 
-/// Certificate chain, key and trusted certificates of one side.
+/// Writes one endpoint's chain, key and trusted certificates, and returns its settings.
 fn side(folder: &Path, chain: &str, key: &KeyPair, trusted: &str) -> TlsConfig {
     std::fs::create_dir_all(folder).unwrap();
     let mut config = TlsConfig {
@@ -91,7 +91,7 @@ fn issued(
     side(folder, &cert.pem(), &key, trusted)
 }
 
-/// Bytes go there and back, or the reason of the side that refused.
+/// Runs a handshake and echoes two bytes. An error reports the results of both sides.
 pub(super) async fn handshake(server: &TlsConfig, client: &TlsConfig) -> Result<(), String> {
     let server = Tls::load(server, &clock()).unwrap().unwrap();
     let client = Tls::load(client, &clock()).unwrap().unwrap();
@@ -157,7 +157,7 @@ async fn a_chain_is_verified_and_names_are_not() {
 }
 
 #[tokio::test]
-async fn dates_and_uses_are_verified() {
+async fn validity_dates_and_key_usage_are_verified() {
     let (folder, root) = (folder(), ca(None));
     let make = |name: &str, change: fn(&mut CertificateParams)| {
         issued(&folder.path().join(name), &root, &root.pem(), change)
@@ -190,7 +190,7 @@ async fn dates_and_uses_are_verified() {
 }
 
 #[tokio::test]
-async fn one_self_signed_certificate_in_all_places() {
+async fn one_self_signed_certificate_serves_as_server_client_and_ca() {
     let folder = folder();
     let key = KeyPair::generate().unwrap();
     for (name, is_ca) in [
@@ -208,7 +208,7 @@ async fn one_self_signed_certificate_in_all_places() {
     let gone = gone.self_signed(&key).unwrap();
     let all = side(&folder.path().join("gone"), &gone.pem(), &key, &gone.pem());
     assert!(handshake(&all, &all).await.unwrap_err().contains("Expired"));
-    // A CA that is trusted only through another one is no server.
+    // An intermediate CA's certificate cannot serve as a server certificate unless it is trusted directly.
     let root = ca(None);
     let middle = ca(Some(&root));
     let server = side(&folder.path().join("m"), &middle.pem(), middle.key(), &root.pem());
@@ -252,7 +252,7 @@ async fn a_reload_is_all_or_nothing() {
 }
 
 #[test]
-fn sessions_are_forgotten_in_time() {
+fn cached_sessions_expire() {
     let hand = Arc::new(Hand::default());
     let clock: SharedClock = Arc::<Hand>::clone(&hand);
     let sessions = Sessions::new(&TlsConfig::default(), &clock);
@@ -267,7 +267,7 @@ fn sessions_are_forgotten_in_time() {
 }
 
 #[test]
-fn nothing_is_read_when_nothing_asks_for_tls() {
+fn no_files_are_read_when_tls_is_disabled() {
     let mut config = TlsConfig::default();
     config.server.cert_file = Some(PathBuf::from("/no/such/file"));
     assert!(Tls::load(&config, &clock()).unwrap().is_none());
@@ -275,9 +275,9 @@ fn nothing_is_read_when_nothing_asks_for_tls() {
     assert!(Tls::load(&config, &clock()).is_err());
 }
 
-/// Tokens say who may do what there, so nobody needs a certificate, and this node no CA.
+/// The admin port authorizes by token, so there are no client certificates to verify.
 #[tokio::test]
-async fn the_admin_port_alone_needs_no_ca_and_takes_anybody() {
+async fn admin_tls_needs_no_ca_or_client_certificate() {
     let (folder, ca) = (tempfile::tempdir().unwrap(), ca(None));
     let mut settings = issued(folder.path(), &ca, &ca.pem(), |_| {});
     let ca_file = settings.ca_file.take().unwrap();
@@ -292,7 +292,7 @@ async fn the_admin_port_alone_needs_no_ca_and_takes_anybody() {
         .await;
     assert!(asked.is_ok(), "{asked:?}");
     assert!(serving.await.unwrap().is_ok());
-    // A port for clients that are to show one is another matter.
+    // The client port requires client certificates by default, so it does need a CA.
     settings.port = 1;
     assert_eq!(Tls::load(&settings, &clock()).unwrap_err().directive, "tls-port");
 }

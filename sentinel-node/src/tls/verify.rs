@@ -1,9 +1,9 @@
-//! Who is trusted: certificates that a CA of `tls-ca-cert-file` or `tls-ca-cert-dir` has issued, whatever their names.
+//! Verifies peer certificates against the CAs in `tls-ca-cert-file` and `tls-ca-cert-dir`.
 //!
-//! - The chain, the dates, the use (client or server, where the certificate says one) and the signature of the
-//!   handshake are verified. Names are not: see the module above.
-//! - A certificate that is itself among the trusted ones is good, also when it is a CA's (a self-signed certificate in
-//!   all places, as small installations have it). OpenSSL does the same.
+//! - The chain, the validity dates, the extended key usage (if present) and the handshake signature are verified. Host names
+//!   are not; the parent module explains why.
+//! - As in OpenSSL, a certificate that is itself trusted is accepted even if it is a CA certificate. Small installations use
+//!   one self-signed certificate everywhere.
 
 use std::sync::Arc;
 
@@ -26,12 +26,11 @@ use super::version1::Version1;
 #[derive(Debug, Default)]
 pub(super) struct Trust {
     anchors: Vec<TrustAnchor<'static>>,
-    /// The same as they are in the files.
+    /// The full certificates of `anchors`, in the same order.
     pub(super) certificates: Vec<CertificateDer<'static>>,
 }
 
 impl Trust {
-    /// Trusts one more certificate, and those that it has issued.
     pub(super) fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), String> {
         let anchor = anchor_from_trusted_cert(&certificate).map_err(|error| error.to_string())?;
         self.anchors.push(anchor.to_owned());
@@ -58,7 +57,6 @@ impl Trust {
         own
     }
 
-    /// Nobody is trusted.
     pub(super) fn is_empty(&self) -> bool {
         self.anchors.is_empty()
     }
@@ -86,7 +84,7 @@ impl Trust {
         );
         match verified {
             Ok(_) => Ok(()),
-            // The dates have been found right before this.
+            // webpki checks the validity dates before it reports this error.
             Err(webpki::Error::CaUsedAsEndEntity)
                 if self.certificates.iter().any(|trusted| trusted == certificate) =>
             {
@@ -101,7 +99,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     ring::default_provider().signature_verification_algorithms
 }
 
-/// The error that makes rustls send the fitting alert.
+/// Converts the error so that rustls sends the matching alert.
 fn refusal(error: webpki::Error) -> Error {
     let reason = match error {
         webpki::Error::BadDer | webpki::Error::BadDerTime => CertificateError::BadEncoding,
@@ -114,7 +112,7 @@ fn refusal(error: webpki::Error) -> Error {
     Error::InvalidCertificate(reason)
 }
 
-/// The signature of a handshake of TLS 1.3.
+/// Verifies a TLS 1.3 handshake signature.
 fn signature13(
     message: &[u8],
     cert: &CertificateDer<'_>,
@@ -126,7 +124,7 @@ fn signature13(
     }
 }
 
-/// The signature of a handshake of TLS 1.2.
+/// Verifies a TLS 1.2 handshake signature.
 fn signature12(
     message: &[u8],
     cert: &CertificateDer<'_>,
@@ -195,7 +193,7 @@ impl ServerCertVerifier for CheckServer {
     }
 }
 
-/// Verifies clients, other sentinels among them.
+/// Verifies clients, including other sentinels.
 #[derive(Debug)]
 pub(super) struct CheckClient {
     trust: Arc<Trust>,
@@ -214,7 +212,7 @@ impl ClientCertVerifier for CheckClient {
         self.mandatory
     }
 
-    /// None, as Redis: clients send the certificate they have.
+    /// Like Redis, send no hints, so that clients present whichever certificate they have.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -1,10 +1,9 @@
-//! Certificates of X.509 version 1, which `openssl x509 -req` makes unless told otherwise and which Redis takes: rustls
-//! and webpki do not read them.
+//! Parses and verifies X.509 version 1 certificates. `openssl x509 -req` creates them by default and Redis accepts them, but
+//! rustls and webpki do not.
 //!
-//! - Such a certificate says nothing about its use and cannot be a CA: here it is only ever the last one of a chain, issued
-//!   directly by a trusted certificate.
-//! - Everything that is verified of other certificates is verified of it: dates, the issuer's signature, and the
-//!   signature of the handshake.
+//! - Such a certificate has no key usage and cannot be a CA. It is accepted only as a leaf that a trusted certificate issued
+//!   directly.
+//! - The validity dates, the issuer's signature and the handshake signature are verified as for any other certificate.
 
 use pkcs8::der::asn1::{AnyRef, BitStringRef, GeneralizedTime, UtcTime};
 use pkcs8::der::{Decode as _, Reader, Result, SliceReader, Tag};
@@ -13,10 +12,10 @@ use tokio_rustls::rustls::pki_types::{
 };
 use webpki::{Error, RawPublicKeyEntity, spki_for_anchor};
 
-/// The parts that matter.
+/// The fields that verification needs.
 #[derive(Debug)]
 pub(super) struct Version1<'a> {
-    /// What the issuer has signed.
+    /// The bytes that the issuer signed (`tbsCertificate`).
     signed: &'a [u8],
     /// Name of the issuer, without the outermost tag (as in [`TrustAnchor`]).
     pub(super) issuer: &'a [u8],
@@ -30,17 +29,16 @@ pub(super) struct Version1<'a> {
 }
 
 impl<'a> Version1<'a> {
-    /// `None` = of another version, or no certificate.
+    /// Returns `None` if the certificate is malformed or has another version.
     pub(super) fn parse(certificate: &'a CertificateDer<'_>) -> Option<Self> {
         read(certificate.as_ref()).ok()
     }
 
-    /// Its public key.
     pub(super) fn key(&self) -> &SubjectPublicKeyInfoDer<'a> {
         &self.key
     }
 
-    /// Dates, issuer and the issuer's signature.
+    /// Checks the validity dates, the issuer and the issuer's signature.
     pub(super) fn verify(
         &self,
         anchors: &[TrustAnchor<'_>],
@@ -70,7 +68,7 @@ impl<'a> Version1<'a> {
                     .and_then(|key| key.verify_signature(*algorithm, self.signed, self.signature));
                 match verified {
                     Ok(()) => return Ok(()),
-                    // One name stands for the same hash with keys of several kinds.
+                    // One algorithm ID covers several key types with the same hash, so try the next.
                     Err(Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_)) => {}
                     Err(error) => outcome = Err(error),
                 }
@@ -98,7 +96,7 @@ fn read(certificate: &[u8]) -> Result<Version1<'_>> {
     })
 }
 
-/// What is signed, by which algorithm, and the signature.
+/// Reads the signed bytes, the signature algorithm and the signature.
 fn envelope<'r>(reader: &mut SliceReader<'r>) -> Result<(&'r [u8], &'r [u8], &'r [u8])> {
     let signed = reader.tlv_bytes()?;
     let algorithm = reader.tlv_bytes()?;
@@ -107,9 +105,9 @@ fn envelope<'r>(reader: &mut SliceReader<'r>) -> Result<(&'r [u8], &'r [u8], &'r
     Ok((signed, algorithm, signature))
 }
 
-/// The algorithm once more, and what is said about the holder.
+/// Reads `tbsCertificate`. Also returns its copy of the signature algorithm.
 fn content<'r>(reader: &mut SliceReader<'r>) -> Result<(&'r [u8], Version1<'r>)> {
-    // Later versions begin with their number.
+    // Later versions start with a version field instead of the serial number.
     Tag::peek(reader)?.assert_eq(Tag::Integer)?;
     let _serial = reader.tlv_bytes()?;
     let algorithm = reader.tlv_bytes()?;

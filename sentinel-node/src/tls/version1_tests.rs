@@ -1,4 +1,4 @@
-//! Certificates of version 1. `testdata/` was made with OpenSSL 3.0 (`openssl ca`, without extensions).
+//! Tests X.509 version 1 certificates. `testdata/` was generated with OpenSSL 3.0 (`openssl ca`, without extensions).
 //! The keys are used for nothing else.
 
 use std::path::Path;
@@ -15,9 +15,9 @@ const EC_KEY: &str = include_str!("testdata/ec.key");
 const EC: &str = include_str!("testdata/ec.crt");
 const RSA_KEY: &str = include_str!("testdata/rsa.key");
 const RSA: &str = include_str!("testdata/rsa.crt");
-/// `ec.key` again.
+/// Uses `ec.key`.
 const EXPIRED: &str = include_str!("testdata/expired.crt");
-/// `ec.key` again; of another CA that has the same name.
+/// Uses `ec.key`, and was issued by a different CA with the same name.
 const STRANGER: &str = include_str!("testdata/stranger.crt");
 
 fn side(folder: &Path, cert: &str, key: &str) -> TlsConfig {
@@ -39,7 +39,7 @@ fn side(folder: &Path, cert: &str, key: &str) -> TlsConfig {
 }
 
 #[tokio::test]
-async fn they_are_good_on_both_sides() {
+async fn version_1_certificates_work_for_servers_and_clients() {
     let folder = tempfile::tempdir().unwrap();
     let ec = side(&folder.path().join("ec"), EC, EC_KEY);
     let rsa = side(&folder.path().join("rsa"), RSA, RSA_KEY);
@@ -70,16 +70,15 @@ async fn dates_and_signatures_are_verified() {
     assert!(error.reason.contains("does not belong"), "{error}");
 }
 
-/// No byte of what was signed can be changed, and no change of any byte panics.
 #[test]
-fn every_byte_counts() {
+fn corrupt_or_truncated_certificates_are_rejected_without_panic() {
     let ca = CertificateDer::from_pem_slice(CA.as_bytes()).unwrap();
     let whole = CertificateDer::from_pem_slice(EC.as_bytes()).unwrap();
     let anchor = [webpki::anchor_from_trusted_cert(&ca).unwrap()];
     let algorithms = ciphers::Choice::default()
         .provider()
         .signature_verification_algorithms;
-    // In the middle of the dates of the files.
+    // A time within the certificates' validity period.
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(2_000_000_000));
     let is_good = |der: &[u8]| {
         let certificate = CertificateDer::from(der);

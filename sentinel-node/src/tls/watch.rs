@@ -1,4 +1,4 @@
-//! Loads certificates again: at SIGHUP, and when the files have changed.
+//! Reloads certificates on SIGHUP and when their files change.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,28 +11,28 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Expiry, Tls, TlsError, files, trusting};
 
-/// Between two looks at the files. A change counts when it is the same at two looks, so that a certificate and its key
-/// that are replaced one after the other are loaded together.
+/// A change must be stable for two polls, so that a certificate and its key are loaded together even if they are replaced
+/// one after the other.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
-/// What a look at one file shows; `None` = it cannot be seen.
+/// Each file's modification time and a fingerprint of its inode and size, or `None` if it is inaccessible.
 type Look = Vec<(PathBuf, Option<(SystemTime, u64)>)>;
 
 impl Tls {
-    /// Watches until `stop`. Returns at once.
+    /// Spawns a task that reloads the files until `stop` is cancelled.
     ///
     /// # Errors
-    /// When the handler of SIGHUP cannot be installed.
+    /// Fails if the SIGHUP handler cannot be installed.
     pub fn watch(&self, stop: &CancellationToken) -> std::io::Result<()> {
         let tls = self.clone();
         watch(self.paths(), self.expiry.clone(), move || tls.reload(), stop)
     }
 }
 
-/// As [`super::asking`], and reloads the file until `stop`.
+/// Like [`super::asking`], but also reloads the file until `stop` is cancelled.
 ///
 /// # Errors
-/// What is wrong with the file, or the handler of SIGHUP cannot be installed.
+/// Fails if the file is unreadable or invalid, or if the SIGHUP handler cannot be installed.
 pub fn watch_ca(ca_file: &Path, stop: &CancellationToken) -> anyhow::Result<Arc<ArcSwap<ClientConfig>>> {
     let (config, expiry) = trusting(ca_file)?;
     let current = Arc::new(ArcSwap::new(config));
@@ -57,7 +57,7 @@ fn watch(
         let mut loaded = look(paths.clone()).await;
         let mut before = loaded.clone();
         loop {
-            // Repeated, because the recorder is installed after the first load.
+            // Publish on every poll, because the metrics recorder is installed after the first load.
             expiry.publish();
             let asked = tokio::select! {
                 () = stop.cancelled() => return,
@@ -70,7 +70,7 @@ fn watch(
             if !asked && !changed {
                 continue;
             }
-            // Also after a failure, so that the same wrong files are reported once.
+            // Update this even if the reload fails, so that the same bad files are reported only once.
             loaded = now;
             match tokio::task::spawn_blocking(reload.clone()).await {
                 Ok(Ok(new)) => {
@@ -91,7 +91,7 @@ async fn look(paths: Vec<PathBuf>) -> Look {
     let looking = tokio::task::spawn_blocking(move || {
         let mut seen = Vec::new();
         for path in paths {
-            // A file replaced by a rename in a folder changes the folder; one written in place only itself.
+            // Writing a file in place does not change its directory's metadata, so check each file too.
             let inside = if path.is_dir() {
                 files::entries(&path)
             } else {
@@ -111,6 +111,6 @@ fn state(path: &Path) -> Option<(SystemTime, u64)> {
     use std::os::unix::fs::MetadataExt as _;
     let metadata = std::fs::metadata(path).ok()?;
     let modified = metadata.modified().ok()?;
-    // The inode tells a file renamed into place from the one before, however fast that was.
+    // The inode reveals a file that was renamed into place, even if the modification time is the same.
     Some((modified, metadata.ino() ^ metadata.len().rotate_left(32)))
 }

@@ -1,4 +1,4 @@
-//! Users over TCP: what a change of rules does to connections that exist, the ACL file, and a discovery client.
+//! Tests ACLs over TCP: the effect of rule changes on open connections, the ACL file, and the documented discovery user.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -28,21 +28,21 @@ fn address() -> Frame {
 }
 
 #[tokio::test]
-async fn a_change_acts_at_the_next_command_even_a_repeated_one() {
+async fn a_rule_change_applies_to_the_next_command_even_if_cached() {
     let server = start(|_| {});
     let mut admin = Client::connect(&server).await;
     let set = "ACL SETUSER app on >p +sentinel|get-master-addr-by-name";
     assert_eq!(admin.text(set).await, "OK");
     let mut app = as_user(&server, "app p").await;
     for _ in 0..3 {
-        // From the second time on the reply is remembered.
+        // Repeated requests are answered from a cache.
         assert_eq!(app.ask(ADDR).await, address());
     }
     assert_eq!(admin.text("ACL SETUSER app -sentinel").await, "OK");
     assert_eq!(app.text(ADDR).await, NO_ADDR);
     assert_eq!(admin.text(set).await, "OK");
     assert_eq!(app.ask(ADDR).await, address());
-    // Switched off, it can no longer be authenticated as; who is, stays.
+    // Disabling a user prevents new logins, but authenticated connections keep working.
     assert_eq!(admin.text("ACL SETUSER app off").await, "OK");
     assert_eq!(app.ask(ADDR).await, address());
     assert!(app.text("AUTH app p").await.starts_with("WRONGPASS"));
@@ -64,10 +64,10 @@ async fn connections_of_deleted_users_are_closed() {
     idle.closed().await;
     listening.closed().await;
     assert_eq!(other.text("ACL WHOAMI").await, "b");
-    // Its own end is told first.
+    // A client that deletes its own user gets the reply before it is closed.
     assert_eq!(other.text("ACL DELUSER b").await, "1");
     other.closed().await;
-    // A new user of the name is another one.
+    // Recreating a deleted user does not preserve its connections.
     assert_eq!(admin.text("ACL SETUSER c on nopass +@all").await, "OK");
     let mut before = as_user(&server, "c x").await;
     let both = "*3\r\n$3\r\nACL\r\n$7\r\nDELUSER\r\n$1\r\nc\r\n*6\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$1\r\nc\r\n\
@@ -81,7 +81,7 @@ async fn connections_of_deleted_users_are_closed() {
 }
 
 #[tokio::test]
-async fn subscribers_that_lose_a_channel_are_closed_and_others_go_on() {
+async fn only_subscribers_that_lose_a_channel_are_closed() {
     let server = start(|_| {});
     let mut admin = Client::connect(&server).await;
     let set = "ACL SETUSER app on >p +subscribe +psubscribe &+switch-master &other &pat*";
@@ -105,7 +105,7 @@ async fn subscribers_that_lose_a_channel_are_closed_and_others_go_on() {
 }
 
 #[tokio::test]
-async fn the_default_user_decides_about_clients_that_say_nothing() {
+async fn the_default_user_applies_to_unauthenticated_clients() {
     let server = start(|config: &mut Config| config.requirepass = Some("x".to_owned()));
     let mut admin = as_user(&server, "x").await;
     let mut silent = Client::connect(&server).await;
@@ -132,7 +132,7 @@ async fn the_default_user_decides_about_clients_that_say_nothing() {
 }
 
 #[tokio::test]
-async fn the_acl_file_is_saved_and_loaded_whole() {
+async fn the_acl_file_is_saved_and_loaded_atomically() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("users.acl");
     let server = start(|config| config.acl.file = Some(path.clone()));
@@ -175,7 +175,7 @@ async fn the_acl_file_is_saved_and_loaded_whole() {
 }
 
 #[tokio::test]
-async fn refusals_are_counted_and_users_shown() {
+async fn denials_are_counted_and_clients_report_their_user() {
     let server = start(|_| {});
     let mut admin = Client::connect(&server).await;
     assert_eq!(
@@ -227,7 +227,7 @@ async fn refusals_are_counted_and_users_shown() {
     .await;
 }
 
-/// The rights that docs/SECURITY.md gives to a client that only looks for masters.
+/// The ACL rules that docs/SECURITY.md recommends for a client that only discovers masters.
 fn documented_rules() -> String {
     let manual = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/SECURITY.md");
     let manual = std::fs::read_to_string(manual).unwrap();
@@ -296,7 +296,7 @@ async fn a_discovery_client_finds_the_master_and_is_refused_elsewhere() {
         let reply = client.text(request).await;
         assert!(reply.starts_with("NOPERM "), "{request}: {reply}");
     }
-    // RESP3: a subscriber may go on asking.
+    // Under RESP3, a subscriber can still send other commands.
     let confirmation = client.ask("SUBSCRIBE +switch-master").await;
     assert!(matches!(confirmation, Frame::Push(_)), "{confirmation:?}");
     let master = MasterName::new("m").unwrap();

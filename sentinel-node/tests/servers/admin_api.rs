@@ -1,4 +1,4 @@
-//! The admin API over HTTP, and `status` against it.
+//! Tests the admin API over HTTP, and the subcommands that call it, against a node with fixed snapshots.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -32,7 +32,7 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A master without replicas, as the actor would explain it.
+/// A stub for `why`, which describes a master without replicas.
 fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
     if asked.is_some_and(|asked| *asked != name("m")) {
         return Vec::new();
@@ -56,7 +56,7 @@ async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
     serve_as_if_on(server, token, "127.0.0.1").await
 }
 
-/// With the rules for that `admin-bind`, on loopback all the same.
+/// Applies the access rules of `admin-bind <bind>`, but still listens on loopback.
 async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
     let tokens = [
         AdminToken::of("grafana", config::Role::Reader, "look"),
@@ -160,7 +160,7 @@ fn with_history(server: &Server) {
 }
 
 #[tokio::test]
-async fn one_master_is_told_in_full_without_its_password() {
+async fn master_details_are_complete_but_omit_the_password() {
     let server = start(|_| {});
     with_history(&server);
     let address = serve(&server, None).await;
@@ -258,7 +258,7 @@ async fn changes_need_the_token() {
 }
 
 #[tokio::test]
-async fn reasons_are_told_measured_and_remarked() {
+async fn failover_obstacles_appear_in_why_metrics_and_readiness() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let why = json(address, "/v1/masters/m/why").await;
@@ -282,7 +282,7 @@ async fn reasons_are_told_measured_and_remarked() {
 }
 
 #[tokio::test]
-async fn events_are_read_on_from_an_index() {
+async fn events_resume_from_an_index() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     server.hub.publish(Event::tilt_entered());
@@ -328,7 +328,7 @@ async fn events_are_read_on_from_an_index() {
 }
 
 #[tokio::test]
-async fn a_failover_is_tried_dry_and_to_a_named_replica() {
+async fn failover_supports_dry_runs_and_a_target_replica() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let right = "Authorization: Bearer t0ken\r\n";
@@ -398,7 +398,7 @@ async fn a_failover_is_tried_dry_and_to_a_named_replica() {
 }
 
 #[tokio::test]
-async fn the_group_is_shown_measured_and_judged() {
+async fn cluster_state_appears_in_members_metrics_and_readiness() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let group = json(address, "/v1/members").await;
@@ -465,7 +465,7 @@ async fn the_group_is_shown_measured_and_judged() {
 }
 
 #[tokio::test]
-async fn changes_of_the_group_need_the_token_and_exact_words() {
+async fn membership_changes_need_the_token_and_valid_parameters() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let right = "Authorization: Bearer t0ken\r\n";
@@ -523,7 +523,7 @@ async fn changes_of_the_group_need_the_token_and_exact_words() {
     assert_eq!(problem["error"], "a sentinel does not remove itself");
 }
 
-/// The binary, with these arguments and this token in its environment.
+/// Runs `sentinel-node` with `token` in its environment. Returns the exit code, stdout and stderr.
 async fn binary(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Option<i32>, String, String) {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sentinel-node"));
     command.args(args).args(["--admin", &address.to_string()]);
@@ -538,7 +538,7 @@ async fn binary(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Opt
 }
 
 #[tokio::test]
-async fn operators_see_the_group() {
+async fn the_cli_shows_the_cluster() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let (status, page, _) = binary(address, &["members"], None).await;
@@ -573,7 +573,7 @@ async fn operators_see_the_group() {
 }
 
 #[tokio::test]
-async fn operators_change_the_group() {
+async fn the_cli_changes_cluster_membership() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let token = Some("t0ken");
@@ -624,7 +624,7 @@ async fn operators_change_the_group() {
 }
 
 #[tokio::test]
-async fn status_prints_a_page_for_people() {
+async fn status_prints_a_readable_summary() {
     let server = start(|_| {});
     with_history(&server);
     let address = serve(&server, None).await;
@@ -651,7 +651,7 @@ async fn status_prints_a_page_for_people() {
 }
 
 #[tokio::test]
-async fn options_are_changed_all_or_none() {
+async fn option_changes_are_atomic() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let right = "Authorization: Bearer t0ken\r\n";
@@ -685,7 +685,7 @@ async fn options_are_changed_all_or_none() {
 }
 
 #[tokio::test]
-async fn masters_are_made_as_a_text_says() {
+async fn apply_adds_and_updates_masters_from_config_text() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let send = |query: &'static str, text: &'static str, token: &'static str| async move {

@@ -1,4 +1,4 @@
-//! The binary's arguments and its first errors.
+//! Tests the binary's arguments, its startup errors and `check-config`.
 #![allow(missing_docs, clippy::unwrap_used, clippy::expect_used)]
 
 use std::process::{Command, Output};
@@ -15,7 +15,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn version_and_help_end_at_once() {
+fn version_and_help_print_and_exit() {
     assert!(text(&run(&["--version"]).stdout).starts_with("Sentinel on Raft v="));
     assert!(text(&run(&["-h"]).stdout).contains("sentinel.conf"));
     let status = run(&["status", "--help"]);
@@ -57,7 +57,7 @@ fn a_broken_line_is_named_and_nothing_is_written() {
 }
 
 #[test]
-fn status_of_a_sentinel_that_does_not_run_says_what_to_do() {
+fn status_suggests_a_fix_when_the_sentinel_is_not_running() {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     drop(listener);
@@ -70,7 +70,7 @@ fn status_of_a_sentinel_that_does_not_run_says_what_to_do() {
     );
 }
 
-/// Whether `check-config` accepts the file, and what it says about it.
+/// Returns whether `check-config` accepts the file, and its stderr.
 fn checked(bytes: &[u8]) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, bytes).unwrap();

@@ -1,4 +1,4 @@
-//! The RESP and admin servers and the command line, without Redis.
+//! Tests the RESP server, the admin server and the command line. These tests do not need Redis.
 #![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used)]
 
 mod acl;

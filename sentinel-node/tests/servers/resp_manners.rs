@@ -1,4 +1,4 @@
-//! Limits and manners of the client port: pauses, buffers, idle clients, other names for commands, counters.
+//! Tests connection handling on the client port: pauses, buffer limits, idle timeouts, renamed commands and counters.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -15,7 +15,7 @@ use sentinel_node::config::OutputLimit;
 use sentinel_proto::{Event, MasterName};
 use tokio::io::AsyncReadExt as _;
 
-/// Long enough for an answer that is not held back, short enough not to matter.
+/// Long enough for a reply to arrive unless the client is paused.
 const A_MOMENT: Duration = Duration::from_millis(150);
 
 async fn info(client: &mut Client, field: &str) -> String {
@@ -28,7 +28,7 @@ async fn info(client: &mut Client, field: &str) -> String {
         .to_owned()
 }
 
-/// What came within [`A_MOMENT`].
+/// Whether any data arrives within [`A_MOMENT`].
 async fn anything(client: &mut Client) -> bool {
     tokio::time::timeout(A_MOMENT, client.stream.readable())
         .await
@@ -44,7 +44,7 @@ fn blocked(server: &Server) -> u32 {
 }
 
 #[tokio::test]
-async fn a_pause_holds_clients_back_until_its_end_or_unpause() {
+async fn client_pause_blocks_clients_until_unpause() {
     let mut server = start(|_| {});
     let mut operator = Client::connect(&server).await;
     let mut client = Client::connect(&server).await;
@@ -57,10 +57,10 @@ async fn a_pause_holds_clients_back_until_its_end_or_unpause() {
     subscriber.send(b"PING\r\n").await;
     eventually("both wait", || blocked(&server) == 2).await;
     assert!(!anything(&mut client).await);
-    // What is refused in any case is refused at once.
+    // Invalid commands are rejected immediately, despite the pause.
     let mut hasty = Client::connect(&server).await;
     assert!(hasty.text("nosuch").await.starts_with("ERR unknown command"));
-    // Events are delivered, sentinels get in, and a client that leaves is noticed.
+    // The server still delivers events, accepts peers and notices disconnects.
     server.hub.publish(epoch(7));
     let message = subscriber.read().await.unwrap();
     assert_eq!(message.elements().unwrap()[2].as_str(), Some("7"));
@@ -69,7 +69,7 @@ async fn a_pause_holds_clients_back_until_its_end_or_unpause() {
     assert_eq!(server.peers.recv().await.unwrap().3, "-");
     drop(subscriber);
     eventually("one has left", || blocked(&server) == 1).await;
-    // Unlike in Redis an operator can end what was a mistake.
+    // Unlike in Redis, CLIENT UNPAUSE is not paused itself, so an operator can undo a mistake.
     assert_eq!(operator.text("CLIENT UNPAUSE").await, "OK");
     assert_eq!(client.read().await.unwrap().as_str(), Some("PONG"));
     assert!(client.read().await.unwrap().elements().is_some());
@@ -77,7 +77,7 @@ async fn a_pause_holds_clients_back_until_its_end_or_unpause() {
 }
 
 #[tokio::test]
-async fn a_pause_of_writes_holds_publish_only_and_ends_by_itself() {
+async fn a_write_pause_blocks_only_publish_and_expires() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
     assert_eq!(client.text("CLIENT PAUSE 100 WRITE").await, "OK");
@@ -112,7 +112,7 @@ async fn a_request_above_the_query_limit_closes_without_a_reply() {
         info(&mut other, "client_query_buffer_limit_disconnections").await,
         "1"
     );
-    // What the file allows is allowed.
+    // Higher configured limits allow larger requests.
     let server = start(|config| {
         config.limits.query = 8 * 1024 * 1024;
         config.limits.bulk = 4 * 1024 * 1024;
@@ -148,7 +148,7 @@ async fn a_client_that_does_not_read_is_closed_at_its_soft_limit() {
     let mut greedy = Client::connect(&server).await;
     let text = "z".repeat(60_000);
     let request = format!("PING {text}\r\n").repeat(20);
-    // More than the sockets hold; the node stops reading, then closes.
+    // Overfill the socket buffers. The node stops reading, then closes the connection.
     let stuffed = async {
         while tokio::io::AsyncWriteExt::write_all(&mut greedy.stream, request.as_bytes())
             .await
@@ -175,7 +175,7 @@ async fn idle_clients_are_closed_but_not_subscribers() {
 }
 
 #[tokio::test]
-async fn commands_have_the_names_of_the_file() {
+async fn renamed_commands_apply_to_clients_but_not_peers() {
     let mut server = start(|config| {
         config.renames.rename("sentinel", "guard").unwrap();
         config.renames.rename("info", "").unwrap();
@@ -194,14 +194,14 @@ async fn commands_have_the_names_of_the_file() {
         "ERR unknown subcommand 'nosuch'. Try GUARD HELP."
     );
     assert_eq!(client.text("COMMAND COUNT").await, "14");
-    // Its group knows nothing of the file.
+    // Peers do not know this node's renames, so the original name must work for them.
     let mut peer = Client::connect(&server).await;
     peer.send(b"SENTINEL PEER 1 -\r\n").await;
     assert_eq!(server.peers.recv().await.unwrap().3, "-");
 }
 
 #[tokio::test]
-async fn counters_and_sizes_are_shown_as_they_are() {
+async fn info_reports_accurate_counters_and_sizes() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
     client.ask("CLIENT TRACKING ON BCAST").await;

@@ -1,4 +1,4 @@
-//! The RESP server over TCP: shapes, order, and what hostile or slow clients can do (nothing).
+//! Tests the RESP server over TCP: reply formats, reply order, and isolation from hostile or slow clients.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -208,7 +208,7 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
 }
 
 #[tokio::test]
-async fn without_a_majority_only_what_was_verified_is_answered() {
+async fn without_a_majority_replies_follow_the_stale_reads_setting() {
     for (setting, verified, answered) in [
         (StaleReads::Auto, true, true),
         (StaleReads::Auto, false, false),
@@ -248,9 +248,9 @@ async fn a_null_address_is_not_repeated_once_the_majority_is_back() {
     assert!(!client.ask(ADDR).await.is_null());
 }
 
-/// Answers of servers lay in the socket while this process was stopped: what counts is when they were asked.
+/// A reply can wait in the socket while this process is suspended, so its age counts from when the probe was sent.
 #[tokio::test]
-async fn who_wakes_does_not_take_an_answer_of_before_for_a_verification() {
+async fn a_reply_to_an_old_probe_does_not_verify_the_master() {
     let server = start(|config| config.sentinel.stale_reads = StaleReads::Auto);
     let mut client = Client::connect(&server).await;
     server.view.freshness.end();
@@ -324,7 +324,7 @@ async fn writes_go_to_control_and_their_errors_have_sentinels_texts() {
 }
 
 #[tokio::test]
-async fn the_group_of_sentinels_is_shown_in_both_protocols() {
+async fn raft_members_replies_in_both_protocols() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
     // RESP2: a flat array.
@@ -363,7 +363,7 @@ async fn the_group_of_sentinels_is_shown_in_both_protocols() {
 }
 
 #[tokio::test]
-async fn the_group_of_sentinels_is_changed() {
+async fn raft_subcommands_change_the_cluster() {
     let mut server = start(|_| {});
     let mut client = Client::connect(&server).await;
     let (two, three) = ("02".repeat(20), "03".repeat(20));
@@ -404,7 +404,7 @@ async fn the_group_of_sentinels_is_changed() {
 }
 
 #[tokio::test]
-async fn a_password_is_asked_for_before_anything_else() {
+async fn authentication_is_checked_first() {
     let server = start(|config| config.requirepass = Some("p".to_owned()));
     let mut client = Client::connect(&server).await;
     for request in [
@@ -511,7 +511,7 @@ async fn pipelined_requests_are_answered_in_order_and_see_each_new_state() {
 }
 
 #[tokio::test]
-async fn a_peer_gets_the_stream_with_what_was_not_read() {
+async fn a_peer_connection_is_handed_over_with_its_unread_bytes() {
     let mut server = start(|config| config.requirepass = Some("p".to_owned()));
     let mut client = Client::connect(&server).await;
     let mut bytes = Frame::command(["SENTINEL", "PEER", "1", "00000000000000ff", "user", "pass"])
@@ -655,8 +655,8 @@ async fn a_slow_subscriber_is_closed_and_the_others_served() {
 }
 
 #[tokio::test]
-async fn sentinels_still_get_in_when_clients_use_up_the_limit() {
-    // The members of the state are at 127.0.0.1, as this test is.
+async fn peers_can_connect_when_maxclients_is_reached() {
+    // The test counts as a possible peer, because the cluster's members are also at 127.0.0.1.
     let mut server = start(|config| config.maxclients = 1);
     let mut client = Client::connect(&server).await;
     assert_eq!(client.text("PING").await, "PONG");
@@ -690,7 +690,7 @@ async fn maxclients_and_shutdown() {
 }
 
 #[tokio::test]
-async fn the_executor_flags_the_replica_that_it_promotes() {
+async fn only_the_failover_leader_flags_the_promoted_replica() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
     for (failover_leader, expected) in [(1, "slave,promoted"), (2, "slave")] {

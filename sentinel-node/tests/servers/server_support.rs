@@ -1,4 +1,4 @@
-//! A RESP server with hand-built snapshots, and a small client.
+//! Provides a RESP server that serves fixed snapshots and records writes, and a minimal client for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-/// Every wait of these tests.
+/// The timeout of every wait in these tests.
 pub const DEADLINE: Duration = Duration::from_secs(20);
 
 pub struct Server {
@@ -69,7 +69,7 @@ fn group(master: u16) -> Group {
     }
 }
 
-/// State number `index` with `m` at this port; three sentinels.
+/// The replicated state at log index `index`, with three sentinels and the master `m` on port `master`.
 pub fn state(index: u64, master: u16) -> Arc<State> {
     let member = |number: u8| {
         let myid = SentinelId::from_bytes([number; 20]);
@@ -90,7 +90,7 @@ pub fn state(index: u64, master: u16) -> Arc<State> {
     })
 }
 
-/// The group of [`state`] as sentinel 1 sees it, which leads: all three are there, and may act on `m`.
+/// The cluster of [`state`] as seen by sentinel 1, the Raft leader. All members are healthy, and failover is enabled for `m`.
 pub fn members() -> ClusterSnapshot {
     let member = |number: u8| MemberSnapshot {
         measured: Default::default(),
@@ -125,7 +125,6 @@ pub fn members() -> ClusterSnapshot {
     }
 }
 
-/// A healthy instance.
 pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
     InstanceView {
         last_answer: Arc::default(),
@@ -133,7 +132,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         pending: 0,
         ping_pending_since: None,
         last_ok: now,
-        // For as long as the test runs.
+        // In the future, so that it stays fresh throughout the test.
         answered_probe: Some(now.plus(3_600_000)),
         last_reply: now,
         sdown_since: None,
@@ -159,7 +158,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
     }
 }
 
-/// Starts a server on a free port of 127.0.0.1, after `change` to the configuration.
+/// Applies `change` to the configuration, and starts a server on a free port of 127.0.0.1.
 pub fn start(change: impl FnOnce(&mut Config)) -> Server {
     let mut config = Config::new();
     config.port = 0;
@@ -231,12 +230,12 @@ impl PeerAcceptor for Acceptor {
     }
 }
 
-/// Records writes; refuses those about quorum 77 (no majority) and 78 (rejected), and to remove sentinel 1.
+/// Records writes as text. Fails those that contain 77 (no majority) or 78 (rejected), and the removal of sentinel 1.
 struct Recorder(mpsc::UnboundedSender<String>);
 
 impl Recorder {
     fn record(&self, text: String) -> Answer<String> {
-        // What the clock says has any digits.
+        // Ignore timestamps, which can contain any digits.
         let answer = match text.split("WallTime(").next().unwrap_or_default() {
             text if text.contains("77") => Err(ControlError::NoMajority("1 of 3 sentinels".to_owned())),
             text if text.contains("78") => Err(ControlError::Rejected(Rejection::DuplicateMaster)),
@@ -335,7 +334,7 @@ impl Client {
         self.stream.write_all(bytes).await.unwrap();
     }
 
-    /// The next reply; `None` = the server closed the connection.
+    /// Returns the next reply, or `None` if the server closed the connection.
     pub async fn read(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = self.decoder.decode(&mut self.input).unwrap() {
@@ -351,14 +350,14 @@ impl Client {
         }
     }
 
-    /// Sends words and reads one reply.
+    /// Sends a space-separated command and reads one reply.
     pub async fn ask(&mut self, words: &str) -> Frame {
         let frame = Frame::command(words.split(' '));
         self.send(&frame.to_bytes(Protocol::Resp2)).await;
         self.read().await.expect("a reply")
     }
 
-    /// The same, as text: bulk, simple, error or integer.
+    /// Like `ask`, but converts the reply to text.
     pub async fn text(&mut self, words: &str) -> String {
         let frame = self.ask(words).await;
         frame

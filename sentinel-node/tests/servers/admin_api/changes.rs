@@ -1,4 +1,4 @@
-//! Who changed what, the way back, and announced work.
+//! Tests the audit log, option rollback and scheduled downtime in the admin API.
 
 use super::*;
 use sentinel_core::commit::{Attribution, Author, Command, OptionChange, apply};
@@ -7,7 +7,7 @@ use sentinel_proto::peer::LOG_VERSION;
 const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
 const READER: &str = "Authorization: Bearer look\r\n";
 
-/// `m` with two signed changes of its options: entries 20 and 21.
+/// Applies two attributed option changes to `m`, as log entries 20 and 21.
 fn with_changes(server: &Server) {
     let mut state = (*state(9, 6379)).clone();
     state.understood = LOG_VERSION;
@@ -38,7 +38,7 @@ fn with_changes(server: &Server) {
 }
 
 #[tokio::test]
-async fn changes_are_listed_with_who_made_them() {
+async fn the_audit_log_lists_changes_with_their_authors() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     assert_eq!(json(address, "/v1/audit").await, Value::Array(Vec::new()));
@@ -62,7 +62,7 @@ async fn changes_are_listed_with_who_made_them() {
 }
 
 #[tokio::test]
-async fn options_are_brought_back_as_they_were() {
+async fn rollback_restores_earlier_options() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     with_changes(&server);
@@ -89,7 +89,7 @@ async fn options_are_brought_back_as_they_were() {
 }
 
 #[tokio::test]
-async fn work_on_a_server_is_announced() {
+async fn downtime_is_validated_and_scheduled() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let path = "POST /v1/downtime?server=127.0.0.1:6380&seconds=60&reason=disk";
@@ -108,7 +108,7 @@ async fn work_on_a_server_is_announced() {
         assert_eq!(status, expected, "{query}: {body}");
     }
     assert!(server.writes.try_recv().is_err(), "nothing was changed");
-    // The recorder refuses what has certain digits in it, as a time may.
+    // Ignore the status: `Recorder` rejects writes that contain 77 or 78, as a timestamp may.
     http(address, path, RIGHT).await;
     let write = server.writes.recv().await.unwrap();
     assert!(

@@ -1,15 +1,15 @@
-//! Each operation of the OpenAPI document, which has all routes: its answer, no token, a lesser role, bad input.
+//! Calls every operation in the OpenAPI document with a valid request, no token, an insufficient role and invalid input.
 
 use super::*;
 
-/// Tokens, each of which may do more than the one before.
+/// Roles and their tokens, from least to most privileged.
 const ROLES: [(&str, &str); 3] = [("reader", "look"), ("operator", "steer"), ("admin", "t0ken")];
 
 fn bearer(token: &str) -> String {
     format!("Authorization: Bearer {token}\r\n")
 }
 
-/// A request that makes sense, with what it is about as given.
+/// Builds a well-formed request for the given master and sentinel ID.
 fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
     let server = if path.starts_with("/replica") {
         at(6380)
@@ -30,7 +30,7 @@ fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
     format!("{} {path}?{query}", method.to_uppercase())
 }
 
-/// The same with each parameter spoiled in turn, and with a method that nothing takes.
+/// Builds variants of `good` with each parameter invalid in turn, and one with an unsupported method.
 fn spoiled(method: &str, path: &str, operation: &Value, good: &str) -> Vec<String> {
     let (start, query) = good.split_once('?').unwrap();
     let parameters = operation["parameters"].as_array().unwrap().iter();
@@ -59,7 +59,7 @@ async fn is_refused(address: SocketAddr, request: &str, headers: &str, statuses:
 }
 
 #[tokio::test]
-async fn every_route_answers_who_may_ask_and_nobody_else() {
+async fn every_route_enforces_its_role_and_validates_input() {
     let mut server = start(|_| {});
     let mut signing = state(2, 6379);
     Arc::make_mut(&mut signing).understood = sentinel_proto::peer::LOG_VERSION;
@@ -92,7 +92,7 @@ async fn every_route_answers_who_may_ask_and_nobody_else() {
         unanswered.extend((status != 200).then_some(path.as_str()));
         while server.writes.try_recv().is_ok() {}
     }
-    // These need a body, or a past: their answers have tests of their own.
+    // These routes need a request body or earlier changes to succeed, and have their own tests.
     unanswered.retain(|path| {
         !["apply", "rollback", "accept-loss"]
             .iter()

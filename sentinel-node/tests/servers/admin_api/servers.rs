@@ -1,4 +1,4 @@
-//! One data server starts, or is to be stopped; and what would spoil a failover.
+//! Tests the routes about data servers: `boot-role` before a start, `drain` before a stop, and the preflight `check`.
 
 use super::*;
 use crate::server_support::Client;
@@ -6,7 +6,7 @@ use crate::server_support::Client;
 const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
 
 #[tokio::test]
-async fn a_server_is_told_what_it_is_to_be() {
+async fn boot_role_returns_the_role_for_a_starting_server() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     let role = |port: u16, more: &str| format!("/v1/boot-role?server=127.0.0.1:{port}{more}");
@@ -48,7 +48,7 @@ async fn a_server_is_told_what_it_is_to_be() {
 }
 
 #[tokio::test]
-async fn a_server_may_be_stopped_once_it_is_no_master() {
+async fn drain_fails_over_a_master_but_not_a_replica() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
     let path = |port: u16| format!("POST /v1/drain?server=127.0.0.1:{port}");
@@ -78,7 +78,7 @@ async fn a_server_may_be_stopped_once_it_is_no_master() {
 }
 
 #[tokio::test]
-async fn a_check_is_about_a_known_master() {
+async fn check_rejects_unknown_masters_and_wrong_methods() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
     assert_eq!(http(address, "GET /v1/masters/x/check", "").await.0, 404);
