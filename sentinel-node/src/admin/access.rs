@@ -1,15 +1,15 @@
-//! Who may ask for what. Pure: headers in, judgement out.
+//! Authorises requests to the admin port from their headers.
 //!
 //! | Request | Needs |
 //! |---|---|
-//! | a probe (`/healthz`, `/readyz`) | nothing: it tells nothing of anybody |
-//! | a read, `admin-bind` on this machine only | nothing, but that it names this machine as `Host`, or a token |
-//! | a read otherwise | any token |
-//! | a change | a token whose role may do it |
-//! | anything from a web page of another site (`Origin`) | is refused |
+//! | A probe (`/healthz`, `/readyz`) | Nothing |
+//! | A read, if `admin-bind` is a loopback address | An IP address or `localhost` as `Host`, or any token |
+//! | Any other read | Any token |
+//! | A change | A token with a sufficient role |
+//! | A read or change from another site's page (`Origin`) | Always refused |
 //!
-//! `Host` is looked at because a name that somebody else controls may be made to point to 127.0.0.1 (DNS rebinding): the browser
-//! of an operator would then read this port for a foreign page.
+//! The `Host` check prevents DNS rebinding: an attacker can point a host name at 127.0.0.1, and an operator's browser
+//! would then let the attacker's page read this port.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ use super::failure::Failure;
 
 const SEND_IT: &str = "set SENTINEL_ADMIN_TOKEN, or over HTTP send 'Authorization: Bearer <token>'";
 
-/// The tokens that are accepted, and whether reads go without.
+/// The accepted tokens, and which reads need none.
 #[derive(Debug, Clone)]
 pub struct Access {
     tokens: Vec<AdminToken>,
@@ -31,7 +31,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// What the file says.
+    /// Builds the rules from the `admin-*` directives.
     #[must_use]
     pub fn new(config: &AdminConfig) -> Self {
         let plain = config.token.iter();
@@ -43,7 +43,7 @@ impl Access {
         }
     }
 
-    /// Lets anybody read `/metrics`.
+    /// Sets whether `/metrics` can be read without a token.
     #[must_use]
     pub fn with_open_metrics(self, metrics_are_open: bool) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl Access {
         self.tokens.iter().any(|token| token.role == Role::Admin)
     }
 
-    /// Whose token was sent.
+    /// The configured token that matches the `Authorization` header.
     pub(super) fn who(&self, headers: &HeaderMap) -> Option<&AdminToken> {
         let given = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
         let (scheme, token) = given.split_once(' ')?;
@@ -67,7 +67,6 @@ impl Access {
             .find(|known| is_bearer && known.is(token.trim()))
     }
 
-    /// Whether a read is answered.
     pub(super) fn may_read(&self, headers: &HeaderMap) -> Result<(), Failure> {
         same_site(headers)?;
         if self.who(headers).is_some() {
@@ -93,7 +92,6 @@ impl Access {
         ))
     }
 
-    /// Whether a change may be made by who sent this.
     pub(super) fn may_change(&self, headers: &HeaderMap, needed: Role) -> Result<(), Failure> {
         same_site(headers)?;
         if self.tokens.is_empty() {
@@ -124,7 +122,7 @@ impl Access {
     }
 }
 
-/// A browser says from which page a request comes.
+/// Refuses cross-site requests, which browsers identify with the `Origin` header.
 fn same_site(headers: &HeaderMap) -> Result<(), Failure> {
     let Some(origin) = headers.get(header::ORIGIN) else {
         return Ok(());
@@ -143,7 +141,7 @@ fn same_site(headers: &HeaderMap) -> Result<(), Failure> {
 
 fn host(headers: &HeaderMap) -> Option<String> {
     let value = headers.get(header::HOST)?;
-    // What cannot be read is no name of this machine.
+    // A malformed header becomes an empty host, which is refused.
     let authority = value
         .to_str()
         .ok()
@@ -151,7 +149,7 @@ fn host(headers: &HeaderMap) -> Option<String> {
     Some(authority.map_or_else(String::new, |authority| authority.host().to_owned()))
 }
 
-/// No name that somebody else could point here.
+/// Accepts `localhost` and every IP address, because DNS rebinding needs a host name that the attacker controls.
 fn is_this_machine(host: &str) -> bool {
     let ip = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost") || ip.parse::<IpAddr>().is_ok()
@@ -185,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_are_for_this_machine_or_for_a_token() {
+    fn reads_need_a_local_host_or_a_token() {
         let local = access("127.0.0.1", &[("t", Role::Reader)]);
         for (host, expected) in [
             ("127.0.0.1:27379", 200),
@@ -215,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_role_may_do_what_those_before_it_may() {
+    fn a_role_includes_all_lower_roles() {
         let roles = [Role::Reader, Role::Operator, Role::Admin];
         for has in roles {
             let access = access("127.0.0.1", &[("other", Role::Admin), ("t", has)]);
@@ -236,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_of_other_sites_get_nothing() {
+    fn cross_site_requests_are_refused() {
         let access = access("127.0.0.1", &[("t", Role::Admin)]);
         for (origin, expected) in [
             ("http://127.0.0.1:27379", 200),

@@ -1,4 +1,5 @@
-//! `POST /v1/apply`: the masters are to be as a text says, see [`crate::config::declared`].
+//! Handles `POST /v1/apply`, which adds masters and sets options to match the `sentinel.conf` lines in the request body.
+//! [`crate::config::declared`] computes the differences.
 
 use axum::Extension;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
@@ -17,7 +18,7 @@ use super::failure::Failure;
 use super::model::{Applied, Declared};
 use super::routes::{Admin, DryRun, refused};
 
-/// What the text is called in errors.
+/// Stands in for the file name in parse errors.
 const TEXT: &str = "the request";
 
 #[utoipa::path(
@@ -99,7 +100,7 @@ fn bad(error: impl Into<String>) -> Failure {
     Failure::new(StatusCode::BAD_REQUEST, error, remedy)
 }
 
-/// The masters that the text declares, with scripts only as far as this sentinel lets clients set them.
+/// Parses the masters in `text`. Script options are subject to the same restrictions as in `SENTINEL SET`.
 fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
     let config = parse(TEXT, text, &mut NoIncludes).map_err(|error| {
         let cause = crate::config::likely_cause(&error.raw).map(|cause| format!(" Likely cause: {cause}"));

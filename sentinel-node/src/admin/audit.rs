@@ -1,7 +1,7 @@
-//! `GET /v1/audit` and `GET /v1/masters/{name}/history`: who changed what, see [`sentinel_core::commit::audit`].
+//! Serves the audit log ([`sentinel_core::commit::audit`]) at `GET /v1/audit` and `GET /v1/masters/{name}/history`.
 //!
-//! Every change has the index of its entry in the log, which only grows. Whoever reads on with the last index that he has misses nothing
-//! that is still kept.
+//! Each change carries the index of its Raft log entry. Indexes only increase, so a client that passes its last index as
+//! `after` misses no retained entry.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
@@ -15,7 +15,7 @@ use super::failover::bad_query;
 use super::failure::Failure;
 use super::routes::Admin;
 
-/// Entries answered without `limit`.
+/// The default for `limit`.
 const DEFAULT_ENTRIES: usize = 100;
 
 /// A change, and who made it.
@@ -87,7 +87,7 @@ impl From<&Entry> for Audited {
 
 impl From<&Altered> for AlteredOption {
     fn from(altered: &Altered) -> Self {
-        // Of a renamed command its name belongs to the option.
+        // For `rename-command`, the original command is shown as part of the option's name.
         let (option, value): (String, fn(&OptionChange) -> String) = match &altered.after {
             OptionChange::RenameCommand(old, _) => (format!("rename-command {old}"), |change| match change {
                 OptionChange::RenameCommand(_, new) => new.clone(),
@@ -106,7 +106,7 @@ impl From<&Altered> for AlteredOption {
     }
 }
 
-/// Oldest first. With an index those that follow it, else the latest.
+/// Returns the matching entries that follow `after`, or the latest ones if it is absent, oldest first.
 fn read(admin: &Admin, wanted: &Wanted, is_meant: impl Fn(&Entry) -> bool) -> Vec<Audited> {
     let state = admin.context.view.state.load();
     let entries = state.audit.entries().filter(|entry| is_meant(entry));

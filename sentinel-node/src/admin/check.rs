@@ -1,4 +1,5 @@
-//! `GET /v1/check` and `/v1/masters/{name}/check`: what would spoil a failover, see [`sentinel_core::observe::preflight`].
+//! Handles `GET /v1/check` and `/v1/masters/{name}/check`, which query the servers and sentinels for problems that would
+//! break a failover. The checks are in [`sentinel_core::observe::preflight`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,7 +21,7 @@ use crate::redis::survey::survey;
 use super::failure::Failure;
 use super::routes::Admin;
 
-/// How the servers are asked: by one request at a time, so that nobody can take their connections.
+/// Connects to the servers for a check. Only one check runs at a time, so requests cannot exhaust the servers' connections.
 #[derive(Debug)]
 pub struct Surveyor {
     outgoing: Outgoing,
@@ -28,7 +29,7 @@ pub struct Surveyor {
 }
 
 impl Surveyor {
-    /// Connects as the probes do.
+    /// Takes the same connection settings that the probes use.
     #[must_use]
     pub fn new(outgoing: Outgoing) -> Self {
         Self {
@@ -38,7 +39,7 @@ impl Surveyor {
     }
 }
 
-/// One request.
+/// Marks the surveyor as busy until dropped.
 struct Turn(Arc<Surveyor>);
 
 impl Turn {

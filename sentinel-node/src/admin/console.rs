@@ -1,10 +1,10 @@
-//! The console: one page for people, at `/` and `/console`, that shows what the rest of this port answers.
+//! Serves the web console, a single-page client of the admin API, at `/` and `/console`.
 //!
-//! The page itself tells nothing of anybody, so it is served without a token; what it shows it asks for, with the token that
-//! is typed into it. It is plain HTML, CSS and JavaScript in `console/`, part of the program, and loads nothing from elsewhere.
+//! The page holds no data, so it is served without a token; it calls the API with the token that the user enters.
+//! Its HTML, CSS and JavaScript in `console/` are embedded in the binary and load nothing from other origins.
 //!
-//! Names, addresses and events come from others. The page shows them as text only, and the headers see to it that nothing in
-//! them could run: no script but those of this table, no text that becomes HTML, no frame around it.
+//! Names, addresses and events are untrusted, so the page renders them only as text. The response headers also forbid
+//! scripts from other sources, parsing strings as HTML, and framing.
 
 use axum::extract::Path;
 use axum::http::{HeaderName, StatusCode, header};
@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 
 use super::failure::Failure;
 
-/// `require-trusted-types-for` has the browser refuse `innerHTML` and the like.
+/// `require-trusted-types-for` makes the browser refuse `innerHTML` and similar APIs.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
@@ -30,7 +30,7 @@ const HEADERS: [(HeaderName, &str); 7] = [
         HeaderName::from_static("cross-origin-opener-policy"),
         "same-origin",
     ),
-    // Another version of the program has other files under the same names.
+    // An upgrade changes the files but not their names.
     (header::CACHE_CONTROL, "no-cache"),
 ];
 
@@ -41,7 +41,7 @@ const SVG: &str = "image/svg+xml";
 
 const PAGE: &str = include_str!("console/page.html");
 
-/// What the page loads, under `/console/`.
+/// The name, content type and contents of each file under `/console/`.
 const FILES: [(&str, &str, &str); 14] = [
     ("style.css", CSS, include_str!("console/style.css")),
     ("icon.svg", SVG, include_str!("console/icon.svg")),
@@ -83,14 +83,14 @@ fn answer(kind: &'static str, text: &'static str) -> Response {
 mod tests {
     use super::*;
 
-    /// What stands in quotes after `before`.
+    /// The text from each occurrence of `before` to the next double quote.
     fn named<'t>(text: &'t str, before: &str) -> Vec<&'t str> {
         let parts = text.split(before).skip(1);
         parts.filter_map(|rest| rest.split('"').next()).collect()
     }
 
     #[test]
-    fn all_that_the_page_names_is_served() {
+    fn every_referenced_file_is_served() {
         let served = |name: &str| FILES.iter().any(|(known, _, _)| *known == name);
         let loads = [named(PAGE, "href=\"console/"), named(PAGE, "src=\"console/")].concat();
         assert!(loads.len() >= 3, "{loads:?}");
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn text_of_others_is_never_taken_for_html_and_nothing_comes_from_elsewhere() {
+    fn console_uses_no_html_sinks_or_external_resources() {
         let all = FILES.iter().map(|(name, _, text)| (*name, *text));
         for (name, text) in all.chain([("page.html", PAGE)]) {
             for forbidden in [

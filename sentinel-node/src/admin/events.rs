@@ -1,8 +1,8 @@
-//! Events over HTTP: the latest ones, those after an index, or a stream that goes on (server-sent events).
+//! Serves this sentinel's events over HTTP, as a list or as a stream of server-sent events.
 //!
-//! Each event of a node has an index, higher than all before it, also over restarts. Whoever reads on with the last index that he has
-//! misses nothing, as long as it is among the [`KEPT`] latest. A stream ends with its connection after a minute: browsers and `EventSource`
-//! come back by themselves, with `Last-Event-ID`.
+//! Event indexes increase, even across restarts. A client that resumes from its last index misses nothing, provided that
+//! index is among the [`KEPT`] latest. The listener closes a stream after a minute; `EventSource` clients then reconnect
+//! automatically with `Last-Event-ID`.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -22,9 +22,9 @@ use super::failure::Failure;
 use super::model::Event;
 use super::routes::Admin;
 
-/// Events answered without `limit`.
+/// The default for `limit`.
 const DEFAULT_EVENTS: usize = 100;
-/// Nobody reads faster; a look costs one message.
+/// Frequent enough for a human reader. Each poll costs one message to the pub/sub hub.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Where to begin, and how many.
@@ -49,7 +49,7 @@ fn event(published: &Published) -> Event {
     }
 }
 
-/// Oldest first. With an index those that follow it, else the latest.
+/// Returns the events that follow `after`, or the latest ones if it is `None`, oldest first.
 async fn read(hub: &Hub, after: Option<u64>, limit: usize) -> Vec<Event> {
     match after {
         None => hub
@@ -125,7 +125,7 @@ pub(super) async fn follow(
             let message = Message::default()
                 .id(event.index.to_string())
                 .event(event.name.clone());
-            // Numbers and texts always become JSON.
+            // Serialising numbers and strings cannot fail.
             let message = message.json_data(&event).unwrap_or_default();
             Some((Ok::<_, Infallible>(message), (waiting, newest)))
         }

@@ -1,4 +1,4 @@
-//! What operators order about a master's data: a failover, also to a named replica, and what may be given up for it.
+//! Handles an operator's commands for one master: failover, accept-loss, pause, resume, reset and option changes.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;
@@ -112,7 +112,7 @@ pub(super) async fn failover(
     Ok(Json(prediction).into_response())
 }
 
-/// Who would take over, and at what price.
+/// Predicts which replica would be promoted, how long that would take, and how much data could be lost.
 async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<Prediction, ControlError> {
     let state = admin.context.view.state.load_full();
     let from = state.groups.get(&name).map(|group| group.address.to_string());

@@ -1,11 +1,11 @@
-//! Errors as JSON: what is wrong, and what to do.
+//! Defines the error response of the admin API, which states the problem and its remedy.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 
 use super::model::Problem;
 
-/// An answer that is not what was asked for.
+/// An error status with its JSON body.
 #[derive(Debug)]
 pub(super) struct Failure(pub(super) StatusCode, pub(super) Problem);
 
@@ -33,7 +33,7 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let mut response = (self.0, Json(self.1)).into_response();
         if self.0 == StatusCode::UNAUTHORIZED {
-            // HTTP wants to be told how.
+            // HTTP requires a 401 response to name the authentication scheme.
             let scheme = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
         }

@@ -1,4 +1,4 @@
-//! Probes for service managers and load balancers.
+//! Builds the responses to the liveness and readiness probes of service managers and load balancers.
 
 use sentinel_core::operators::Explanation;
 
@@ -7,11 +7,11 @@ use crate::views::instances::Reader;
 use super::members::why_nothing_acts;
 use super::model::Health;
 
-/// Why this node should not be asked by clients; empty = ready.
+/// The reasons why clients should avoid this sentinel. Empty if it is ready.
 pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
     let snapshot = reader.view.members.load();
     let mut reasons = why_nothing_acts(&snapshot, reader.has_majority());
-    // A lone node has no majority to be in touch with.
+    // A sentinel that has not joined a cluster has no majority to lose.
     if snapshot.cluster_id != 0 {
         if !reader.has_majority() {
             reasons.push(format!(
@@ -35,7 +35,6 @@ pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
     reasons
 }
 
-/// The answer with its reasons.
 pub(super) fn answer(reasons: Vec<String>) -> Health {
     let status = if reasons.is_empty() { "ok" } else { "not ready" };
     Health {
@@ -45,11 +44,11 @@ pub(super) fn answer(reasons: Vec<String>) -> Health {
     }
 }
 
-/// Remarks listed; the rest is counted.
+/// The most remarks to list. Further ones are only counted.
 const REMARKS: usize = 10;
 
-/// The answer with the masters that would not get a successor. They are no reason to keep clients away: every sentinel would
-/// be taken out of service for a master without a replica.
+/// Like `answer`, with a remark for each master that cannot fail over. These do not affect readiness, or one master
+/// without a replica would take every sentinel out of service.
 pub(super) fn remarked(reasons: Vec<String>, explained: &[Explanation]) -> Health {
     let stuck = explained.iter().filter_map(|explained| {
         let obstacle = explained.obstacle.as_ref()?;

@@ -1,8 +1,8 @@
-//! The listener of the admin port, and what it may take of the process.
+//! Accepts connections to the admin port and limits the resources that they use.
 //!
-//! Descriptors are what clients, other sentinels and probes of Redis live on, so the admin port has a few of its own
-//! and no more (`clients/open_files.rs` keeps them free). Whoever comes when all are taken gets the place of the one that came
-//! first: connections that nobody uses cannot keep an operator out, however many there are.
+//! Clients, peers and Redis probes need the process's file descriptors, so the admin port gets a small fixed number, which
+//! `clients/open_files.rs` reserves. At the limit, a new connection evicts the oldest one, so idle connections cannot lock
+//! an operator out.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -30,28 +30,28 @@ use crate::config::os_text;
 use super::routes::{Admin, router};
 use crate::deadlines::HTTP_HEADER;
 
-/// Connections at a time; below the 256 descriptors that are kept from clients.
+/// The limit on concurrent connections. Must stay below the 256 descriptors that are withheld from RESP clients.
 const CONNECTIONS: usize = 64;
-/// Heads of real clients have less than 1 kB.
+/// Real clients send less than 1 kB of headers.
 const HEADER_BYTES: usize = 16 * 1024;
-/// A connection, with all its requests: whoever reads or writes slower than this is no dashboard.
+/// The maximum age of a connection, across all its requests. This cuts off slow readers and writers.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// To finish the answer that is on its way, when a connection has to go.
+/// How long a closing connection may take to finish its current response.
 const GRACE: Duration = Duration::from_secs(2);
-/// A connection that is asked to go and does nothing is gone within this time; if it is not, the next one is asked.
+/// An idle connection closes within this time of its eviction. If no slot is free by then, the next oldest is evicted.
 const ROOM_PATIENCE: Duration = Duration::from_millis(5);
 /// Pause after `accept` failed (no descriptors left): long enough not to spin, short enough to recover.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Between two attempts to open a port that another process has.
+/// The delay between attempts to bind a port that another process holds.
 const OPEN_PAUSE: Duration = Duration::from_secs(5);
 
-/// What TLS is spoken by; exchanged when the files change.
+/// The TLS configuration, which is replaced when its files change.
 type Rules = Arc<ArcSwap<ServerConfig>>;
 
 /// Opens the listener.
 ///
 /// # Errors
-/// Text for the log.
+/// Returns a message for the log if the address cannot be bound.
 pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address).await.map_err(|error| {
         format!(
@@ -61,7 +61,7 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
     })
 }
 
-/// Waits until another process has left the port, then serves as [`serve`] does.
+/// Waits until another process has released the port, then calls [`serve`].
 pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Admin) {
     let stop = admin.context.stop.clone();
     let opened = async {
@@ -81,7 +81,7 @@ pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Adm
     }
 }
 
-/// Serves until the context is stopped; in TLS by the rules of the moment, if there are any.
+/// Serves the admin API until shutdown. With `tls`, each new connection uses the latest TLS configuration.
 pub async fn serve(listener: TcpListener, tls: Option<Rules>, admin: Admin) {
     let stop = admin.context.stop.clone();
     serve_routes(listener, tls, router(admin), stop).await;
@@ -99,7 +99,7 @@ pub(crate) async fn serve_routes(
         () = stop.cancelled() => {}
         () = accept(&listener, tls.as_ref(), &app, &mut guests) => {}
     }
-    // Dropped with the listener: each connection is asked to go.
+    // Connections must not outlive the listener.
     guests.dismiss();
 }
 
@@ -128,14 +128,14 @@ async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guest
     }
 }
 
-/// The right to be connected, given back when dropped.
+/// A connection slot, released on drop.
 struct Permit {
-    /// Cancelled when somebody else needs it.
+    /// Cancelled to evict the connection.
     leave: Arc<CancellationToken>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// Who is connected, the first to come first.
+/// The connection slots and the open connections, oldest first.
 struct Guests {
     places: Arc<Semaphore>,
     present: VecDeque<Weak<CancellationToken>>,
@@ -149,7 +149,7 @@ impl Guests {
         }
     }
 
-    /// A place, at the expense of whoever has been there for longest.
+    /// Acquires a slot, evicting the oldest connections if none is free.
     async fn place(&mut self) -> Permit {
         self.present.retain(|guest| guest.strong_count() > 0);
         let permit = loop {
@@ -178,7 +178,7 @@ impl Guests {
     }
 }
 
-/// Who does not finish the handshake in time, or is asked to go meanwhile, gets no answer.
+/// Serves a TLS connection. It is closed without a response if the handshake times out or is interrupted by eviction.
 async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app: Router, place: Permit) {
     let handshake = tokio::time::timeout(HTTP_HEADER, acceptor.accept(stream));
     let accepted = tokio::select! {
@@ -207,12 +207,12 @@ where
         .serve_connection(TokioIo::new(stream), service);
     tokio::pin!(served);
     tokio::select! {
-        // Errors are those of the other side: it went away, or spoke no HTTP.
+        // An error means that the client disconnected or did not speak HTTP.
         _ = served.as_mut() => return,
         () = place.leave.cancelled() => {}
         () = tokio::time::sleep(LIFETIME) => {}
     }
-    // Who never got as far as a request has nothing to wait for.
+    // A connection that never sent a request has no response to finish.
     if asked.load(Ordering::Relaxed) {
         served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(GRACE, served).await;
@@ -224,18 +224,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_came_first_leaves_for_who_comes_when_all_places_are_taken() {
+    async fn oldest_connection_is_evicted_at_the_limit() {
         let mut guests = Guests::new(2);
         let (first, second) = (guests.place().await, guests.place().await);
         let leave = Arc::clone(&first.leave);
-        // It gives its place back when it is asked to.
+        // The first connection releases its slot when evicted.
         tokio::spawn(async move {
             leave.cancelled().await;
             drop(first);
         });
         let third = guests.place().await;
         assert!(!second.leave.is_cancelled() && !third.leave.is_cancelled());
-        // One that does not go in time does not keep others waiting: the next one is asked.
+        // The second connection ignores its eviction, so the third is evicted as well.
         let leave = Arc::clone(&third.leave);
         tokio::spawn(async move {
             leave.cancelled().await;
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_left_is_forgotten() {
+    async fn closed_connections_are_forgotten() {
         let mut guests = Guests::new(2);
         for _ in 0..10 {
             guests.place().await;

@@ -1,4 +1,4 @@
-//! The group of sentinels as JSON, and the judgement whether it acts at all. Pure.
+//! Converts the membership snapshot to JSON, and explains why failover is disabled for one master or for all.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,10 @@ use sentinel_proto::reply::members::cluster_id_text;
 
 use super::model;
 
-/// Names listed with their reasons by a probe; the rest is counted.
+/// The most masters that the readiness probe lists with a reason. Further ones are only counted.
 const LISTED_NAMES: usize = 10;
 
-/// `/v1/members`.
+/// The response to `GET /v1/members`.
 pub(super) fn members(snapshot: &ClusterSnapshot) -> model::Members {
     model::Members {
         cluster_id: (snapshot.cluster_id != 0).then(|| cluster_id_text(snapshot.cluster_id)),
@@ -55,7 +55,7 @@ fn member(snapshot: &MemberSnapshot) -> model::Member {
     }
 }
 
-/// The group of sentinels that acts on it instead.
+/// The ID of the other sentinel cluster that manages this master, if there is one.
 pub(super) fn other_cluster(snapshot: &MasterSnapshot) -> Option<String> {
     snapshot
         .suspended_for
@@ -63,12 +63,11 @@ pub(super) fn other_cluster(snapshot: &MasterSnapshot) -> Option<String> {
         .map(cluster_id_text)
 }
 
-/// An operator said so.
 pub(super) fn is_paused(snapshot: &MasterSnapshot) -> bool {
     snapshot.suspended_for == Some(BY_OPERATOR)
 }
 
-/// Names by name, for those who look up many.
+/// Indexes the masters by name, for callers that look up many.
 pub(super) fn by_name(snapshot: &ClusterSnapshot) -> BTreeMap<&MasterName, &MasterSnapshot> {
     snapshot
         .names
@@ -92,7 +91,7 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
     }
 }
 
-/// Why the group does not act on a name; `None` = it acts. A name that is not shown was added a moment ago.
+/// Why failover is disabled for a master, or `None` if it is enabled. A master without a snapshot was only just added.
 pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
     let Some(name) = name else {
         return Some("not checked yet".to_owned());
@@ -108,8 +107,8 @@ pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
     }
 }
 
-/// Why this node acts on nothing; empty = it acts, at least on some names. What stands in its way for single names only is
-/// no reason to keep clients of the others away, and a general reason alone none either: it may be about a stranger.
+/// Why this sentinel can fail over no master at all; otherwise empty. A problem with some masters must not turn away
+/// the clients of others. `snapshot.reason` alone is not enough either, because it may concern a non-member.
 pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -> Vec<String> {
     if snapshot.cluster_id == 0 && snapshot.members.is_empty() {
         return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
@@ -119,7 +118,7 @@ pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -
         .members
         .iter()
         .any(|member| member.is_self && !member.healthy);
-    // A pause is wanted: clients are served as before.
+    // A pause is deliberate, so it does not affect readiness.
     let mut names = snapshot.names.iter().filter(|name| !is_paused(name)).peekable();
     let idle = names.peek().is_some() && names.all(|name| not_acting(Some(name)).is_some());
     if has_majority && !unjoined && !ill && !idle {

@@ -53,7 +53,7 @@ fn acting() -> ClusterSnapshot {
 }
 
 #[test]
-fn the_json_is_read_back_as_it_was_written() {
+fn members_json_round_trips() {
     let mut snapshot = acting();
     snapshot.members.push(MemberSnapshot {
         measured: Default::default(),
@@ -100,7 +100,7 @@ fn the_json_is_read_back_as_it_was_written() {
 }
 
 #[test]
-fn a_name_is_acted_on_or_says_why_not() {
+fn disabled_failover_always_has_a_reason() {
     assert_eq!(not_acting(Some(&of_name("m"))), None);
     let not_enabled = MasterSnapshot {
         enabled: false,
@@ -119,7 +119,7 @@ fn a_name_is_acted_on_or_says_why_not() {
 }
 
 #[test]
-fn a_node_is_ready_unless_nothing_acts() {
+fn node_is_ready_if_failover_is_enabled_for_any_master() {
     let none: Vec<String> = Vec::new();
     assert_eq!(why_nothing_acts(&acting(), true), none);
 
@@ -160,7 +160,7 @@ fn a_node_is_ready_unless_nothing_acts() {
 }
 
 #[test]
-fn a_lone_node_says_each_reason_once_and_not_without_end() {
+fn unjoined_node_deduplicates_and_limits_its_reasons() {
     let general = "no other sentinel was met: start the others";
     let mut unjoined = ClusterSnapshot {
         is_forming: false,

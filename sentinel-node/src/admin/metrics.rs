@@ -1,4 +1,4 @@
-//! Prometheus text: what the snapshots and counters say, then whatever was recorded through `metrics`.
+//! Renders the Prometheus metrics that are computed from snapshots and counters on each scrape.
 
 mod exporter;
 mod failovers;
@@ -19,7 +19,7 @@ use crate::clients::info;
 use crate::log;
 use crate::views::instances::Reader;
 
-/// The page without recorded metrics.
+/// Renders the page. The caller appends the metrics recorded through the `metrics` crate.
 pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanation]) -> String {
     let mut page = Page::new();
     node(&mut page, context, reader);
@@ -39,7 +39,7 @@ fn get(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-/// From the fields of SENTINEL RAFT STATUS.
+/// `status` holds the fields of `SENTINEL RAFT STATUS`.
 fn raft(page: &mut Page, status: &[(&str, String)]) {
     let field = |name: &str| {
         status
@@ -143,7 +143,7 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
     );
 }
 
-/// Whoever is down there is expected to be.
+/// Reports maintenance windows, so that alerts can ignore servers that are expected to be down.
 fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     let groups = || reader.state.groups.values();
     page.family("master_downtime", "gauge", "The master is in downtime.");
@@ -158,7 +158,7 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     page.family("instance_downtime", "gauge", "The server is in downtime.");
     for group in groups() {
         for (server, _) in group.resting(now) {
-            // Prometheus renames `instance`, which stays for existing queries.
+            // Prometheus renames the `instance` label, so `server` repeats it. `instance` is kept for existing queries.
             let server = server.to_string();
             let labels = [
                 ("master", group.name.as_str()),

@@ -1,4 +1,4 @@
-//! HTTP and JSON on `admin-port`: what the node knows, for people, dashboards and scripts.
+//! Serves the HTTP API, the metrics and the web console on `admin-port`.
 //!
 //! Each handler declares its route with `utoipa::path`. `routes.rs` builds the router and the OpenAPI document from those.
 //!

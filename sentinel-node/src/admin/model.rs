@@ -1,4 +1,4 @@
-//! The JSON of the admin API. Also read back by `sentinel-node status`.
+//! Defines the JSON types of the admin API, which the CLI also deserialises. Their doc comments appear in the OpenAPI document.
 //!
 //! Ages and durations are milliseconds before now; `at` is milliseconds since the Unix epoch.
 
@@ -365,7 +365,7 @@ pub struct MemberName {
 }
 
 impl MemberName {
-    /// The group acts on it.
+    /// Whether this cluster currently fails over and repairs the master.
     #[must_use]
     pub fn is_acted_on(&self) -> bool {
         self.enabled && self.suspended_for.is_none() && self.reason.is_none()

@@ -1,4 +1,4 @@
-//! `GET /v1/openapi.json`: the handlers' own descriptions, plus what all of them share.
+//! Builds `GET /v1/openapi.json` from the handlers' annotations, adding the error response and security scheme that they share.
 
 use axum::extract::State;
 use axum::response::{IntoResponse, Json, Response};
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reference_leads_somewhere() {
+    fn every_schema_reference_resolves() {
         let document = serde_json::json!(document(None));
         let schemas = document["components"]["schemas"].as_object().unwrap();
         let text = document.to_string();

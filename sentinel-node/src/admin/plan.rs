@@ -1,18 +1,18 @@
-//! Plans of the replicated state as JSON.
+//! Converts plans, the records of failovers in the replicated state, to the JSON types of the admin API.
 
 use sentinel_core::commit::{ClosedPlan, Phase, Plan, PlanCause, State};
 use sentinel_core::decide::groups::Timeline;
 
 use super::model;
 
-/// An open or finished plan.
+/// Converts an open or finished plan, merging in the steps that this sentinel has `seen` locally.
 pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
     let mut steps: Vec<_> = plan
         .timeline
         .iter()
         .map(|(step, at)| (step.name(), *at))
         .collect();
-    // Not sorted: the order of the log is right, whatever the clocks of its proposers say.
+    // Insert rather than sort: the log's order is correct even if its proposers' clocks disagree.
     for (name, at) in seen.steps(plan.failover_epoch) {
         let before = steps.iter().take_while(|(_, other)| *other <= at).count();
         steps.insert(before, (name, at));
@@ -65,7 +65,6 @@ pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
     }
 }
 
-/// A finished plan.
 pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Timeline) -> model::ClosedPlan {
     model::ClosedPlan {
         plan: plan(&closed.plan, state, seen),
@@ -74,7 +73,6 @@ pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Timeline) -> mod
     }
 }
 
-/// Name of a phase.
 pub(super) fn phase(phase: &Phase) -> &'static str {
     match phase {
         Phase::Opened => "opened",

@@ -1,4 +1,4 @@
-//! `GET /v1/masters/{name}/sight`: each server of a master as each sentinel sees it. All are asked now.
+//! Handles `GET /v1/masters/{name}/sight`, which asks every sentinel for its current view of each of a master's servers.
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Json, Response};

@@ -1,4 +1,5 @@
-//! `GET /v1/export` and `POST /v1/members/recover`. Both work without a majority.
+//! Handles `GET /v1/export`, which returns the state as a `sentinel.conf`, and `POST /v1/members/recover`, which rebuilds
+//! the cluster from this sentinel. Both work without a majority.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};

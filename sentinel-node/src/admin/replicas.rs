@@ -1,4 +1,4 @@
-//! `POST /v1/masters/{name}/add-replica` and `declare-destroyed`.
+//! Handles `POST /v1/masters/{name}/add-replica` and `declare-destroyed`, which add a server to a group and remove one from it.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;

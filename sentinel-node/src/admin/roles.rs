@@ -1,14 +1,14 @@
-//! What load balancers ask about one data server: is it the master, a good replica, alive? 200 = yes, 503 = no.
+//! Answers a load balancer's health checks for one Redis server with 200 or 503.
 //!
-//! | Path | Yes, if the server |
+//! | Path | 200 if the server |
 //! |---|---|
-//! | `/primary/{master}/{host:port}` | is the committed master, this sentinel may say so (see `sentinel stale-reads`), and it is not objectively down |
-//! | `/replica/{master}/{host:port}?lag=` | answers, follows that master, and is at most so many bytes behind |
-//! | `/read-only/{master}/{host:port}?lag=` | is one of both |
+//! | `/primary/{master}/{host:port}` | is the committed master and not ODOWN, and `sentinel stale-reads` allows an answer |
+//! | `/replica/{master}/{host:port}?lag=` | answers, replicates from that master, and is at most `lag` bytes behind |
+//! | `/read-only/{master}/{host:port}?lag=` | passes either check above |
 //! | `/health/{master}/{host:port}` | answers this sentinel |
 //!
-//! A master that only this sentinel cannot reach stays the master: one sentinel's network must not cut all clients off. The
-//! config epoch is in a header, so that whoever asks several sentinels can tell which of them knows the latest.
+//! A master that only this sentinel cannot reach still passes, so one sentinel's network fault cannot cut off all clients.
+//! A header carries the config epoch, so a caller that asks several sentinels can pick the newest answer.
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
@@ -27,7 +27,6 @@ use super::{health, snapshot};
 
 const EPOCH_HEADER: &str = "sentinel-config-epoch";
 
-/// What is asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Question {
     Primary,
@@ -38,23 +37,23 @@ enum Question {
 
 /// What this sentinel knows of the server.
 #[derive(Debug, Clone, Copy, Default)]
-#[allow(clippy::struct_excessive_bools)] // The columns of a table.
+#[allow(clippy::struct_excessive_bools)] // Independent inputs of the decision table in `judge`.
 struct Known {
-    /// The log names it as the master.
+    /// The server is the committed master.
     is_master: bool,
-    /// ... and this node may say so.
+    /// `sentinel stale-reads` allows this sentinel to report the master's address.
     is_current: bool,
-    /// Enough sentinels find the master down.
+    /// The group's master is objectively down.
     is_odown: bool,
-    /// It answers.
+    /// The server answers this sentinel.
     is_alive: bool,
-    /// It follows the committed master, with a link that is up.
+    /// The server replicates from the committed master, and its link is up.
     is_attached: bool,
-    /// Its bytes behind the master; `None` = not known.
+    /// The replication lag in bytes, if known.
     lag: Option<u64>,
 }
 
-/// The table; the error says why not.
+/// Implements the table in the module header. The error is the reason for a 503.
 fn judge(question: Question, known: Known, most_lag: Option<u64>) -> Result<(), &'static str> {
     let primary = match known {
         Known { is_master: false, .. } => Err("it is not the master"),
@@ -246,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn each_server_is_what_it_is() {
+    fn checks_depend_on_role_health_and_lag() {
         for (known, most, expected) in [
             (MASTER, None, "poa"),
             (
@@ -294,7 +293,7 @@ mod tests {
                 None,
                 "",
             ),
-            // A sentinel on its own still knows who follows whom.
+            // A sentinel without a majority can still observe replication.
             (
                 Known {
                     is_current: false,
@@ -309,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_master_and_replica() {
+    fn no_server_passes_as_both_master_and_replica() {
         for bits in 0..32u8 {
             let has = |bit: u8| bits & (1 << bit) != 0;
             let known = Known {

@@ -1,4 +1,4 @@
-//! `POST /v1/masters/{name}/rollback?before=`: the options of a master are to be as they were before an entry of the audit.
+//! Handles `POST /v1/masters/{name}/rollback?before=`, which restores a master's options to their values before an audit entry.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;

@@ -1,4 +1,4 @@
-//! What answers which request.
+//! Builds the admin port's router, with the middleware and error mapping that its handlers share.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -33,21 +33,21 @@ use super::{
 };
 use super::{cluster, status};
 
-/// Of a request.
+/// The size limit of a request body.
 pub(crate) const MAX_BODY_BYTES: usize = 64 * 1024;
 
-/// What the handlers share.
+/// The state that all handlers share.
 #[derive(Clone)]
 pub struct Admin {
     /// The same context as the RESP server's.
     pub context: Arc<Context>,
-    /// Who may ask for what.
+    /// The authorisation rules.
     pub access: Arc<Access>,
-    /// Explains masters.
+    /// Explains whether each master can fail over.
     pub why: WhyPort,
-    /// Asks the sentinels.
+    /// Asks every sentinel which servers or peers it can reach.
     pub sight: ReachabilityPort,
-    /// Asks the servers.
+    /// Queries the Redis servers for `/v1/check`.
     pub surveyor: Arc<Surveyor>,
     /// Metrics recorded through the `metrics` crate, if a recorder is installed.
     pub recorded: Option<PrometheusHandle>,
@@ -110,13 +110,12 @@ pub(super) fn probes() -> OpenApiRouter<Admin> {
         .routes(alias("/readiness", routes!(status::readyz)))
 }
 
-/// All routes.
 pub(super) fn router(admin: Admin) -> Router {
     Router::from(api())
         .route("/v1/events/stream", get(events::follow))
         .route("/v1/openapi.json", get(openapi::answer))
         .route("/metrics", get(status::prometheus))
-        // Not for what comes below: probes have no token, the console holds no data, and an unknown path is no secret.
+        // The routes below are unguarded: probes send no token, the console holds no data, and a 404 reveals nothing.
         .route_layer(middleware::from_fn_with_state(admin.clone(), guard))
         .merge(probes())
         .route("/", get(console::page))
@@ -129,7 +128,7 @@ pub(super) fn router(admin: Admin) -> Router {
         .with_state(admin)
 }
 
-/// Lets reads pass that may be answered, and writes down who changed what.
+/// Authorises reads. A change is attributed and logged here, but its handler must authorise it.
 async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> Response {
     if request.method().is_safe() {
         let is_open = admin.access.metrics_are_open && request.uri().path() == "/metrics";
@@ -160,7 +159,7 @@ async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> 
     response
 }
 
-/// Whoever sent a request; without a name if there is no token: then nothing is changed.
+/// Identifies the sender for the audit log. Without a valid token the name is empty, and the handler refuses the change.
 fn author(admin: &Admin, request: &Request) -> Author {
     let token = admin.access.who(request.headers());
     let from = request.extensions().get::<SocketAddr>();
@@ -189,7 +188,7 @@ fn told(uri: &Uri) -> String {
     format!("{}{pairs}", uri.path())
 }
 
-/// What is announced as too large is refused, and the rest is cut off by the listener.
+/// Refuses an excessive `Content-Length` at once. `DefaultBodyLimit` limits bodies that declare no length.
 async fn without_large_body(request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH);
     let length = announced.and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
@@ -214,7 +213,7 @@ pub(super) struct DryRun {
     pub(super) dry_run: bool,
 }
 
-/// Checks the token, then the name.
+/// Checks that the token has at least the operator role, then that the master exists.
 pub(super) fn allowed(admin: &Admin, name: &str, headers: &HeaderMap) -> Result<MasterName, Failure> {
     admin.access.may_change(headers, Role::Operator)?;
     admin

@@ -1,4 +1,5 @@
-//! `GET /v1/boot-role`, `POST /v1/drain` and `/v1/downtime`: one data server starts, is to be stopped, or is worked on.
+//! Handles requests about one Redis server: `GET /v1/boot-role` before it starts, `POST /v1/drain` before it stops, and
+//! `POST /v1/downtime` for a maintenance window.
 
 use axum::Extension;
 use axum::extract::rejection::QueryRejection;

@@ -1,4 +1,4 @@
-//! From the read snapshots to the JSON types.
+//! Converts the snapshots in `crate::views` to the JSON types of the admin API.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use crate::views::view::{InstanceView, ReportedRole};
 
 use super::{members, model, plan};
 
-/// `/v1/status`, for who may do what `role` says.
+/// The response to `/v1/status`. `role` is that of the caller's token.
 pub(super) fn status(context: &Context, role: Option<String>) -> model::Status {
     let reader = reader(context);
     model::Status {
@@ -29,7 +29,6 @@ pub(super) fn status(context: &Context, role: Option<String>) -> model::Status {
     }
 }
 
-/// One look at the snapshots.
 pub(super) fn reader(context: &Context) -> Reader<'_> {
     Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads)
 }
@@ -49,7 +48,7 @@ fn node(context: &Context, reader: &Reader<'_>) -> model::Node {
     }
 }
 
-/// `/v1/raft`.
+/// The response to `/v1/raft`.
 pub(super) fn raft(context: &Context) -> serde_json::Map<String, serde_json::Value> {
     let pairs = context.control.raft_status().into_iter();
     pairs
@@ -80,7 +79,7 @@ fn sentinels(reader: &Reader<'_>) -> Vec<model::Sentinel> {
     all
 }
 
-/// `/v1/masters`.
+/// The response to `/v1/masters`.
 pub(super) fn masters(reader: &Reader<'_>, now: WallTime) -> Vec<model::MasterSummary> {
     let snapshot = reader.view.members.load();
     let names = members::by_name(&snapshot);
@@ -160,7 +159,7 @@ fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
     OPTIONS.iter().map(snapshot).collect()
 }
 
-/// `/v1/masters/{name}`; `None` = unknown name.
+/// The response to `/v1/masters/{name}`, or `None` for an unknown master.
 pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<model::Master> {
     let group = reader.group(name)?;
     let line = info::line(reader, group);

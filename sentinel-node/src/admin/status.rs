@@ -72,7 +72,7 @@ pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Re
     } else {
         StatusCode::SERVICE_UNAVAILABLE
     };
-    // Remarks tell addresses: only to who may read.
+    // Remarks contain addresses, so they need read access.
     let explained = match admin.access.may_read(&headers) {
         Ok(()) => (admin.why)(None).await.unwrap_or_default(),
         Err(_) => Vec::new(),
@@ -81,7 +81,7 @@ pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Re
 }
 
 pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
-    // Without an answer in time the rest is still worth something.
+    // If this times out, the other metrics are still useful.
     let explained = (admin.why)(None).await.unwrap_or_default();
     let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
     if let Some(recorded) = &admin.recorded {

@@ -1,4 +1,5 @@
-//! `GET /v1/why` and `/v1/masters/{name}/why`: is a master healthy, what holds a failover back, what would happen if it died now.
+//! Handles `GET /v1/why` and `/v1/masters/{name}/why`, which report whether a master is healthy, what blocks its failover,
+//! and what would happen if it failed now.
 
 use std::sync::atomic::Ordering;
 
@@ -115,7 +116,7 @@ pub struct Refusal {
     pub text: String,
 }
 
-/// Follows the summary.
+/// Appended to the summary.
 const OVERLOADED: &str = " This sentinel gets too little CPU: detecting a hang can take 25% longer.";
 
 fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::Opinion>) -> Why {
@@ -177,7 +178,7 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
     }
 }
 
-/// The explanations of one master or all, with what the sentinels see.
+/// Explains one master, or all if `name` is `None`, and adds each sentinel's opinion.
 async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failure> {
     let Some(explained) = (admin.why)(name).await else {
         return Err(Failure::new(

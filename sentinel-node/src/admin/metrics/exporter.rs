@@ -1,4 +1,4 @@
-//! Names and labels that redis_exporter gives to what Sentinel says, for the dashboards and rules that people have.
+//! Writes metrics with the names and labels that redis_exporter uses for Redis Sentinel, so existing dashboards and alerts work.
 
 use sentinel_core::commit::Group;
 

@@ -1,4 +1,4 @@
-//! What `why` says, as numbers; and how the last failover went.
+//! Writes metrics on whether each master can fail over, as `sentinel-node why` reports it, and on its last failover.
 
 use sentinel_core::commit::{RefusalReason, Step};
 use sentinel_core::operators::{Explanation, Obstacle};
@@ -6,7 +6,7 @@ use sentinel_core::operators::{Explanation, Obstacle};
 use super::page::{Page, seconds};
 use crate::views::instances::Reader;
 
-/// Name, from, to.
+/// Each phase's label, and the steps that start and end it.
 const PHASES: [(&str, Step, Step); 6] = [
     ("agree", Step::FirstDown, Step::ObjectivelyDown),
     ("open", Step::ObjectivelyDown, Step::Opened),
@@ -37,7 +37,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
         "The replica can be promoted; if 0, the label gives the reason.",
     );
     for Explanation { master, forecast, .. } in all {
-        // That one is said beside the reason for which a server is refused, and of the master, too.
+        // Skip `NotAwaited`: it is listed in addition to a replica's actual reason, and also for the master.
         let refused = forecast
             .refused
             .iter()
@@ -117,7 +117,7 @@ fn durability(page: &mut Page, all: &[Explanation]) {
     }
 }
 
-/// 1, or 0 with the reason as a label.
+/// Writes 1 if there is no `reason`, and otherwise 0 with the reason as a label.
 fn unless(page: &mut Page, name: &str, labels: &[(&str, &str)], reason: Option<&str>) {
     match reason {
         None => page.sample(name, labels, 1),

@@ -1,9 +1,9 @@
-//! Prometheus's text format.
+//! Writes the Prometheus text exposition format.
 
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
-/// Text under construction. The samples of a family follow it without a break.
+/// A metrics page being built. All samples of a family must directly follow its `family` call.
 pub(super) struct Page {
     text: String,
     prefix: &'static str,
@@ -17,7 +17,7 @@ impl Page {
         }
     }
 
-    /// Names begin with this from here on.
+    /// Sets the name prefix for subsequent metrics.
     pub(super) fn under(&mut self, prefix: &'static str) -> &mut Self {
         self.prefix = prefix;
         self
@@ -52,7 +52,7 @@ impl Page {
     }
 }
 
-/// Prometheus has one unit of time.
+/// Converts to seconds, the base unit of time in Prometheus.
 pub(super) fn seconds(ms: u64) -> f64 {
     Duration::from_millis(ms).as_secs_f64()
 }

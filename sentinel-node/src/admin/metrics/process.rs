@@ -1,4 +1,4 @@
-//! What this process uses, by the names of Prometheus's client libraries. What the system does not tell is left out.
+//! Writes the standard `process_*` metrics of the Prometheus client libraries, omitting those that the OS does not provide.
 
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};

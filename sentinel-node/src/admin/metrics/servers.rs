@@ -1,4 +1,5 @@
-//! Each data server as this node sees it. The label is `server`: `instance` is Prometheus's own, and names the sentinel.
+//! Writes metrics for each Redis server as this sentinel sees it.
+//! The label is `server`, because Prometheus sets `instance` to the sentinel that it scraped.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ struct Server<'a> {
     group: &'a Group,
     address: String,
     view: Arc<InstanceView>,
-    /// Bytes of the master's stream that it has not applied; `None` = it is not in that stream.
+    /// Bytes of the replication stream not yet applied. `None` unless the server is up and replicates from the master.
     lag: Option<u64>,
 }
 
