@@ -1,4 +1,4 @@
-//! `sentinel-node apply`: the masters are to be as a file says.
+//! `sentinel-node apply` adds masters and sets their options to match a file.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ pub(super) struct ApplyArgs {
 
 const SAME: &str = "The configuration already matches the file.";
 
-/// The exit status is 0 when all is as the file says, 2 when a dry run found differences, 1 when it was refused.
+/// Exits with 0 if the masters now match the file, 2 if a dry run found differences, and 1 if the request was refused.
 pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
     let text = match crate::config::read_text(&args.file, crate::admin::MAX_BODY_BYTES) {
         Ok(text) => text,
@@ -34,7 +34,7 @@ pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
     }
 }
 
-/// Prints what was done, or would be; `same`: what to say where there is nothing to do. Returns the exit status.
+/// Prints the actual or predicted changes, or `same` if there are none, and returns the exit status.
 pub(super) fn report(applied: &Applied, as_json: bool, same: &str) -> ExitCode {
     print(&if as_json {
         json(applied)
@@ -79,7 +79,7 @@ mod tests {
     use crate::admin::model::Declared;
 
     #[test]
-    fn what_was_done_says_how_to_undo_it() {
+    fn report_includes_undo_commands() {
         let mut applied = Applied {
             applied: true,
             masters: vec![Declared {

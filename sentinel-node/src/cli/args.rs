@@ -1,17 +1,17 @@
-//! What was asked for. Redis's conventions for the daemon (`server.c: main`), clap for the subcommands.
+//! Parses the command line: the daemon's arguments by Redis's conventions (`server.c: main`), and subcommands with clap.
 
 use clap::FromArgMatches as _;
 use sentinel_proto::resp::split_words;
 
 use super::commands::{Cli, definition};
 
-/// What to do.
+/// The action that the command line requests.
 pub enum Invocation {
     /// Run a sentinel.
     Daemon {
         /// The configuration file; mandatory, but its absence is the daemon's error to report.
         file: Option<String>,
-        /// Lines that follow the file's text: `--name value` options.
+        /// The `--name value` options, as configuration lines to append to the file.
         extra: String,
         /// `-`: more lines come from stdin, before the options.
         stdin: bool,
@@ -24,7 +24,7 @@ pub enum Invocation {
     Message(String, bool),
 }
 
-/// What `--version` prints. Called as `redis-sentinel` (a link), it is the line that scripts read there.
+/// The output of `--version`. Through a link such as `redis-sentinel`, it has Redis's format, which scripts parse.
 #[must_use]
 pub fn version(program: Option<&str>) -> String {
     let (ours, theirs, bits) = (
@@ -99,9 +99,9 @@ pub fn parse(program: &str, args: &[String]) -> Invocation {
     }
 }
 
-/// `--name value value` to `name "value" "value"` lines, as `server.c: main` reads them: what follows a name is its value,
-/// also when it begins with two dashes (but not after `--save` and `--sentinel`, which need none); `"--name value"` in one
-/// word is a whole line.
+/// Converts `--name value value` to `name "value" "value"` lines, as `server.c: main` does. The word after a name is its
+/// value even if it starts with two dashes, except after `--save` and `--sentinel`, which need no value.
+/// A single argument `"--name value"` is a complete line.
 fn lines(words: &[String]) -> String {
     let mut text = String::new();
     let mut value_is_due = false;

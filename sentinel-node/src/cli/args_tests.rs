@@ -27,7 +27,7 @@ fn options_become_lines_of_the_file() {
 }
 
 #[test]
-fn what_follows_a_name_is_its_value() {
+fn word_after_an_option_is_its_value() {
     for (words, expected) in [
         (
             &["--requirepass", "--x", "--port", "1"][..],
@@ -50,7 +50,7 @@ fn what_follows_a_name_is_its_value() {
 }
 
 #[test]
-fn the_other_forms_are_known() {
+fn version_flags_and_usage_errors_are_recognised() {
     assert!(matches!(of("-v"), Invocation::Version));
     assert!(matches!(of("--version --port 1"), Invocation::Version));
     assert!(version(Some("/usr/bin/redis-sentinel")).starts_with("Redis server v=7."));

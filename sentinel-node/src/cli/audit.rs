@@ -1,4 +1,4 @@
-//! `sentinel-node audit`: who changed what.
+//! `sentinel-node audit` prints the audit log.
 
 use std::process::ExitCode;
 
@@ -24,7 +24,7 @@ pub(super) struct AuditArgs {
     limit: usize,
 }
 
-/// Prints the changes, the latest last.
+/// Prints the entries, oldest first.
 pub(super) fn audit(client: &Client, args: &AuditArgs) -> ExitCode {
     let mut path = match &args.master {
         None => "/v1/audit".to_owned(),
@@ -54,7 +54,7 @@ fn page(all: &[Audited]) -> String {
     }
 }
 
-/// Names are those of tokens and users: whoever chose them does not get to write on the terminal.
+/// Formats one entry. Token and user names are untrusted, so control characters are replaced to protect the terminal.
 fn entry(audited: &Audited) -> String {
     let role = audited.role.as_ref().map(|role| format!(" ({role})"));
     let from = audited.from.as_ref().map(|from| format!(" from {from}"));
@@ -89,7 +89,7 @@ mod tests {
     use crate::admin::audit::AlteredOption;
 
     #[test]
-    fn an_entry_says_who_and_what_and_how_it_was() {
+    fn entry_shows_author_command_and_previous_value() {
         let audited = Audited {
             index: 12,
             at: 0,

@@ -1,4 +1,4 @@
-//! `sentinel-node check`.
+//! `sentinel-node check` reports settings and permissions that would break a failover.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ pub(super) struct CheckArgs {
     master: Option<MasterName>,
 }
 
-/// The exit status is 0 when nothing was found, 3 when only advice was, 2 for a fault, 1 when the sentinel cannot be asked.
+/// Exits with 0 if there are no findings, 3 if there is only advice, 2 for a fault, and 1 if the request fails.
 pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
     let findings = match of_each::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
         Ok(findings) => findings.concat(),
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_finding_says_what_to_do() {
+    fn finding_includes_its_remedy() {
         let finding = Finding {
             master: "m".to_owned(),
             code: "clock".to_owned(),

@@ -1,4 +1,4 @@
-//! `sentinel-node check-config`: reads a file as a starting sentinel does, and writes nothing.
+//! `sentinel-node check-config` validates a configuration file as a starting sentinel would, without writing anything.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use crate::tls;
 use super::http::Client;
 use super::output::{failed, json, print};
 
-/// The same as in the alert.
+/// Matches the threshold of the certificate expiry alert.
 const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
 #[derive(Debug, clap::Args)]

@@ -1,4 +1,4 @@
-//! The subcommands, in the groups that `--help` shows.
+//! Defines the subcommands, under the headings that `--help` shows, and dispatches them.
 
 use std::process::ExitCode;
 

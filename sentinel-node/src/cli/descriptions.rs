@@ -1,4 +1,4 @@
-//! Plain text for the codes of the admin API. An unknown code, from a newer sentinel, is shown as it is.
+//! Translates the codes of the admin API to plain text. An unknown code, from a newer sentinel, is shown unchanged.
 
 pub(super) fn cause(code: &str) -> &str {
     match code {
@@ -61,7 +61,7 @@ pub(super) fn refusal(code: &str) -> &str {
     }
 }
 
-/// What a sentinel sees of a server.
+/// A server's condition, as a sentinel observes it.
 pub(super) fn condition(code: &str) -> &str {
     match code {
         "alive" => "up",

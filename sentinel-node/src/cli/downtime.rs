@@ -1,4 +1,4 @@
-//! `sentinel-node downtime`: somebody works on a data server.
+//! `sentinel-node downtime` starts, ends and lists maintenance windows for Redis servers.
 
 use std::process::ExitCode;
 
@@ -24,7 +24,7 @@ pub(super) struct DowntimeArgs {
     reason: String,
 }
 
-/// The exit status is 0 when it is done, 1 when it was refused.
+/// Exits with 0 on success, and 1 if the request was refused.
 pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
     let (Some(server), Some(until)) = (&args.server, &args.until) else {
         return match client.get::<Vec<MasterSummary>>("/v1/masters") {
@@ -61,7 +61,7 @@ fn now() -> DateTime<Local> {
     now.with_timezone(&Local)
 }
 
-/// How many seconds from now; a time of day that has passed is that of tomorrow.
+/// Parses a duration or an end time into seconds from `now`. A time of day that has passed means tomorrow.
 fn seconds(text: &str, now: DateTime<Local>) -> Option<u64> {
     const UNITS: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
     if text == "0" {
@@ -91,10 +91,10 @@ fn page(all: &[&Downtime]) -> String {
     }
 }
 
-/// One server, as other pages show it, too.
+/// Formats one downtime. `status` and `topology` use this too.
 pub(super) fn line(downtime: &Downtime) -> String {
     let until = local(downtime.until);
-    // To the second is enough.
+    // Drop the milliseconds.
     let until = until.split('.').next().unwrap_or_default();
     let reason = match downtime.reason.as_str() {
         "" => String::new(),
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read_as_people_write_them() {
+    fn parses_durations_and_end_times() {
         let now = Local.with_ymd_and_hms(2026, 3, 1, 12, 0, 0).unwrap();
         for (text, expected) in [
             ("0", Some(0)),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_who_works_on_what_and_until_when() {
+    fn line_shows_author_and_sanitised_reason() {
         let mut downtime = Downtime {
             server: "10.0.0.1:6379".to_owned(),
             until: 0,

@@ -1,4 +1,4 @@
-//! `sentinel-node events` and `history`.
+//! `sentinel-node events` prints recent events, and `history` prints a master's recent failovers.
 
 use sentinel_proto::MasterName;
 use std::process::ExitCode;
@@ -33,7 +33,7 @@ pub(super) struct EventsArgs {
 
 const PERIOD: Duration = Duration::from_millis(500);
 
-/// Prints the latest events; with `--follow` goes on until interrupted, also over restarts of the sentinel.
+/// Prints the latest events. With `--follow` it polls until interrupted, even across restarts of the sentinel.
 pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
     let mut path = match args.after {
         Some(after) => format!("/v1/events?after={after}&limit={}", args.limit),
@@ -46,7 +46,7 @@ pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
             Ok(events) => {
                 is_away = false;
                 if !print(&events.iter().map(line).collect::<String>()) {
-                    // Nobody reads any more.
+                    // The reader has closed the pipe.
                     return ExitCode::SUCCESS;
                 }
                 if let Some(last) = events.last() {
@@ -80,12 +80,12 @@ fn line(event: &Event) -> String {
     )
 }
 
-/// The time of day.
+/// Formats Unix milliseconds as the local time of day.
 pub(super) fn clock(ms: u64) -> String {
     local(ms).split(' ').next_back().unwrap_or_default().to_owned()
 }
 
-/// In the time zone of whoever reads it.
+/// Formats Unix milliseconds as the local date and time.
 pub(super) fn local(ms: u64) -> String {
     let ms = i64::try_from(ms).unwrap_or(i64::MAX);
     let at = chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default();
@@ -94,7 +94,7 @@ pub(super) fn local(ms: u64) -> String {
         .to_string()
 }
 
-/// Prints the failovers of a master, the latest last.
+/// Prints the failovers of a master, oldest first.
 pub(super) fn history(client: &Client, args: &HistoryArgs) -> ExitCode {
     let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
     match client.get::<Master>(&path) {

@@ -1,4 +1,4 @@
-//! `sentinel-node failover`, `accept-loss` and `pause`.
+//! Implements `sentinel-node failover`, `accept-loss` and `pause`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -51,12 +51,12 @@ pub(super) struct FailoverArgs {
     pub(super) dry_run: bool,
 }
 
-/// How often, and with which pauses, it is looked whether the failover has ended.
+/// How long to poll for the end of a failover.
 const PATIENCE: Duration = Duration::from_secs(30);
 const PERIOD: Duration = Duration::from_millis(100);
 
-/// Says what will happen, has it done, and waits for its end. The exit status is 0 when the new master is there, 2 when the
-/// failover ended otherwise or goes on, 1 when it was refused.
+/// Prints the prediction, starts the failover and waits for it. Exits with 0 if it completed, 2 if it had another outcome
+/// or is still running, and 1 if it was refused.
 pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     match client.post::<Prediction>(&order(args, true)) {
         Ok(predicted) if client.json => args.dry_run && print(&json(&predicted)),
@@ -79,17 +79,16 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     ExitCode::from(if is_done { 0 } else { 2 })
 }
 
-/// What is known of a master.
+/// The API path of a master.
 pub(super) fn path(master: &MasterName) -> String {
     path_of(master.as_str())
 }
 
-/// The same, by its name as it is shown.
 pub(super) fn path_of(master: &str) -> String {
     format!("/v1/masters/{}", encoded(master))
 }
 
-/// The request for a failover.
+/// The path and query of a failover request.
 pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
     let mut query = Vec::new();
     if let Some(to) = &args.to {
@@ -107,10 +106,10 @@ pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
     format!("{}/failover?{}", path(&args.master), query.join("&"))
 }
 
-/// Has it done, and waits for its end; `seen` is shown how far it is. `None` = it goes on, and nobody waited longer.
+/// Starts the failover and waits for it, passing its progress to `seen`. Returns `None` if it outlasts `PATIENCE`.
 ///
 /// # Errors
-/// It was refused.
+/// The sentinel refused the failover or could not be reached.
 pub(super) fn begin(
     client: &Client,
     args: &FailoverArgs,
@@ -122,7 +121,7 @@ pub(super) fn begin(
     let progress = waiting("failing over");
     client.post::<Health>(&order(args, false))?;
     Ok(within(|| {
-        // It may be busy for a moment: what counts is the next answer.
+        // The sentinel may be briefly busy, so a failed poll is retried.
         let master: Master = client.get(&path).ok()?;
         let is_over = last(&master) != before;
         let closed = master.history.into_iter().next().filter(|_| is_over);
@@ -137,7 +136,7 @@ pub(super) fn begin(
     }))
 }
 
-/// Looks again and again, for half a minute.
+/// Polls until `look` returns a value, for at most `PATIENCE`.
 pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let until = crate::clock::Moment::now().plus(PATIENCE);
     while until.is_to_come() {
@@ -149,7 +148,7 @@ pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     None
 }
 
-/// Names the server whose data is kept, then gives up what the others have beside it.
+/// Prints which server's data is kept, then has the conflicting writes on other servers discarded.
 pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
     let path = format!("/v1/masters/{}/accept-loss?", encoded(args.master.as_str()));
     let request = |server: &Option<String>, dry_run: bool| {
@@ -185,7 +184,7 @@ pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
     )
 }
 
-/// Nothing is done about a master while somebody works on it.
+/// Stops failovers and repairs of a master until it is resumed.
 pub(super) fn paused(client: &Client, args: &PauseArgs) -> ExitCode {
     let name = args.master.as_str();
     let done = client.post::<Health>(&format!("/v1/masters/{}/pause", encoded(name)));

@@ -1,4 +1,4 @@
-//! The global options, and requests to the admin port that they describe.
+//! Implements the CLI's HTTP client for the admin port, which the global options configure.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -129,7 +129,7 @@ impl Client {
     }
 }
 
-/// Asks the addresses of the target's name in turn, until a sentinel has a majority. If none has, the first answer counts.
+/// Tries each address of the target's host until a sentinel with a majority answers. If none does, returns the first answer.
 async fn ask(
     target: &Target,
     ca: Option<PathBuf>,
@@ -210,7 +210,7 @@ async fn exchange(
     ))
 }
 
-/// Percent-encoding of a name in a path.
+/// Percent-encodes a path segment or query value.
 pub(super) fn encoded(name: &str) -> String {
     let mut out = String::new();
     for byte in name.bytes() {

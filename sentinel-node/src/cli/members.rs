@@ -1,4 +1,4 @@
-//! `sentinel-node members`, `found`, `remove` and `resume`.
+//! Implements `sentinel-node members`, `found` (alias `bootstrap`), `remove` and `resume`.
 
 use sentinel_proto::MasterName;
 use std::process::ExitCode;
@@ -27,7 +27,7 @@ pub(super) struct RemoveArgs {
     dry_run: bool,
 }
 
-/// Prints the group. The exit status is 0 when every master can fail over, 2 when one cannot, 1 when the sentinel cannot be asked.
+/// Prints the cluster. Exits with 0 if every master can fail over, 2 if one cannot, and 1 if the request fails.
 pub(super) fn members(client: &Client) -> ExitCode {
     let path = "/v1/members";
     let asked = client.get::<serde_json::Value>(path).and_then(|value| {
@@ -49,7 +49,7 @@ pub(super) fn members(client: &Client) -> ExitCode {
     }
 }
 
-/// Founds a group. The exit status is 0 when it is done, here and below.
+/// Bootstraps a cluster from the sentinel at `--admin`.
 pub(super) fn found(client: &Client) -> ExitCode {
     let done = meanwhile("founding", || client.post::<Health>("/v1/members/found"));
     said(
@@ -58,7 +58,7 @@ pub(super) fn found(client: &Client) -> ExitCode {
     )
 }
 
-/// Lets the group act again on a master.
+/// Ends a master's pause or suspension.
 pub(super) fn resume(client: &Client, args: &ResumeArgs) -> ExitCode {
     let name = args.master.as_str();
     let done = client.post::<Health>(&format!("/v1/masters/{}/resume", encoded(name)));
@@ -108,7 +108,7 @@ pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
     if args.dry_run {
         return ExitCode::SUCCESS;
     }
-    // The group may have changed since it was asked.
+    // The cluster may have changed since the dry run.
     said(
         client,
         removal("").map(|done| match done.prediction == before {

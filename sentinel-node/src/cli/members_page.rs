@@ -1,18 +1,17 @@
-//! The page of `members`: who is in the group, on what it acts, and below why not. Pure.
+//! Renders the output of `sentinel-node members`: the sentinels, the masters, and any reasons why failover is disabled.
 
 use crate::admin::model::{Member, MemberName, Members};
 
 use super::render::{ago, duration, row, table};
 
-/// Names in one cell; the rest is counted.
+/// The most masters to list in one table cell. Further ones are only counted.
 const NAMES_IN_A_CELL: usize = 3;
 
-/// The group acts on everything that it knows.
+/// Whether the sentinel has joined a cluster and failover is enabled for every master.
 pub(super) fn acts(members: &Members) -> bool {
     members.cluster_id.is_some() && members.names.iter().all(MemberName::is_acted_on)
 }
 
-/// The whole page.
 pub(super) fn page(members: &Members) -> String {
     let mut out = head(members);
     out.push_str(&table(&sentinels(members)));
@@ -65,7 +64,7 @@ fn sentinels(members: &Members) -> Vec<Vec<String>> {
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     for member in &members.members {
         rows.push(row([
-            // In full: it is what `remove` takes.
+            // Print the full ID, so that it can be passed to `remove`.
             member.myid.as_deref().unwrap_or("-"),
             &member.address,
             role(member),
@@ -130,7 +129,7 @@ fn names(members: &Members) -> Vec<Vec<String>> {
     rows
 }
 
-/// The general one first, and what is the same for a name not again. Each names its remedy.
+/// Lists the cluster-wide reason, then each master's reason if it differs. Every reason includes its remedy.
 fn reasons(members: &Members) -> String {
     let general = members.reason.iter().map(|reason| format!("{reason}\n"));
     let of_names = members.names.iter().filter_map(|name| {
@@ -202,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_acts_is_two_tables() {
+    fn working_cluster_renders_as_two_tables() {
         let page = page(&group());
         let id = |number: &str| number.repeat(20);
         let expected = [
@@ -231,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn reasons_stand_below_each_once() {
+    fn reasons_follow_the_tables_without_duplicates() {
         let mut members = group();
         members.reason = Some("no majority: start them".to_owned());
         let not_enabled = MemberName {
@@ -261,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_sentinel_says_so() {
+    fn page_reports_an_unjoined_sentinel() {
         let this = Member {
             this: true,
             monitors: Vec::new(),

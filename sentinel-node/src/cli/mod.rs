@@ -1,11 +1,11 @@
-//! The command line: the daemon's arguments as Redis reads them, and subcommands that ask a running sentinel.
+//! Implements the command line: the daemon's Redis-style arguments, and the subcommands, most of which call the admin API.
 //!
-//! | Exit status | Means |
+//! | Exit status | Meaning |
 //! |---|---|
-//! | 0 | done, or all is well |
-//! | 1 | refused, or the sentinel cannot be asked: nothing was changed |
-//! | 2 | not done yet, or not all is well: the output says what |
-//! | 3 | done, with remarks |
+//! | 0 | Success, or healthy |
+//! | 1 | Refused, or the sentinel is unreachable. Nothing was changed, unless the error says otherwise |
+//! | 2 | Unfinished or unhealthy; the output gives the reason |
+//! | 3 | Done with warnings |
 
 mod apply;
 mod args;

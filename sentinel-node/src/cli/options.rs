@@ -1,4 +1,4 @@
-//! `sentinel-node set` and `auto`: the options of a master.
+//! `sentinel-node set` and `auto` change the options of a master.
 
 use std::process::ExitCode;
 
@@ -44,7 +44,7 @@ fn pair(text: &str) -> Result<(String, String), String> {
     Ok((option.to_owned(), value.to_owned()))
 }
 
-/// The exit status is 0 when it is done, here and below.
+/// Sets the options, and warns if the master cannot fail over afterwards.
 pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
     let options = args.options.iter();

@@ -1,4 +1,4 @@
-//! What commands write to the terminal.
+//! Prints the results and errors of subcommands, as text or JSON.
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Asking about one master or all, one request each: all at once would take longer than an answer may.
+//! Queries masters with one request each, because a single request for all of them could time out.
 
 use sentinel_proto::MasterName;
 use serde::de::DeserializeOwned;
@@ -8,10 +8,10 @@ use super::http::Client;
 use super::progress::waiting;
 use crate::admin::model::MasterSummary;
 
-/// What is at `/v1/masters/{name}` + `rest`.
+/// Gets `/v1/masters/{name}{rest}` for the master `only`, or for every master.
 ///
 /// # Errors
-/// Text for the user.
+/// Returns a message for the user when a request fails.
 pub(super) fn of_each<T: DeserializeOwned>(
     client: &Client,
     only: Option<&MasterName>,

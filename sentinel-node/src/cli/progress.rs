@@ -1,4 +1,4 @@
-//! A line on standard error that says what a command waits for: only on a terminal, only after a second, and gone at the end.
+//! Shows a progress line on standard error, if that is a terminal. The line appears after a second and is cleared at the end.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressState, ProgressStyle};
 const SHOWN_AFTER: Duration = Duration::from_secs(1);
 const DRAWN_EVERY: Duration = Duration::from_millis(200);
 
-/// Shown until it is dropped. Whatever is printed meanwhile goes through [`ProgressBar::suspend`].
+/// Shows progress until the result is dropped. Other output must go through [`ProgressBar::suspend`] until then.
 pub(super) fn waiting(what: &str) -> ProgressBar {
     let what = what.to_owned();
     let line = move |state: &ProgressState, out: &mut dyn std::fmt::Write| {
@@ -29,7 +29,7 @@ pub(super) fn waiting(what: &str) -> ProgressBar {
     bar
 }
 
-/// The same, for as long as one request takes.
+/// Shows progress while `request` runs.
 pub(super) fn meanwhile<T>(what: &str, request: impl FnOnce() -> T) -> T {
     let _progress = waiting(what);
     request()

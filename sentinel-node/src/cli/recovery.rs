@@ -1,4 +1,4 @@
-//! `sentinel-node export` and `sentinel-node recover`.
+//! `sentinel-node export` prints the state as a `sentinel.conf`, and `recover` rebuilds a cluster that has lost its majority.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,10 +1,9 @@
-//! The page of `status`: plain text, columns padded to their widest cell.
+//! Renders the output of `sentinel-node status`, and formats tables, durations and sizes for other subcommands.
 
 use crate::admin::model::{ClosedPlan, Instance, Master, MasterSummary, Plan, Status};
 
 use super::descriptions;
 
-/// The whole page.
 pub(super) fn page(status: &Status, masters: &[Master]) -> String {
     let mut out = head(status);
     out.push_str(&table(&sentinels(status)));

@@ -1,4 +1,4 @@
-//! `sentinel-node rollback`: a master's options as they were before a change.
+//! `sentinel-node rollback` restores a master's options to their values before an audited change.
 
 use std::process::ExitCode;
 
@@ -23,7 +23,7 @@ pub(super) struct RollbackArgs {
     dry_run: bool,
 }
 
-/// The exit status is 0 when the options are as they were, 2 when a dry run found differences, 1 when it was refused.
+/// Exits with 0 if the options are restored, 2 if a dry run found differences, and 1 if the request was refused.
 pub(super) fn rollback(client: &Client, args: &RollbackArgs) -> ExitCode {
     let (master, index, dry_run) = (encoded(args.master.as_str()), args.index, args.dry_run);
     let path = format!("/v1/masters/{master}/rollback?before={index}&dry_run={dry_run}");

@@ -1,4 +1,4 @@
-//! `sentinel-node drain` and `boot-role`: before a data server is stopped, and before it starts.
+//! `sentinel-node drain` prepares a Redis server to be stopped, and `boot-role` prints the `replicaof` line to start it with.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -45,8 +45,8 @@ pub(super) struct BootRoleArgs {
     master: Option<MasterName>,
 }
 
-/// The exit status is 0 when the server may be stopped, 3 when it may, but leaves the master without a replica, 2 when it may not, 1
-/// when the sentinels refuse, or cannot be asked.
+/// Exits with 0 if the server may be stopped, 3 if it may but that leaves the master without a replica, 2 if it may not,
+/// and 1 if the request fails.
 pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
     let server = encoded(&args.server.to_string());
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
@@ -68,7 +68,7 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
         if told.as_ref() != Some(&drain.text) && !client.json {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
         }
-        // For the only server waiting does not help.
+        // Waiting does not help if the group has no other server.
         if drain.may_stop || drain.state == "only-server" || args.dry_run || left() <= PERIOD {
             break drain;
         }
@@ -85,8 +85,7 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
     })
 }
 
-/// The exit status is 0 when the line is printed, 2 when the server has to wait, 1 when the sentinels do not know the server, or cannot
-/// be asked.
+/// Exits with 0 after printing the line, 2 if the server must wait, and 1 if the server is unknown or the request fails.
 pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
     let mut path = format!("/v1/boot-role?server={}", encoded(&args.server.to_string()));
     match args.dir.as_deref().map(has_data).transpose() {
@@ -118,13 +117,13 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
                 return ExitCode::SUCCESS;
             }
             Ok(boot) => {
-                // Only this counts towards data-grace: while the sentinels cannot say anything, nobody who is waited for can start.
+                // Failed requests do not count towards `data-grace`: without an answer, the awaited servers cannot start either.
                 waited = waited.saturating_add(began.elapsed() + PERIOD);
                 (boot.reason.unwrap_or_default(), 2)
             }
             Err(text) => (text, 1),
         };
-        // What is printed is for the server.
+        // Standard output is reserved for the server's configuration line.
         if reason != told {
             progress.suspend(|| eprintln!("{reason}"));
         }
@@ -136,7 +135,7 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
     }
 }
 
-/// Whether there is a snapshot or an append-only file.
+/// Whether `dir` contains an RDB or AOF file.
 fn has_data(dir: &Path) -> Result<bool, String> {
     let unreadable = |error: std::io::Error| {
         format!(

@@ -1,4 +1,4 @@
-//! `sentinel-node status`.
+//! `sentinel-node status` shows a sentinel, its cluster and its masters.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -17,15 +17,15 @@ pub(super) struct StatusArgs {
     watch: bool,
 }
 
-/// Masters shown in detail; of the others only the line of the overview.
+/// The most masters to show in detail. The others appear only in the overview.
 const DETAILED_MASTERS: usize = 20;
 const PERIOD: Duration = Duration::from_secs(1);
 /// Cursor home, clear to the end of the screen.
 const REDRAW: &str = "\x1b[H\x1b[J";
 const CLEAR: &str = "\x1b[2J";
 
-/// Prints once, or each second until interrupted. The exit status is 0 when every master can fail over, 2 when one
-/// cannot, 1 when it cannot be asked.
+/// Prints the status once, or every second with `--watch`. Exits with 0 if every master can fail over, 2 if one cannot,
+/// and 1 if the request fails.
 pub(super) fn run(client: &Client, args: &StatusArgs) -> ExitCode {
     if !args.watch {
         return match page(client) {
@@ -61,14 +61,14 @@ fn page(client: &Client) -> Result<(String, bool), String> {
     }
     let status: Status = client.get("/v1/status")?;
     let mut masters = Vec::new();
-    // Of many masters those that need a look.
+    // Masters with problems come first, because only some are shown in detail.
     let mut detailed: Vec<_> = status.masters.iter().collect();
     detailed.sort_by_key(|master| {
         master.status == "ok" && master.plan_phase.is_none() && master.not_acting.is_none()
     });
     for summary in detailed.into_iter().take(DETAILED_MASTERS) {
         let path = format!("/v1/masters/{}", encoded(&summary.name));
-        // It may have been removed since.
+        // The master may have been removed since the first request.
         if let Ok(master) = client.get::<Master>(&path) {
             masters.push(master);
         }

@@ -1,7 +1,7 @@
-//! `sentinel-node switchover`: a planned change of the master by somebody who looks on.
+//! `sentinel-node switchover` guides an operator through a planned failover.
 //!
 //! ```text
-//! topology -> which replica? -> "this demotes A and makes B the master" -> yes -> each step as it happens -> topology
+//! show the topology -> choose a replica -> show the prediction -> confirm -> show each step -> show the new topology
 //! ```
 
 use std::io::BufRead as _;
@@ -31,8 +31,8 @@ pub(super) struct SwitchoverArgs {
     yes: bool,
 }
 
-/// The exit status is 0 when it is done, 3 when it is done with remarks, 2 when it ended otherwise or goes on, and 1 when nothing was
-/// changed.
+/// Exits with 0 on success, 3 on success with warnings, 2 if the failover had another outcome or is still running, and 1 if
+/// it was declined or a request failed.
 pub(super) fn switchover(client: &Client, args: &SwitchoverArgs) -> ExitCode {
     match run(client, args) {
         Ok(status) => status,
@@ -74,7 +74,7 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
             );
             predicted = predict(&wanted)?;
         } else {
-            // Until the yes another one may have become the best: it is said to this one.
+            // Pin the replica that was shown, because another may rank higher by the time the operator confirms.
             wanted.to = predicted.to.as_deref().and_then(|to| to.parse().ok());
         }
     }
@@ -129,7 +129,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     Ok(ExitCode::from(if remarks.is_empty() { 0 } else { 3 }))
 }
 
-/// The servers that were well before are to be so again; `None` = they are not in time.
+/// Waits for all servers to be healthy again, if they were before the switchover. Returns `None` on timeout.
 fn whole_again(client: &Client, master: &MasterName, was_whole: bool) -> Option<Master> {
     let _progress = waiting("waiting for the replicas to attach");
     within(|| {
@@ -163,7 +163,7 @@ fn the_only_one(client: &Client) -> Result<MasterName, String> {
     }
 }
 
-/// A line from whoever looks on.
+/// Reads the operator's answer from standard input.
 pub(super) fn answer() -> Result<String, String> {
     let mut line = String::new();
     match std::io::stdin().lock().read_line(&mut line) {

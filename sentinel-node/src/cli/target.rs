@@ -1,4 +1,4 @@
-//! The value of `--admin`.
+//! Parses the address or URL given with `--admin`.
 
 use std::path::PathBuf;
 

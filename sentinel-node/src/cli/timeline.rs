@@ -1,4 +1,4 @@
-//! `sentinel-node timeline`: the last failover of a master, or the one that goes on, in words.
+//! `sentinel-node timeline` describes a master's current or last failover step by step.
 
 use std::process::ExitCode;
 
@@ -19,7 +19,7 @@ pub(super) struct TimelineArgs {
     master: MasterName,
 }
 
-/// The exit status is 1 when the sentinel cannot be asked.
+/// Exits with 1 if the request fails.
 pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
     let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
     let master = match client.get::<Master>(&path) {
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failover_is_told_in_words() {
+    fn describes_steps_evidence_and_loss() {
         let closed: ClosedPlan = serde_json::from_value(serde_json::json!({
             "failover_epoch": 3, "cause": "odown", "agreeing": 2, "executor": "3fbf9a41cc", "executor_generation": 1,
             "from": "10.0.0.1:6379", "to": "10.0.0.2:6379", "phase": "switched",

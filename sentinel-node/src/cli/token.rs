@@ -1,4 +1,4 @@
-//! `sentinel-node token`: makes a token for the admin port. Asks no sentinel.
+//! `sentinel-node token` generates a token for the admin port, without contacting a sentinel.
 
 use std::process::ExitCode;
 
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_tokens_are_alike_and_the_line_does_not_tell_them() {
+    fn tokens_are_unique_and_absent_from_the_config_line() {
         let (one, line) = make(Role::Operator, "on call");
         let (other, _) = make(Role::Operator, "on call");
         assert_ne!(one, other);

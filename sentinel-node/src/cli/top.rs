@@ -1,9 +1,7 @@
-//! `sentinel-node top`: masters by trouble and events, in a terminal, each second; keys for what is done most.
+//! `sentinel-node top` is an interactive view of masters and events, with keys to fail over, pause and resume a master.
 //!
-//! ```text
-//! a second has passed, or a key --> Screen (`top/screen.rs`: pure) --> lines on the terminal
-//!                                     `-> what is to be asked of the sentinel (after a second key: y)
-//! ```
+//! This module does the IO: it polls the sentinel every second, reads keys, and sends the commands that the operator
+//! confirms with `y`. The view's state and layout are in `top/screen.rs`.
 
 mod screen;
 
@@ -20,12 +18,12 @@ use super::failover::path_of;
 use super::http::Client;
 use super::output::failed;
 
-/// How often the sentinel is asked.
+/// The refresh interval.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Events that are shown at most.
+/// The most events to show.
 const EVENTS: usize = 50;
 
-/// Runs until `q`. The exit status is 1 when there is no terminal, or the sentinel cannot be asked at first.
+/// Runs until `q` is pressed. Exits with 1 if there is no terminal or the first request fails.
 pub(super) fn top(client: &Client) -> ExitCode {
     if client.json {
         return failed("top is interactive: for JSON, run 'sentinel-node why --json'");
@@ -67,7 +65,7 @@ pub(super) fn top(client: &Client) -> ExitCode {
     }
 }
 
-/// `None` = a second has passed.
+/// Waits for a key press. Returns `None` after `PERIOD`, or on another terminal event such as a resize.
 fn next_key() -> std::io::Result<Option<event::KeyEvent>> {
     while event::poll(PERIOD)? {
         if let Input::Key(key) = event::read()? {

@@ -1,4 +1,4 @@
-//! `sentinel-node topology`: who follows whom, as a tree in which dead servers keep their place.
+//! `sentinel-node topology` prints each master's replication tree. A server that is down keeps its last known position.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -20,8 +20,7 @@ pub(super) struct TopologyArgs {
     master: Option<MasterName>,
 }
 
-/// Prints the trees. The exit status is 0 when every server is up and follows its master, 2 when one does not, 1 when the
-/// sentinel cannot be asked.
+/// Exits with 0 if every server and replication link is up, 2 if one is not, and 1 if the request fails.
 pub(super) fn topology(client: &Client, args: &TopologyArgs) -> ExitCode {
     match of_each::<Master>(client, args.master.as_ref(), "") {
         Ok(masters) => {
@@ -35,7 +34,7 @@ pub(super) fn topology(client: &Client, args: &TopologyArgs) -> ExitCode {
     }
 }
 
-/// All servers are up, and the replicas follow; but for those on which somebody works.
+/// Whether every server and replication link is up, ignoring servers in downtime.
 pub(super) fn is_whole(master: &Master) -> bool {
     let rests = |server: &Instance| downtime(master, server).is_some();
     let up = master
@@ -46,7 +45,7 @@ pub(super) fn is_whole(master: &Master) -> bool {
     up && (master.summary.status == "ok" || is_expected)
 }
 
-/// The servers of one master.
+/// Renders the replication tree of one master.
 pub(super) fn tree(master: &Master) -> String {
     let mut out = format!(
         "{} (config epoch {})\n",
@@ -60,7 +59,7 @@ pub(super) fn tree(master: &Master) -> String {
     let direct = |server: &&Instance| !follows_a_replica(server, replicas);
     let direct: Vec<&Instance> = replicas.iter().filter(direct).collect();
     branches(&mut out, &direct, replicas, "  ", &mut left);
-    // They follow each other.
+    // Replicas in a replication cycle cannot be reached from the root.
     let rest = replicas
         .iter()
         .filter(|server| left.contains(server.address.as_str()));
@@ -107,7 +106,7 @@ fn branches<'a>(
     }
 }
 
-/// Whether it is as it should be, and how it is.
+/// Whether the server is healthy, and a description of its state.
 fn state(server: &Instance) -> (bool, String) {
     if let Some(ms) = server.s_down_ms {
         return (
@@ -169,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn dead_servers_keep_their_place() {
+    fn down_servers_stay_in_the_tree() {
         let mut dead = server(2, Some(1));
         (dead.s_down_ms, dead.evidence) = (Some(5_000), "refused".to_owned());
         let master = of(vec![
@@ -188,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_in_a_circle_is_shown_once() {
+    fn replicas_in_a_cycle_are_shown_once() {
         let master = of(vec![server(1, None), server(2, Some(3)), server(3, Some(2))]);
         let text = tree(&master);
         assert_eq!(text.matches("replica").count(), 2, "{text}");

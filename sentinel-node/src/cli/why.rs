@@ -1,4 +1,4 @@
-//! `sentinel-node why`.
+//! `sentinel-node why` explains whether each master can fail over, and what blocks it.
 
 use sentinel_proto::MasterName;
 use std::fmt::Write as _;
@@ -17,8 +17,8 @@ pub(super) struct WhyArgs {
     master: Option<MasterName>,
 }
 
-/// Explains one master or all. The exit status is 0 when each would get, or is getting, a new master if it died, 2 when one
-/// would not, 1 when the sentinel cannot be asked.
+/// Exits with 0 if every requested master can fail over or is doing so, 2 if one cannot or its `durability sync` is
+/// unhealthy, and 1 if the request fails.
 pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
     let path = match &args.master {
         Some(name) => format!("/v1/masters/{}/why", encoded(name.as_str())),
@@ -53,7 +53,7 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
     }
 }
 
-/// What `why` says of each master that cannot fail over; empty if all can.
+/// The summary and remedy for each master that cannot fail over or whose `durability sync` is unhealthy.
 pub(super) fn obstacles(client: &Client) -> Result<String, String> {
     Ok(client
         .get::<Vec<Why>>("/v1/why")?
@@ -85,7 +85,7 @@ fn weak_durability(why: &Why) -> Option<&str> {
     )
 }
 
-/// Trouble first.
+/// Lists masters with problems first.
 fn page(all: &[Why]) -> String {
     if all.is_empty() {
         return "No master is monitored: SENTINEL MONITOR adds one.\n".to_owned();
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn trouble_comes_first_and_with_what_to_do() {
+    fn blocked_masters_come_first_with_a_remedy() {
         let mut ill = healthy("ill");
         ill.state = "down".to_owned();
         ill.summary = "ill is down.".to_owned();

@@ -1,4 +1,4 @@
-//! What `top` shows, and what its keys mean. Pure: it is told what the sentinel says and which key was pressed.
+//! Holds the state, layout and key bindings of `sentinel-node top`. The caller does the IO and passes in responses and keys.
 
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -13,7 +13,7 @@ use sentinel_core::commit::RefusalReason;
 
 use super::super::events::clock;
 
-/// What the sentinel said.
+/// The responses of one poll.
 #[derive(Debug, Clone)]
 pub(super) struct Seen {
     pub(super) admin: String,
@@ -22,7 +22,7 @@ pub(super) struct Seen {
     pub(super) events: Vec<Event>,
 }
 
-/// What a key asks the sentinel for.
+/// A command that a key sends to the sentinel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Asked {
     Failover,
@@ -30,7 +30,7 @@ pub(super) enum Asked {
     Resume,
 }
 
-/// What follows from a key.
+/// What the caller should do after a key press.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Next {
     End,
@@ -41,20 +41,20 @@ pub(super) enum Next {
 #[derive(Debug, Default)]
 pub(super) struct Screen {
     seen: Option<Seen>,
-    /// Name of the master under the cursor: it stays there wherever trouble moves it.
+    /// The selected master, by name, so that the cursor follows it when the rows are reordered.
     chosen: Option<String>,
-    /// Done once `y` is pressed.
+    /// The command that awaits confirmation with `y`.
     waiting: Option<(Asked, String)>,
-    /// The last line.
+    /// The result of the last command, for the status line.
     said: Option<String>,
-    /// Why what is shown is old.
+    /// The error of the last poll. While it is set, the data on screen is stale.
     away: Option<String>,
 }
 
 const KEYS: &str = "up/down: select   f: switch over   p: pause   r: resume   q: quit";
 
 impl Screen {
-    /// Takes what the sentinel says now. Without an answer the last one stays, and is said to be old.
+    /// Records a poll. After a failure, the previous data stays on screen with the error.
     pub(super) fn see(&mut self, seen: Result<Seen, String>) {
         match seen {
             Ok(mut seen) => {
@@ -70,7 +70,7 @@ impl Screen {
         }
     }
 
-    /// Takes what came of an order.
+    /// Records the result of a command.
     pub(super) fn told(&mut self, result: Result<String, String>) {
         self.said = Some(result.unwrap_or_else(|error| error));
     }
@@ -90,7 +90,6 @@ impl Screen {
         self.chosen = master.map(|why| why.master.clone());
     }
 
-    /// What a key means now.
     pub(super) fn press(&mut self, key: KeyEvent) -> Next {
         let waiting = self.waiting.take();
         self.said = None;
@@ -115,7 +114,7 @@ impl Screen {
         self.waiting = self.chosen.clone().map(|master| (asked, master));
     }
 
-    /// The last line: a question, an answer, trouble, or the keys.
+    /// The status line: a confirmation prompt, a polling error, a command's result or the key help, in that priority.
     fn line(&self) -> String {
         if let Some((asked, master)) = &self.waiting {
             let why = self.masters().iter().find(|why| why.master == *master);

@@ -39,7 +39,7 @@ fn press(screen: &mut Screen, key: char) -> Next {
 }
 
 #[test]
-fn trouble_comes_first_with_its_remedy_and_the_cursor_stays_with_its_master() {
+fn blocked_masters_sort_first_and_the_cursor_follows_its_master() {
     let mut screen = Screen::default();
     screen.see(Ok(seen(vec![
         why("calm", "healthy", None),
@@ -66,7 +66,7 @@ fn trouble_comes_first_with_its_remedy_and_the_cursor_stays_with_its_master() {
 }
 
 #[test]
-fn nothing_is_done_without_a_second_key() {
+fn commands_need_confirmation() {
     let mut screen = Screen::default();
     screen.see(Ok(seen(vec![why("m", "healthy", None)])));
     assert_eq!(press(&mut screen, 'f'), Next::Refresh);
@@ -80,7 +80,7 @@ fn nothing_is_done_without_a_second_key() {
 }
 
 #[test]
-fn what_was_last_seen_stays_when_the_sentinel_is_gone() {
+fn failed_poll_keeps_the_previous_data() {
     let mut screen = Screen::default();
     screen.see(Ok(seen(vec![why("m", "healthy", None)])));
     screen.see(Err("cannot ask the sentinel".to_owned()));
