@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::net::stream::Endpoint;
 use crate::pubsub::Backlog;
 
-/// What others may see of a connection. Written by its task only, except `close`.
+/// The state of a connection that other tasks can read. Only the connection's own task writes it, except for `close`.
 #[derive(Debug)]
 pub struct ClientInfo {
     /// Number shown by CLIENT ID; never reused.
@@ -34,25 +34,25 @@ pub struct ClientInfo {
     pub channels: AtomicUsize,
     /// Subscribed patterns.
     pub patterns: AtomicUsize,
-    /// What it said about itself.
+    /// The client's name, user and other attributes.
     pub labels: ArcSwap<Labels>,
-    /// Told to a subscriber when users changed: it may have lost a channel.
+    /// Notifies a subscriber that the ACL users changed, because it may have lost access to a channel.
     pub recheck: Notify,
-    /// The socket.
+    /// The socket's file descriptor.
     pub fd: Option<i32>,
-    /// Waits for the end of a CLIENT PAUSE.
+    /// Whether the client is waiting for a CLIENT PAUSE to end.
     pub blocked: AtomicBool,
-    /// Bytes of input that are not answered yet, as of the last look.
+    /// Bytes of unanswered input after the last batch of requests.
     pub query_bytes: AtomicUsize,
-    /// Room in both buffers, as of the last look: input, output.
+    /// Capacities of the input and output buffers after the last batch of requests.
     pub capacities: [AtomicUsize; 2],
-    /// What waits for it.
+    /// Output that is waiting to be sent to the client.
     pub backlog: Arc<Backlog>,
     /// Cancelled to end the connection.
     pub close: CancellationToken,
 }
 
-/// Names that a client gives itself, and who it is.
+/// The attributes that a client sets with its commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Labels {
     /// CLIENT SETNAME.
@@ -72,7 +72,6 @@ pub struct Labels {
 }
 
 impl Default for Labels {
-    /// Of a client that has said nothing yet.
     fn default() -> Self {
         Self {
             name: String::new(),

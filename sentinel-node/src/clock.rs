@@ -1,4 +1,4 @@
-//! The only place of the workspace that reads a clock.
+//! Provides monotonic and wall-clock time. No other module in the workspace reads a clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +67,7 @@ pub fn ticks(period: Duration) -> tokio::time::Interval {
     ticks
 }
 
-/// By the clock of the system that goes on while the machine is suspended.
+/// Reads the system clock that keeps running while the machine is suspended.
 fn since_boot() -> Duration {
     let boot = clock_gettime(ClockId::Boottime);
     let seconds = u64::try_from(boot.tv_sec).unwrap_or_default();
@@ -75,8 +75,8 @@ fn since_boot() -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// A moment by two clocks, for what must not be relied on after it: tokio's, which tests move, and the one of the system that
-/// goes on while the machine is suspended.
+/// A point in time on two clocks, for deadlines that must never be overrun: tokio's clock, which tests can advance, and the
+/// system's boot clock, which keeps running while the machine is suspended.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     mono: tokio::time::Instant,
@@ -89,7 +89,7 @@ impl Moment {
     pub fn elapsed(&self) -> Duration {
         Self::now().mono.saturating_duration_since(self.mono)
     }
-    /// Now.
+    /// The current time.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "this is the clock")]
     pub fn now() -> Self {
@@ -99,7 +99,7 @@ impl Moment {
         }
     }
 
-    /// So much later.
+    /// This moment plus `time`.
     #[must_use]
     pub fn plus(self, time: Duration) -> Self {
         Self {
@@ -108,7 +108,7 @@ impl Moment {
         }
     }
 
-    /// Whether it is still to come, by both clocks.
+    /// Whether this moment is in the future on both clocks.
     #[must_use]
     pub fn is_to_come(&self) -> bool {
         let now = Self::now();

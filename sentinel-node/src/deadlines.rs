@@ -1,6 +1,6 @@
 //! The durations that bound this crate's waits for the network or the disk.
 //!
-//! Each is for something broken: work continues as soon as its answer arrives. Waits for a monitored server follow from its
+//! They expire only on a fault: work continues as soon as its answer arrives. Waits for a monitored server follow from its
 //! `down-after-milliseconds` instead; see [`sentinel_core::deadlines`].
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(crate) const PROBE_REPLY: Duration = Duration::from_millis(500);
 /// One step on an open connection, such as a TLS handshake or a reply. It covers a stall of 3 s on a round trip of 300 ms.
 pub(crate) const STEP: Duration = Duration::from_secs(5);
 
-/// How long a request waits for a majority that is not heard, so that `-NOQUORUM` comes within 2 s. The store waits longer for one that is slow.
+/// How long a request waits for a silent majority, so that `-NOQUORUM` comes within 2 s. The store waits longer for a slow one.
 pub(crate) const NO_MAJORITY: Duration = Duration::from_millis(1_600);
 
 /// How long health outlasts the read lease. An ordinary election or a few lost packets do not change it.
@@ -32,7 +32,7 @@ pub(crate) const EXPLANATION: Duration = Duration::from_secs(1);
 /// The whole header of an HTTP request, and the idle time before the next request.
 pub(crate) const HTTP_HEADER: Duration = Duration::from_secs(10);
 
-/// A silent majority's confirmation of a command to a server. The command is then decided again.
+/// How long a command to a server waits for a silent majority to confirm it. The command is then decided again.
 pub(crate) const MAJORITY_CHECK: Duration = Duration::from_millis(500);
 
 /// Until queries show an applied write. The write is then answered anyway.

@@ -1,4 +1,4 @@
-//! The process: configuration file, actors, links to Redis, RESP server, admin server, CLI.
+//! The sentinel process: configuration, actors, connections to Redis, the RESP server, the admin server and the CLI.
 //!
 //! ```text
 //! thread "main"    raft, peers, membership

@@ -1,4 +1,4 @@
-//! The binary: arguments, configuration, log, then [`sentinel_node::startup::run`].
+//! Parses the arguments, loads the configuration, starts logging and calls [`sentinel_node::startup::run`].
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -105,7 +105,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
     status
 }
 
-/// More lines, if `-` asked for them.
+/// Reads more configuration from stdin, if the `-` argument was given.
 fn read_stdin(wanted: bool) -> Result<String, String> {
     if !wanted {
         return Ok(String::new());
@@ -121,7 +121,7 @@ fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Sentinel's first lines. False = the process cannot run, and has said why.
+/// Logs the startup banner and raises the open-file limit. Returns false, after logging why, if the process cannot run.
 fn starting(config: &mut Config) -> bool {
     tracing::info!("oO0OoO0OoO0Oo Sentinel on Raft is starting oO0OoO0OoO0Oo");
     tracing::info!(

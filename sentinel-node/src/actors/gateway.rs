@@ -1,29 +1,26 @@
-//! The gateway between the log and the node: applied entries in, proposals out.
+//! Passes applied log entries and Raft status changes to the rest of the node.
 //!
 //! ```text
-//! raft-store --Applied (bounded)--> forwarder --all that wait--> Gateway
-//!     for each entry: 1. NodeView::state is swapped    2. events of the changes are published, scripts called
-//!     then:           3. supervisor, quorum, failover are told
-//! RaftStatus --watch (latest wins)--> forwarder --> Gateway --> quorum, failover
-//! anybody --Proposals--> RaftHandle (proposals do not pass the mailbox, see [`crate::changes::proposals`])
+//! raft-store --Applied (bounded)--> forwarder --batch--> Gateway
+//!     for each entry: 1. swap NodeView::state    2. publish events, call scripts
+//!     then:           3. notify the supervisor and the quorum actor
+//! RaftStatus --watch (latest wins)--> forwarder --> Gateway --> quorum actor
 //! ```
 //!
-//! * A client that hears `+switch-master` and asks finds the new address: the swap comes before the event.
-//! * Nothing is lost or reordered: the forwarder sends what has come meanwhile when all three took the last, and
+//! * The swap precedes the event, so a client that queries after `+switch-master` gets the new address.
+//! * No entry is lost or reordered. The forwarder sends a batch after both actors have handled the previous one, and
 //!   raft-store waits when the channel is full.
-//! * With many masters many entries come at once. All of them are published, but the actors are told the state after several,
-//!   as long as no group takes two steps in them (another master, a plan, options): each turn of this thread, which has thousands of
-//!   monitors, lasts long at a start, and whoever is told takes one.
-//! * Entries of an earlier run of the process publish nothing, except what a snapshot changed that nobody was told.
-//! * When this node is another one to Raft, the cores are told before they get the first state of that.
-//! * A state of another group of sentinels is shown once this node is a member in it: until then, while it catches up, the
-//!   node goes on with what it showed. Then only the difference is published.
-//! * A lone node is told that it leads and has a majority: what its servers tell goes to its own settings. It acts on nothing,
-//!   because nothing may be done in a state without a group.
+//! * Every entry is published, but notifications to the actors are merged, unless a group would skip a transition (a new master,
+//!   failover plan or options). Each notification costs a scheduler turn, which is slow while thousands of monitors start.
+//! * Entries replayed from an earlier run publish no events, except for changes in a snapshot that were never announced.
+//! * When this node's Raft ID changes, the core receives the new ID before the first state that uses it.
+//! * A new cluster's state is published once it lists this node as a member. The old state stays visible while the node catches
+//!   up, and then only the differences produce events.
+//! * A node that has not joined is reported as a Raft leader with a majority, so that it records discoveries in its local
+//!   settings. It cannot act, because failover is disabled without a cluster.
 //!
-//! Mailbox: [`MAILBOX`], fed by two forwarders with one message each under way. Overflow policy: never; producers wait.
-//!
-//! Replaced: handlers that call the log directly; cost: one hop to this thread per entry, some tens of microseconds.
+//! The mailbox cannot overflow: each of the two forwarders has at most one message in flight. The hop to this thread costs some
+//! tens of microseconds per entry. Proposals bypass this actor; see `crate::changes::proposals`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,36 +40,36 @@ use crate::scripts::{ReconfigSink, client_reconfigs};
 use crate::views::counters;
 use crate::views::view::NodeView;
 
-/// Messages waiting.
+/// Mailbox capacity.
 pub const MAILBOX: usize = 16;
-/// Entries taken at once.
+/// The maximum number of entries in a batch.
 const BATCH: usize = 1_024;
 
-/// Who is told.
+/// The recipients of the gateway's notifications.
 #[derive(Clone)]
 pub struct GatewayPorts {
-    /// Each applied entry; starts and stops monitors.
+    /// Receives applied states, and starts and stops monitors.
     pub supervisor: Recipient<StateApplied>,
-    /// Each applied state, each change of the Raft role.
+    /// Receives applied states and changes of the Raft role.
     pub quorum_actor: Recipient<ToQuorum>,
-    /// Events.
+    /// Publishes events.
     pub events: EventSink,
     /// Client-reconfig scripts.
     pub reconfigured: ReconfigSink,
 }
 
-/// Applied entries on their way from the forwarder, each with who this node is to Raft in it; `None` = as before (it is one of
-/// the last of a generation that was left meanwhile).
+/// A batch of applied entries, each with this node's Raft ID. `None` keeps the previous ID: the entry comes from the log of a
+/// generation that the node has since left.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Entries(Vec<(Applied, Option<NodeId>)>);
 
-/// What the actors are told at once.
+/// One notification to the actors, which may cover several entries.
 #[derive(Debug, Default)]
 struct Notice {
     identity: Option<NodeId>,
     applied: Option<StateApplied>,
-    /// Groups that changed since what they were told before.
+    /// Groups that changed since the previous notification.
     changed: BTreeSet<MasterName>,
 }
 
@@ -81,18 +78,18 @@ struct Notice {
 #[rtype(result = "()")]
 struct Status(RaftStatus);
 
-/// See the module's documentation.
+/// The actor that publishes applied entries.
 pub struct Gateway {
     view: Arc<NodeView>,
     ports: GatewayPorts,
     /// State after the last entry that was published.
     published: Arc<State>,
-    /// Who this node was in it.
+    /// This node's Raft ID in that state.
     published_as: NodeId,
 }
 
 impl Gateway {
-    /// Starts the actor on the present actix System, and its forwarders on `main`.
+    /// Starts the actor on the current actix System, and its forwarders on `main`.
     ///
     /// `recovered`: the state that [`RaftHandle::open`] returned together with `applied`; its masters are announced with
     /// `+monitor`, as Sentinel does at start.
@@ -152,7 +149,7 @@ impl Handler<Entries> for Gateway {
 }
 
 impl Notice {
-    /// Whether nobody misses anything who is told both as one.
+    /// Whether the two can be merged without hiding a transition.
     fn may_be_followed_by(&self, next: &Self) -> bool {
         let state = |notice: &Self| notice.applied.as_ref().map(|applied| Arc::clone(&applied.state));
         let (earlier, later) = match (state(self), state(next)) {
@@ -187,7 +184,7 @@ impl Handler<Status> for Gateway {
 }
 
 impl Gateway {
-    /// Shows an entry and says what it changed; returns what the actors are to know.
+    /// Publishes an entry's state and events. Returns the notification for the actors.
     fn publish(&mut self, entry: Applied, me: Option<NodeId>) -> Notice {
         let identity = me.filter(|me| *me != self.view.node());
         let me = identity.unwrap_or(self.view.node());
@@ -247,8 +244,8 @@ impl Gateway {
         }
     }
 
-    /// Resolves when all have handled it, in order, the identity first. One that is gone is skipped: then the process is about to
-    /// end.
+    /// Resolves when the actors have handled all notifications in order, each with its Raft ID first. A stopped actor is
+    /// skipped, because the process is then exiting.
     fn tell(&self, all: Vec<Notice>) -> ResponseFuture<()> {
         let GatewayPorts {
             supervisor,
@@ -284,7 +281,6 @@ impl Gateway {
     }
 }
 
-/// What an entry publishes. Pure.
 fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
     if entry.replayed && !entry.changes.is_empty() && !other_cluster {
@@ -293,7 +289,7 @@ fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     of_entry(&entry.changes, before, after)
 }
 
-/// No event of a master, so it is only logged.
+/// A dissolution concerns no particular master, so it is logged instead of published as an event.
 fn say_dissolved(changes: &[Change]) {
     for change in changes {
         if let Change::Dissolved(into) = change {

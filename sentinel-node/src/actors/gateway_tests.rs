@@ -17,13 +17,13 @@ enum Seen {
     Supervisor(u64),
     Quorum(u64),
     Raft(Option<NodeId>, bool),
-    /// Told to the quorum actor.
+    /// A new Raft ID, sent to the quorum actor.
     Identity(NodeId),
 }
 
 type Log = mpsc::UnboundedSender<Seen>;
 
-/// Stands for all three actors.
+/// Stands in for the supervisor and the quorum actor.
 struct Fake(Log);
 
 impl Actor for Fake {
@@ -83,7 +83,7 @@ struct Entries {
     all: Vec<Applied>,
 }
 
-/// The state of a group of sentinels that may act.
+/// The state of a cluster with failover enabled.
 fn bootstrapped(cluster_id: u64) -> State {
     let membership = Membership {
         cluster_id,
@@ -102,7 +102,7 @@ impl Entries {
         Self { state, all }
     }
 
-    /// The state as a snapshot.
+    /// Appends the current state as a Raft snapshot.
     fn snapshot(&mut self) -> &mut Self {
         self.all.push(Applied {
             generation: 1,
@@ -166,7 +166,7 @@ fn run(recovered: State, entries: Vec<Applied>) -> Vec<Seen> {
     run_as(recovered, ME, entries.collect(), 1)
 }
 
-/// The same for a node that is another one to Raft with some of the entries; so many come at once.
+/// Like `run`, with this node's Raft ID given for each entry. Up to `at_once` entries arrive together.
 fn run_as(
     recovered: State,
     me: NodeId,
@@ -274,7 +274,7 @@ fn no_entry_is_lost_or_reordered_with_the_smallest_mailboxes() {
 }
 
 #[test]
-fn entries_that_come_at_once_are_told_together_but_no_step_of_a_group_is_left_out() {
+fn entries_are_batched_without_skipping_a_group_transition() {
     let mut members = Entries::of(bootstrapped(1));
     members.add(&Command::SetMember {
         node: ME,
@@ -384,16 +384,16 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
         gateway.send(Status(unjoined)).await.unwrap();
         [seen.recv().await, seen.recv().await]
     });
-    // A lone node records what it finds, so its actors are told that it leads itself.
+    // A node that has not joined still records what it discovers, so its actors treat it as its own Raft leader.
     assert_eq!(
         seen,
         [Some(Seen::Raft(Some(ME), true)), Some(Seen::Raft(Some(ME), true))]
     );
 }
 
-/// From the settings of a lone node into a group: it is shown once this node is in it, and nothing is said twice.
+/// Joining also publishes no event twice.
 #[test]
-fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
+fn a_new_cluster_is_published_once_this_node_is_a_member() {
     let (unjoined_me, cluster_me) = (NodeId(70), NodeId(71));
     let mut unjoined = Entries::of(State::default());
     let monitor = Command::Monitor {
@@ -422,7 +422,7 @@ fn a_group_is_entered_with_its_first_state_in_which_this_node_is_a_member() {
         .add(&admit(cluster_me, 1))
         .add(&replicas(&[6382]));
     let mut entries: Vec<(Option<NodeId>, Applied)> = Vec::new();
-    // Known as another one already when the last entries come.
+    // The node already has its new Raft ID when the last entries of the old generation arrive.
     entries.extend(unjoined.all.drain(1..).map(|entry| (None, entry)));
     entries.extend(group.all.drain(..).map(|entry| (Some(cluster_me), entry)));
     let settings = Entries::of(State::default()).add(&monitor).state.clone();

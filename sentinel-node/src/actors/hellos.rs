@@ -1,4 +1,4 @@
-//! On which servers of a group hellos are heard and published. Pure.
+//! Chooses the servers of a group on which to receive and publish hellos, the Pub/Sub messages by which sentinels find each other.
 
 use sentinel_proto::HostPort;
 
@@ -8,20 +8,20 @@ use crate::redis::hello::Hearing;
 #[derive(Debug, Clone)]
 pub(super) struct HelloServer {
     pub(super) address: HostPort,
-    /// Of the group, whatever it says.
+    /// It is the recorded master, whatever role it reports.
     pub(super) is_master: bool,
     pub(super) connected: bool,
-    /// It said so itself.
+    /// It reports that it is a replica.
     pub(super) says_replica: bool,
-    /// A master: its replicas had the time to be found and connected, or it has none.
+    /// For a master: it has no replicas, or there has been time to discover and connect to them.
     pub(super) is_known: bool,
     /// It is a master without replicas or a replica without a master, so a sentinel whose file names it hears hellos nowhere else.
     pub(super) is_isolated: bool,
     pub(super) hearing: Hearing,
 }
 
-/// Where one more connection listens, as long as no link hears anything: on a replica if one can be reached, and on the
-/// one of `present` as long as that is as good as any.
+/// Chooses the server for a dedicated subscription, if no probe connection receives hellos. Prefers a reachable replica, and
+/// keeps the `present` server on a tie.
 pub(super) fn listens_on<'p>(
     places: &'p [HelloServer],
     present: Option<&HostPort>,
@@ -36,8 +36,8 @@ pub(super) fn listens_on<'p>(
     })
 }
 
-/// Where a hello is published: on all replicas that are there. A PUBLISH on a master moves its offset, so there only when
-/// it is known that no replica can be reached.
+/// Chooses where to publish a hello: on all connected replicas. A PUBLISH on a master advances its replication offset, so the
+/// master is used only when no replica is reachable.
 pub(super) fn publishes_on(places: &[HelloServer], allow_master: bool) -> impl Iterator<Item = &HelloServer> {
     let is_replica = |place: &HelloServer| place.connected && place.says_replica && !place.is_master;
     let to_master = allow_master && !places.iter().any(is_replica);
@@ -55,7 +55,7 @@ mod tests {
         HostPort::new("127.0.0.1", port)
     }
 
-    /// A master and two replicas that are all well.
+    /// A master and two replicas, all healthy.
     fn places(hearing: [Hearing; 3]) -> Vec<HelloServer> {
         let place = |(port, hearing)| HelloServer {
             address: at(port),
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn one_more_connection_listens_where_no_link_does() {
+    fn a_dedicated_subscription_is_used_when_no_probe_receives_hellos() {
         use Hearing::{NoResp3, NoSubscription, Pushed, Unknown};
         for (hearing, present, expected) in [
             ([Unknown; 3], Some(2), None),
@@ -90,7 +90,7 @@ mod tests {
             ([NoResp3; 3], Some(1), Some(2)),
             ([NoResp3, NoResp3, Unknown], Some(3), Some(2)),
             ([NoResp3, Unknown, Unknown], Some(3), Some(1)),
-            // Who refuses the subscription will refuse it again.
+            // A server that refused the subscription will refuse it again.
             ([NoSubscription, NoSubscription, NoResp3], Some(2), Some(3)),
             ([NoResp3, NoSubscription, Unknown], None, Some(1)),
             ([NoSubscription; 3], None, Some(2)),
@@ -100,14 +100,14 @@ mod tests {
     }
 
     #[test]
-    fn hellos_go_to_replicas_and_to_the_master_only_without() {
+    fn hellos_go_to_the_master_only_if_no_replica_is_reachable() {
         let mut places = places([Hearing::Pushed; 3]);
         for allow_master in [false, true] {
             assert_eq!(publishes(&places, allow_master), [2, 3]);
         }
         places[1].connected = false;
         assert_eq!(publishes(&places, true), [3]);
-        // The other one says that it is a master, or has said nothing yet.
+        // The other replica reports that it is a master, or has not reported yet.
         places[2].says_replica = false;
         assert_eq!(publishes(&places, true), [1]);
         assert_eq!(publishes(&places, false), [0; 0]);
@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(publishes(&places, false), [0; 0]);
         places[0].connected = false;
         assert_eq!(publishes(&places, true), [0; 0]);
-        // Right after the start its replicas are not found yet.
+        // Just after startup, the replicas have not been discovered yet.
         (places[0].connected, places[0].says_replica, places[0].is_known) = (true, false, false);
         assert_eq!(publishes(&places, true), [0; 0]);
     }

@@ -1,4 +1,4 @@
-//! Messages between the actors of this process. Owned, and each carries what it is about.
+//! The messages that the actors exchange. Each message owns its data.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use sentinel_proto::{HostPort, MasterName};
 
 use crate::redis::link::{LinkHandle, LinkSettings};
 
-/// From a command that was done to the instance.
+/// To a monitor: an observation made while sending a command to its server.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Observed(pub MonitorInput);
@@ -21,18 +21,18 @@ pub struct Observed(pub MonitorInput);
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Assign {
-    /// For the core.
+    /// The monitor core's assignment.
     pub assignment: Assignment,
-    /// For the links.
+    /// The connection settings.
     pub settings: Arc<LinkSettings>,
 }
 
-/// From the quorum actor by way of the supervisor: a reconf flag to show, `None` = none.
+/// From the quorum actor, through the supervisor: sets or clears the replica's `reconf_*` flag.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct ShowFlag(pub Option<Reconf>);
 
-/// From the supervisor: do nothing for so long, see [`sentinel_core::observe::monitor::probe_pause_ms`].
+/// From the supervisor: pause for this long. See [`sentinel_core::observe::monitor::probe_pause_ms`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct PauseProbes(pub std::time::Duration);
@@ -42,12 +42,12 @@ pub struct PauseProbes(pub std::time::Duration);
 #[rtype(result = "()")]
 pub struct SayHello(pub Arc<str>);
 
-/// From the supervisor: end, for good.
+/// From the supervisor: stop the monitor.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
 pub struct Stop;
 
-/// To the quorum actor.
+/// An input for the quorum actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ToQuorum(pub GroupsInput);
@@ -57,42 +57,42 @@ pub struct ToQuorum(pub GroupsInput);
 #[rtype(result = "()")]
 pub struct Tuned(pub Times, pub Periods);
 
-/// To the quorum actor: the link to an instance; `None` = it is gone.
+/// To the quorum actor: a server's link was created or removed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LinkChanged {
-    /// Group.
+    /// The server's group.
     pub master: MasterName,
-    /// Instance.
+    /// The server's address.
     pub address: HostPort,
-    /// Its link.
+    /// The new link, or `None` if it was removed.
     pub link: Option<LinkHandle>,
 }
 
-/// To the supervisor.
+/// A request to the supervisor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub enum ToSupervisor {
-    /// Look so closely at all instances of a group.
+    /// Sets how closely a group's servers are probed.
     ProbeLevel(MasterName, ProbeLevel),
-    /// For all monitors.
+    /// Updates the node-wide conditions in all monitors.
     Conditions(Conditions),
-    /// A link to a server of a group began or ceased to hear hellos.
+    /// One of the group's links started or stopped receiving hellos.
     Hearing(MasterName),
-    /// Publish a hello on all replicas of a group that are connected.
+    /// Publishes a hello on the group's connected replicas.
     Publish {
         /// The group.
         master: MasterName,
         /// The text.
         payload: Arc<str>,
-        /// On the master, if there is no such replica.
+        /// Fall back to the master if no replica is connected.
         allow_master: bool,
-        /// On all of them, else on one in turn.
+        /// Publish on every replica, instead of one in round-robin order.
         everywhere: bool,
-        /// On the master as well.
+        /// Publish on the master as well.
         on_master: bool,
     },
-    /// Show a reconf flag at a replica.
+    /// Sets or clears a replica's `reconf_*` flag.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),
 }
 

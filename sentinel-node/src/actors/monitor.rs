@@ -1,7 +1,7 @@
-//! Shell of [`MonitorCore`]: one per Redis instance. It polls the connection of its probe itself.
+//! The actor that drives [`MonitorCore`]. There is one per Redis server, and it polls that server's probe connection itself.
 //!
-//! Mailbox 256; commands await delivery, so nothing is lost. Reports to the quorum actor are coalesced:
-//! when one of them is full, the newest facts are sent again a moment later.
+//! The command task awaits delivery to this actor, so no observation is lost. Reports to the quorum actor are coalesced: if its
+//! mailbox is full, the latest facts are sent again a moment later.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,16 +26,16 @@ use crate::redis::probe::{Probe, ProbeRequest};
 use crate::views::counters::Mailbox;
 use crate::views::view::{InstanceView, LastAnswer, ReportedRole};
 
-/// Messages that may wait.
+/// Mailbox capacity.
 pub const MAILBOX: usize = 256;
-/// A message that did not fit is sent again after this long.
+/// The retry delay after the quorum actor's mailbox was full.
 const RESEND_MS: u64 = 10;
 
 /// Where a monitor reports.
 pub struct MonitorPorts {
-    /// Facts and listed replicas.
+    /// Receives the facts about the server, and the replicas that it lists.
     pub quorum_actor: Recipient<ToQuorum>,
-    /// Events.
+    /// Publishes events.
     pub events: EventSink,
     /// `SCRIPT KILL`.
     pub kill_script: KillScriptPort,
@@ -43,12 +43,12 @@ pub struct MonitorPorts {
     pub names: Resolver,
 }
 
-/// Sends SCRIPT KILL to a server of that master, as long as a majority stands behind this node and the master may be acted on;
-/// `false` = it was not sent.
+/// Sends SCRIPT KILL to a server of the master's group, provided that this node has a majority and failover is enabled.
+/// Returns the outcome as an input for the monitor.
 pub type KillScriptPort =
     Arc<dyn Fn(MasterName, LinkHandle) -> BoxFuture<'static, MonitorInput> + Send + Sync>;
 
-/// The actor. What it seldom has is boxed: there are thousands, and they take more memory than anything else.
+/// The actor that monitors one server. Rarely used fields are boxed, because thousands of monitors dominate memory use.
 pub struct Monitor {
     core: MonitorCore,
     clock: SharedClock,
@@ -62,7 +62,7 @@ pub struct Monitor {
     unsent: bool,
     /// A hello that waits until the server confirms its role. On a manually promoted one it would count as a write.
     hello: Option<Arc<str>>,
-    /// The snapshot does not show what the core knows.
+    /// The published snapshot is out of date.
     unshown: bool,
     last_answer: Arc<LastAnswer>,
 }
@@ -104,15 +104,15 @@ impl Monitor {
     }
 
     fn step(&mut self, input: MonitorInput, now: MonoTime) -> Vec<MonitorEffect> {
-        // Not kept: most steps have none, and there are as many monitors as instances.
+        // The buffer is not reused: most steps have no effects, and every monitor would keep one.
         let mut effects = Vec::new();
-        // Told with the next input: at a start thousands of names change, one by one, for thousands of monitors.
+        // Host names are passed lazily: at startup, thousands change one by one, and each would wake every monitor.
         let names = self.ports.names.names();
         if !Arc::ptr_eq(&names, self.core.names()) {
             self.core.step(now, MonitorInput::Hostnames(names), &mut effects);
         }
 
-        // What a healthy instance answers to a probe is no news, or the core says so.
+        // Probe replies and timers invalidate the snapshot only if the core reports a change.
         self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
 
         self.core.step(now, input, &mut effects);
@@ -146,7 +146,7 @@ impl Monitor {
         self.timer.set(now, next);
     }
 
-    /// From a future that is polled after the probe: with a new one all are polled again, and what is asked for now is sent.
+    /// For input from a future that is polled after the probe. Spawning makes actix poll again, which sends new requests.
     fn input_after(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
         self.input(input, ctx);
         ctx.spawn(std::future::ready(()).into_actor(self));
@@ -220,14 +220,14 @@ impl Monitor {
         }
     }
 
-    /// What did not fit is told with all facts.
+    /// Falls back to a full report if the mailbox is full.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
         let notice = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
         self.unsent = self.unsent || self.ports.quorum_actor.try_send(notice).is_err();
     }
 
-    /// Tells the newest facts.
+    /// Sends the latest facts to the quorum actor.
     fn report(&mut self) {
         if !self.unsent {
             return;
@@ -259,15 +259,15 @@ impl Monitor {
     }
 }
 
-/// Lets the probes of this thread read what is in their sockets: each turn polls the sockets and runs whoever has something.
-/// One turn takes a thousand of them at most, and after a stall all may have something.
+/// Yields so that this thread's probes can read replies that have already arrived. One scheduler turn handles at most
+/// a thousand sockets, and after a stall all of them may be readable.
 async fn read_what_arrived() {
     for _ in 0..4 {
         tokio::task::yield_now().await;
     }
 }
 
-/// Polls the timer and then the probe, for ever: what the one asks for is sent in the same turn.
+/// Polls the timer before the probe, so that a request caused by the timer is sent in the same turn.
 struct Listening;
 
 impl ActorFuture<Monitor> for Listening {
@@ -408,9 +408,9 @@ mod tests {
 
     use super::*;
 
-    /// The allocator has sizes in steps of up to a quarter: a field more may cost a sentinel with a thousand masters a megabyte.
+    /// Allocator size classes are up to 25% apart, so one more field can cost a megabyte with a thousand masters.
     #[test]
-    fn what_is_there_for_each_server_keeps_its_size() {
+    fn per_server_types_stay_within_their_size_classes() {
         let (task, counts) = (104, 16);
         let actor = size_of::<ContextFut<Monitor, Context<Monitor>>>();
         assert!(actor + task <= 1_792, "{actor}");

@@ -1,14 +1,13 @@
-//! The actor between the peer connections (main runtime) and the actors that judge.
+//! Forwards other sentinels' opinions about masters, and their liveness, from the main runtime to the quorum actor.
 //!
 //! ```text
-//! connections --PeerBridge (bounded)--> forwarder --send().await--> PeersActor --> quorum, failover, events
+//! connections --PeerBridge (bounded)--> forwarder --send().await--> PeersActor --> quorum actor, events
 //! ```
 //!
 //! The other direction needs no message: [`crate::peers::Peers::broadcast`] never blocks.
 //!
-//! Owns nothing but its ports: connections and liveness belong to the roster task of [`crate::peers`].
-//! Mailbox: [`MAILBOX`]. Overflow policy: opinions are dropped and counted (they are refreshed each second); changes of
-//! the peers are coalesced, the latest always arrives.
+//! The registry task in [`crate::peers`] owns the connections and tracks liveness. On overflow, opinions are dropped and
+//! counted, since they are refreshed every second. Changes in the set of peers are coalesced, and the latest always arrives.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,12 +29,12 @@ use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 use sentinel_core::clients::events;
 
-/// Messages waiting.
+/// Mailbox capacity.
 pub const MAILBOX: usize = 256;
-/// Frames of opinions between the connections and the actor.
+/// Capacity of the channel from the connections to the actor.
 const NEWS: usize = 256;
 
-/// Who is told.
+/// The recipients of the actor's notifications.
 #[derive(Clone)]
 pub struct PeersPorts {
     /// Opinions and liveness.
@@ -44,7 +43,7 @@ pub struct PeersPorts {
     pub events: EventSink,
 }
 
-/// News of the connections.
+/// A notification from the peer connections.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 enum Notice {
@@ -68,7 +67,7 @@ pub struct PeerEvent {
 }
 
 impl PeerBridge {
-    /// Both ends.
+    /// Creates both ends of the bridge.
     #[must_use]
     pub fn new() -> (Arc<Self>, PeerEvent) {
         let (notice, notice_rx) = mpsc::channel(NEWS);
@@ -91,7 +90,7 @@ impl PeerBridge {
 }
 
 impl PeerPorts for PeerBridge {
-    // Who belongs to whom is no business of the actors.
+    // Membership does not concern the actors.
     fn met(&self, _: PeerConnected) {}
 
     fn stated(&self, _: PublicKey, _: Arc<Statement>) {}
@@ -124,7 +123,7 @@ impl PeerPorts for PeerBridge {
     }
 }
 
-/// See the module's documentation.
+/// The actor that forwards notifications from the peer connections.
 pub struct PeersActor {
     view: Arc<NodeView>,
     ports: PeersPorts,
@@ -133,7 +132,7 @@ pub struct PeersActor {
 }
 
 impl PeersActor {
-    /// Starts the actor on the present actix System, and its forwarder on `main`.
+    /// Starts the actor on the current actix System, and its forwarder on `main`.
     pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, notice: PeerEvent) {
         let address = Self {
             view,
@@ -173,7 +172,7 @@ impl PeersActor {
         }
     }
 
-    /// It is said once, so it waits for room.
+    /// Waits if the mailbox is full, because the input is not repeated.
     fn tell(&self, input: GroupsInput, ctx: &mut Context<Self>) {
         if let Err(SendError::Full(input)) = self.ports.quorum_actor.try_send(ToQuorum(input)) {
             Mailbox::Quorum.was_full();

@@ -128,7 +128,7 @@ fn a_flood_of_opinions_is_dropped_and_counted_and_changes_are_not() {
 }
 
 #[test]
-fn who_is_connected_arrives_through_a_full_mailbox() {
+fn the_connected_peers_are_delivered_despite_a_full_mailbox() {
     actix::System::new().block_on(async {
         let (log, mut seen) = mpsc::unbounded_channel();
         let view = Arc::new(NodeView::new(

@@ -1,8 +1,9 @@
-//! Shell of [`Engine`]: one per node. It owns everything about the watched groups, the execution of plans included.
+//! The actor that drives [`Engine`]. There is one per node, and it makes all decisions about the monitored groups, including
+//! the execution of failovers.
 //!
-//! Mailbox 8192; monitors coalesce when it is full. Publishes the groups' soft state for readers. Operations run in the tasks of
-//! the links; their guard is checked there, against the newest applied state and a fresh authority, right before the first byte
-//! is sent.
+//! It publishes each group's observations for readers. Monitors coalesce their reports when its mailbox is full. Operations on
+//! Redis servers run in the links' tasks. Just before sending, the link confirms a majority and checks the operation's guard (the
+//! conditions under which it was decided) against the latest applied state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,39 +36,39 @@ use crate::views::counters::{self, Mailbox};
 use crate::views::holds::HoldStatus;
 use crate::views::view::{GroupView, InstanceKey, NodeView};
 
-/// Messages that may wait.
+/// Mailbox capacity.
 pub const MAILBOX: usize = 8192;
 
-/// Proposes a command; `Some` = applied at that log index.
+/// Proposes a command. Returns its log index if it was applied.
 pub type ProposePort = Arc<dyn Fn(Command) -> BoxFuture<'static, Option<u64>> + Send + Sync>;
 
-/// Checks a guard, then does the operation.
+/// Checks a guard, then runs the operation.
 pub type ExecutePort =
     Arc<dyn Fn(LinkHandle, Operation, Guard) -> BoxFuture<'static, OperationResult> + Send + Sync>;
 
 /// Where the quorum actor reports.
 #[derive(Clone)]
 pub struct QuorumPorts {
-    /// Opinions and their digests.
+    /// Broadcasts this node's opinions about masters, and their digests.
     pub peers: Peers,
-    /// Proposals.
+    /// Proposes log entries.
     pub propose: ProposePort,
     /// Operations on Redis servers.
     pub execute: ExecutePort,
-    /// Attention to a group's monitors, and flags for their snapshots.
+    /// Forwards probe levels and replica flags to the monitors.
     pub supervisor: Recipient<ToSupervisor>,
-    /// Events.
+    /// Publishes events.
     pub events: EventSink,
     /// A simulated crash; does not return.
     pub crash: Arc<dyn Fn(Crash) + Send + Sync>,
 }
 
-/// A client wants a failover: who would promote whom? Who does not wait any more need not be answered.
+/// Asks which sentinel would lead a requested failover, and which replica it would promote.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<FailoverPreview, NoChoice>")]
 pub struct AskFailover(pub FailoverRequest);
 
-/// The actor.
+/// The actor that owns the decision engine.
 pub struct Quorum {
     core: Engine,
     clock: SharedClock,
@@ -77,20 +78,20 @@ pub struct Quorum {
     hosts: Hosts,
     timer: Timer,
     periods: Periods,
-    /// What the monitors know of this node.
+    /// The conditions last sent to the monitors.
     told: Conditions,
-    /// How closely they are to look at groups, where that did not fit into the supervisor's mailbox.
+    /// Probe levels that have not been delivered to the supervisor yet.
     untold: BTreeMap<MasterName, ProbeLevel>,
     load: Load,
-    /// Clients that wait for whether somebody could be promoted.
+    /// Pending `AskFailover` requests.
     asked: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
     questions: u64,
-    /// Groups in the view.
+    /// The number of groups in the published view.
     snapshot: usize,
 }
 
 impl Quorum {
-    /// The actor of a core.
+    /// Creates the actor for `core`.
     #[must_use]
     pub fn new(core: Engine, clock: SharedClock, ports: QuorumPorts, view: Arc<NodeView>) -> Self {
         Self {
@@ -127,7 +128,7 @@ impl Quorum {
             .arm(ctx, now, Some(self.core.poll_timeout(now)), Self::wake);
     }
 
-    /// After a full mailbox again with the next input: the core says each change once.
+    /// Retries on the next input if the mailbox is full, because the core reports each change only once.
     fn tell_monitors(&mut self) {
         let conditions = self.core.conditions(self.periods, self.load.is_over());
         if self.told != conditions && self.tell_supervisor(ToSupervisor::Conditions(conditions)) {
@@ -148,7 +149,7 @@ impl Quorum {
         self.input(GroupsInput::Timer, ctx);
     }
 
-    /// This actor is woken often, and shares its thread with the monitors.
+    /// Detects overload from timer lag. This actor suits that, because it wakes often and shares its thread with the monitors.
     fn watch_load(&mut self, due: MonoTime) {
         let changed = self.load.woken(due, self.clock.mono());
         self.view.lag_ms.store(self.load.lag_ms(), Ordering::Relaxed);
@@ -209,7 +210,7 @@ impl Quorum {
             } => self.execute(operation, instance, what, guard, ctx),
             GroupsEffect::Answer { number, answer } => {
                 if let Some(asker) = self.asked.remove(&number) {
-                    // Whoever asked may have given up.
+                    // The caller may have given up.
                     let _ = asker.send(answer);
                 }
             }
@@ -240,7 +241,7 @@ impl Quorum {
         });
     }
 
-    /// Returns whether it had room for it.
+    /// Returns false if the message could not be queued.
     fn tell_supervisor(&self, message: ToSupervisor) -> bool {
         let sent = self.ports.supervisor.try_send(message);
         sent.inspect_err(|_| Mailbox::Supervisor.was_full()).is_ok()
@@ -262,7 +263,7 @@ impl Quorum {
         let work = self.order(&instance, what, &guard);
         later(ctx, async move {
             if let Some(rehearsal) = rehearsal {
-                // Whatever comes of it: who does not answer is not found to be equal.
+                // The result is ignored: a replica that does not reply cannot count as caught up later.
                 let _ = tokio::time::timeout(Duration::from_millis(REHEARSAL_MS), rehearsal).await;
             }
             GroupsInput::Operated {
@@ -274,7 +275,7 @@ impl Quorum {
         });
     }
 
-    /// Nothing is sent before it is polled.
+    /// Prepares a command to a server. Nothing is sent until the future is polled.
     fn order(
         &mut self,
         instance: &HostPort,
@@ -328,12 +329,12 @@ impl Quorum {
     }
 }
 
-/// An input that is still to come. In a task of its own: an actor polls all of its futures whenever it is woken, and when many masters
-/// die thousands are on their way.
+/// Feeds a future's result to the actor. It uses a separate task, because an actor polls all of its futures on every wake-up,
+/// and thousands are pending when many masters fail.
 fn later(ctx: &Context<Quorum>, input: impl Future<Output = GroupsInput> + 'static) {
     let actor = ctx.address();
     actix::spawn(async move {
-        // An actor that has ended needs no more news.
+        // The actor may have stopped.
         let _ = actor.send(ToQuorum(input.await)).await;
     });
 }

@@ -1,9 +1,9 @@
-//! The tree: starts and stops monitors as the committed topology changes, and routes what concerns a group to them.
+//! Starts and stops one monitor per Redis server as the committed topology changes, and routes messages to the monitors.
 //!
-//! * Only names that this node watches get monitors: those of its file and what every member watches.
-//! * In another group of sentinels a master of the same name goes on with the monitors that it has.
+//! * This node monitors only the masters in its configuration file, and those that every member monitors.
+//! * When the node changes cluster, a master with the same name keeps its monitors.
 //!
-//! Mailbox 8192 (applied states are never dropped: the gateway awaits delivery). A panic anywhere aborts the process
+//! Applied states are never dropped, because the gateway awaits delivery. A panic anywhere aborts the process
 //! (see `main.rs`), so there is nothing to restart.
 
 use std::collections::BTreeMap;
@@ -39,11 +39,11 @@ use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 use crate::views::counters::Mailbox;
 use crate::views::view::{InstanceKey, InstanceView, NodeView};
 
-/// Messages that may wait.
+/// Mailbox capacity.
 pub const MAILBOX: usize = 8192;
-/// After this the replicas that a master lists are connected, or cannot be reached.
+/// The time allowed to connect to a master's replicas. Until it has passed, hellos do not fall back to the master.
 const REPLICAS_MS: u64 = 2_000;
-/// ... unless they are not in the log yet, or were not asked yet: at a start that takes so much longer for each master.
+/// While no replica has been tried, the time allowed is at least this much per master, because startup slows with their number.
 const UNTRIED_MS: u64 = 15;
 
 /// What the supervisor needs to start monitors.
@@ -56,11 +56,11 @@ pub struct SupervisorParts {
     pub view: Arc<NodeView>,
     /// Where monitors report.
     pub ports: Arc<MonitorPorts>,
-    /// Links for operations.
+    /// Receives each server's link, over which operations are sent.
     pub links: Recipient<LinkChanged>,
     /// Source address and TLS of the links.
     pub outgoing: Outgoing,
-    /// Hellos that links hear, and what became of those that they published.
+    /// Receives incoming hellos, and the results of publishing this node's own.
     pub hellos: HelloSink,
 }
 
@@ -70,7 +70,7 @@ struct Child {
     assignment: Assignment,
     settings: Arc<LinkSettings>,
     incarnation: u64,
-    /// Where it shows its instance.
+    /// Where the monitor publishes its snapshot.
     cell: Arc<ArcSwap<InstanceView>>,
 }
 
@@ -81,21 +81,21 @@ impl Child {
     }
 }
 
-/// The actor.
+/// The actor that owns the monitors.
 pub struct Supervisor {
     parts: SupervisorParts,
     state: Arc<State>,
-    /// Boxed: a map has room for more than it holds.
+    /// Boxed, because the map also allocates its unused slots.
     children: BTreeMap<InstanceKey, Box<Child>>,
     probe_level: BTreeMap<MasterName, ProbeLevel>,
     conditions: Conditions,
-    /// Of the group that it began to watch last.
+    /// The sequence number of the most recently added group.
     number: u32,
-    /// Counts the hellos of a group: which replica is next.
+    /// Hellos published per group, which selects the next replica in round-robin order.
     turns: BTreeMap<MasterName, usize>,
-    /// One more connection for hellos, of groups whose probes hear none.
+    /// Dedicated hello subscriptions, for groups whose probe connections cannot receive hellos.
     listeners: BTreeMap<MasterName, HelloLink>,
-    /// This actor, for its links; there once it has started.
+    /// This actor's address, for its links. Set when the actor starts.
     me: Option<Recipient<ToSupervisor>>,
 }
 
@@ -121,7 +121,7 @@ impl Supervisor {
         if before.membership.cluster_id != state.membership.cluster_id {
             self.go_over(&state);
         }
-        // Who watches what is asked for each group again.
+        // A change in which sentinels monitor which masters can affect any group.
         let changed: Vec<Arc<Group>> = match watchers_differ(&before, &state) {
             true => state.groups.values().cloned().collect(),
             false => state.groups_changed_since(&before).cloned().collect(),
@@ -186,7 +186,7 @@ impl Supervisor {
             .take_while(move |((of, _), _)| of == name)
     }
 
-    /// Once for each planned failover.
+    /// Pauses the group's probes once, when a planned failover starts.
     fn pause_probes(&self, group: &Group, before: &State) {
         let holds = |group: &Group| group.plan.as_deref().is_some_and(Plan::holds_writes_back);
         if holds(group) && !before.groups.get(&group.name).is_some_and(|group| holds(group)) {
@@ -196,7 +196,7 @@ impl Supervisor {
         }
     }
 
-    /// The incarnations of another group of sentinels are others; the servers are the same.
+    /// Keeps the monitors across a change of cluster: the incarnation numbers differ, but the servers are the same.
     fn go_over(&mut self, state: &State) {
         for ((name, _), child) in &mut self.children {
             if let Some(group) = state.groups.get(name) {
@@ -205,7 +205,7 @@ impl Supervisor {
         }
     }
 
-    /// Starts or re-assigns the monitors of one group, if this node watches it. Returns whether any is new.
+    /// Starts or updates the monitors of a group, if this node monitors it. Returns whether any was started.
     fn reconcile(&mut self, group: &Group) -> bool {
         let mut started = false;
         if !monitors_here(&self.state, self.parts.view.node(), &group.name) {
@@ -248,7 +248,7 @@ impl Supervisor {
             })
     }
 
-    /// Keeps a listener as long as none of the group's links hears hellos.
+    /// Keeps a dedicated subscription while none of the group's probe connections receives hellos.
     fn listen(&mut self, group: &Group) {
         let name = &group.name;
         let present = self.listeners.get(name);
@@ -307,7 +307,7 @@ impl Supervisor {
             if place.is_master {
                 child.link.publish(Arc::clone(payload));
             } else {
-                // With a full mailbox the next one says the same.
+                // Dropped if the mailbox is full, because the next hello repeats it.
                 let _ = child.monitor.try_send(SayHello(Arc::clone(payload)));
             }
         }
@@ -333,7 +333,7 @@ impl Supervisor {
             Some(HelloServer {
                 address: address.clone(),
                 is_master: *address == group.address,
-                // A master that is suspect gets none: its answer would be waited for.
+                // A suspect master gets no hello, because the link would have to wait for its reply.
                 connected: view.connected
                     && (*address != group.address || view.class == EvidenceClass::Alive),
                 says_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
@@ -352,7 +352,7 @@ impl Supervisor {
         addresses.filter_map(place).collect()
     }
 
-    /// Where a link to a server of this group reports hellos. What a message too many would have said, the next one does.
+    /// Where the group's links report hellos. A notification lost to a full mailbox is made up for by the next one.
     fn hello_port(&self, master: &MasterName) -> Arc<HelloPort> {
         if let Some((_, sibling)) = self.children_of(master).next() {
             return sibling.link.hello_port();
@@ -421,11 +421,11 @@ impl Supervisor {
             let sink: Deliver = Arc::new(move |input: MonitorInput| {
                 match address.try_send(Observed(input)) {
                     Err(SendError::Full(notice)) => address.send(notice).map(|_| ()).boxed(),
-                    // A monitor that has ended needs no more news.
+                    // The monitor may have stopped.
                     Ok(()) | Err(SendError::Closed(_)) => std::future::ready(()).boxed(),
                 }
             });
-            // On this thread: what delays a reply, delays the judge of its absence just as long.
+            // The link runs on the monitor's thread, so a stall delays a reply and its timeout equally.
             let reports = LinkPorts {
                 deliver: sink,
                 hellos,
@@ -488,20 +488,20 @@ fn belongs(state: &State, name: &MasterName, address: &HostPort, incarnation: u6
     })
 }
 
-/// Tells a child. Its mailbox is only full when it is far behind with probes; assignments are rare and must arrive.
+/// Sends a message that must not be lost. A monitor's mailbox is full only when it is far behind with its probes.
 fn deliver<M>(monitor: &Addr<Monitor>, message: M)
 where
     M: actix::Message + Send + 'static,
     M::Result: Send,
     Monitor: Handler<M>,
 {
-    // A task for each of thousands of messages would leave holes all over the heap.
+    // Spawning a task for each of thousands of messages would fragment the heap.
     let Err(SendError::Full(message)) = monitor.try_send(message) else {
         return;
     };
     let sending = monitor.send(message);
     actix::spawn(async move {
-        // A monitor that has ended needs no more news.
+        // The monitor may have stopped.
         let _ = sending.await;
     });
 }

@@ -1,4 +1,4 @@
-//! Which monitors run, by the applied state. Nothing listens at the addresses.
+//! Tests which monitors run for a given applied state. No Redis server is involved.
 
 use futures::FutureExt as _;
 use sentinel_core::commit::{Command, GroupOptions, Member, Membership, Outcome, apply};
@@ -10,7 +10,7 @@ use crate::clock::SystemClock;
 
 const ME: NodeId = NodeId(1);
 
-/// Stands for the quorum actor.
+/// Stands in for the quorum actor.
 struct Sink;
 
 impl Actor for Sink {
@@ -55,7 +55,7 @@ fn name(text: &str) -> MasterName {
     MasterName::new(text).unwrap()
 }
 
-/// The masters `a` and `b` of a group; this node watches these names.
+/// A cluster with the masters `a` and `b`, of which this node monitors `monitors`.
 fn state(cluster_id: u64, first_index: u64, monitors: &[&str]) -> State {
     let mut state = State::default();
     for (index, text) in (first_index..).zip(["a", "b"]) {
@@ -84,7 +84,7 @@ fn monitored(supervisor: &Supervisor) -> Vec<String> {
 }
 
 #[test]
-fn only_what_is_watched_is_monitored() {
+fn only_masters_assigned_to_this_node_get_monitors() {
     actix::System::new().block_on(async {
         let mut supervisor = supervisor();
         let mut own = state(7, 1, &["a"]);
@@ -103,7 +103,7 @@ fn only_what_is_watched_is_monitored() {
 }
 
 #[test]
-fn monitors_go_on_in_another_group_and_begin_anew_with_a_new_incarnation() {
+fn monitors_survive_a_cluster_change_but_not_a_new_incarnation() {
     actix::System::new().block_on(async {
         let mut supervisor = supervisor();
         let key = (name("a"), HostPort::new("127.0.0.1", 1));
@@ -120,10 +120,10 @@ fn monitors_go_on_in_another_group_and_begin_anew_with_a_new_incarnation() {
     });
 }
 
-/// Waiting makes actix poll the futures of an actor in another order. What a timer asked for was then sent with the next one, and a
-/// server that was down was never tried again.
+/// `ctx.wait` changes the order in which actix polls an actor's futures. If a timer's request were then delayed until the next
+/// timer, a server that is down would never be retried.
 #[test]
-fn a_monitor_that_was_hushed_goes_on_connecting() {
+fn a_monitor_keeps_reconnecting_after_a_probe_pause() {
     actix::System::new().block_on(async {
         let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut own = state(7, 1, &["a"]);

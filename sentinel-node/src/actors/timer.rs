@@ -1,8 +1,8 @@
-//! The one timer of each actor, and the one timer behind all of them.
+//! Gives each actor a timer, and multiplexes all timers of a thread onto one tokio timer.
 //!
-//! An actor re-arms its timer after each step to its core's next deadline: a late wake-up is one step, never a burst. With a timer of the
-//! runtime for each of thousands of actors, setting and cancelling them took a fifth of a sentinel's CPU; so the times of a thread are in
-//! one list, and one timer waits for the first of them. Probes are due at times that many have in common, and one wake-up serves all.
+//! After each step, an actor sets its timer to its core's next deadline, so a late wake-up causes one step and never a burst.
+//! With thousands of actors, setting and cancelling a tokio timer for each costs a fifth of a sentinel's CPU. The deadlines are
+//! therefore kept in one sorted list. Many probes are due at the same time, so one wake-up serves them all.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,14 +23,14 @@ thread_local! {
     static ALARMS: RefCell<Alarms> = RefCell::default();
 }
 
-/// When which actor of this thread is to be woken.
+/// The deadlines of this thread's actors.
 #[derive(Default)]
 struct Alarms {
     due: BTreeMap<(MonoTime, u64), Rc<Bell>>,
     bells: u64,
-    /// Something waits for them. It ends with its runtime.
+    /// Whether a `Ringer` is running. It ends with its runtime.
     is_served: bool,
-    /// What waits for the first of them, and until when.
+    /// The `Ringer`'s waker, and the deadline that it is waiting for.
     ringer: Option<(Waker, Option<MonoTime>)>,
 }
 
@@ -48,7 +48,7 @@ impl Alarms {
         self.due.remove(&(at, bell.number));
     }
 
-    /// Takes out what is due by then.
+    /// Removes and returns the alarms that are due by `until`.
     fn take(&mut self, until: MonoTime) -> Vec<Rc<Bell>> {
         let later = self.due.split_off(&(until.plus(1), 0));
         std::mem::replace(&mut self.due, later).into_values().collect()
@@ -64,7 +64,7 @@ struct Bell {
 }
 
 impl Bell {
-    /// Since it was last asked; that task is woken when it rings next.
+    /// Whether it has rung since the last call. Registers `task` to be woken the next time.
     fn has_rung(&self, task: &TaskContext<'_>) -> bool {
         let mut actor = self.actor.borrow_mut();
         if !actor.as_ref().is_some_and(|known| known.will_wake(task.waker())) {
@@ -81,7 +81,7 @@ impl Bell {
     }
 }
 
-/// Waits for the first time in the list, for ever.
+/// The task that repeatedly sleeps until the earliest deadline and wakes the actors that are due.
 struct Ringer {
     sleep: Pin<Box<Sleep>>,
     /// The same moment on both clocks.
@@ -130,7 +130,7 @@ impl Future for Ringer {
     }
 }
 
-/// What runs in the actor when its bell rings.
+/// The future that runs an actor's callback when its timer fires.
 struct Alarm<A: Actor> {
     bell: Rc<Bell>,
     fire: fn(&mut A, &mut A::Context),
@@ -152,7 +152,7 @@ impl<A: Actor> ActorFuture<A> for Alarm<A> {
     }
 }
 
-/// The timer of an actor. Its first use decides what it runs.
+/// An actor's timer. The first call of `arm` fixes its callback.
 pub(super) struct Timer {
     clock: SharedClock,
     bell: Option<Rc<Bell>>,
@@ -160,7 +160,6 @@ pub(super) struct Timer {
 }
 
 impl Timer {
-    /// One that is not set.
     pub(super) fn new(clock: &SharedClock) -> Self {
         Self {
             clock: Arc::clone(clock),
@@ -169,7 +168,7 @@ impl Timer {
         }
     }
 
-    /// Makes the timer fire at `at`, `None` = never.
+    /// Makes the timer fire at `at`. `None` cancels it.
     pub(super) fn arm<A>(
         &mut self,
         ctx: &mut Context<A>,
@@ -186,7 +185,7 @@ impl Timer {
         self.set(now, at);
     }
 
-    /// For an actor that has a future of its own, and wants to say what is polled after its timer: actix keeps no order among futures.
+    /// Polls the timer from the actor's own future. This fixes the polling order, which actix does not preserve among futures.
     pub(super) fn has_rung(&mut self, task: &TaskContext<'_>) -> bool {
         self.bell().has_rung(task)
     }
@@ -195,16 +194,16 @@ impl Timer {
         self.bell.get_or_insert_with(|| new_bell(&self.clock))
     }
 
-    /// Makes it ring at `at`, `None` = never. Nothing is run: see [`Self::has_rung`].
+    /// Like `arm`, but without a callback: see [`Self::has_rung`].
     pub(super) fn set(&mut self, now: MonoTime, at: Option<MonoTime>) {
-        // What is due stays due since then. Set anew with each message, it would never fire for an actor that always has one.
+        // Keep an overdue deadline. If each message reset it, the timer of a busy actor would never fire.
         let is_due = |time: Option<MonoTime>| time.is_some_and(|time| time <= now);
         if self.armed == at || is_due(self.armed) && is_due(at) {
             return;
         }
         let before = std::mem::replace(&mut self.armed, at);
         let bell = self.bell();
-        // Whatever it rang for has been looked at just now.
+        // The step that has just run covers any earlier wake-up.
         bell.rung.set(false);
         ALARMS.with_borrow_mut(|alarms| {
             if let Some(before) = before {
@@ -216,7 +215,7 @@ impl Timer {
         });
     }
 
-    /// The timer fired; returns for when it was set.
+    /// Disarms the timer after it has fired, and returns its deadline.
     pub(super) fn fired(&mut self) -> Option<MonoTime> {
         self.armed.take()
     }
@@ -231,7 +230,7 @@ impl Drop for Timer {
     }
 }
 
-/// The first one of a runtime starts what rings them all.
+/// The first call on a runtime also starts the `Ringer`.
 fn new_bell(clock: &SharedClock) -> Rc<Bell> {
     let (number, is_served) = ALARMS.with_borrow_mut(|alarms| {
         alarms.bells += 1;
@@ -239,7 +238,7 @@ fn new_bell(clock: &SharedClock) -> Rc<Bell> {
     });
     if !is_served {
         let sleep = Box::pin(tokio::time::sleep(Duration::ZERO));
-        // Read here, and not when the step began that sets the first timer: at a start that takes long.
+        // Read the clock again: the step's own timestamp can be old, because steps are slow at startup.
         let anchor = (sleep.deadline(), clock.mono());
         actix::spawn(Ringer { sleep, anchor });
     }
@@ -258,7 +257,7 @@ mod tests {
     use super::*;
     use crate::clock::Clock;
 
-    /// Stands still: the times of the test count from its start.
+    /// A frozen clock, so that deadlines are relative to the start of the test.
     #[derive(Debug)]
     struct Start;
 
@@ -272,7 +271,7 @@ mod tests {
         }
     }
 
-    /// Tells for when its timer was set whenever it fires, and sets the next of its times.
+    /// Reports the deadline whenever its timer fires, and sets the next one.
     struct Sleeper {
         timer: Timer,
         times: Vec<u64>,
@@ -297,14 +296,14 @@ mod tests {
         type Context = Context<Self>;
 
         fn started(&mut self, ctx: &mut Context<Self>) {
-            // The first one never counts: it is replaced at once, by an earlier one.
+            // This deadline never fires, because an earlier one replaces it at once.
             self.timer
                 .arm(ctx, MonoTime(0), Some(MonoTime(60_000)), Self::wake);
             self.next(ctx);
         }
     }
 
-    /// Has something due, and a message whenever it is polled.
+    /// An actor with an overdue timer and a constant stream of messages.
     struct Busy {
         timer: Timer,
         now: MonoTime,
@@ -346,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_do_not_put_off_what_is_due() {
+    fn messages_do_not_postpone_an_overdue_timer() {
         System::new().block_on(async {
             let (told, mut heard) = mpsc::unbounded_channel();
             let clock: SharedClock = Arc::new(Start);
@@ -358,8 +357,8 @@ mod tests {
     }
 
     #[test]
-    fn each_time_counts_once_and_never_early_whatever_was_set_before() {
-        // Twice on one thread: what serves the list ends with its runtime.
+    fn each_deadline_fires_once_and_never_early() {
+        // Run twice on one thread, because the `Ringer` ends with its runtime.
         for _ in 0..2 {
             System::new().block_on(async {
                 let (told, mut heard) = mpsc::unbounded_channel();

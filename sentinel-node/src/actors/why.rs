@@ -1,4 +1,4 @@
-//! Questions to the quorum actor: why is a master not failed over, and what would happen if it died now?
+//! Asks the quorum actor why a master is not being failed over, and what would happen if it failed now.
 
 use std::sync::Arc;
 
@@ -11,19 +11,19 @@ use sentinel_proto::MasterName;
 use crate::deadlines::EXPLANATION;
 use crate::views::view::NodeView;
 
-/// Masters in one question: probes and failovers share the thread of the actor, and must not wait for an answer about thousands.
+/// Masters per request. Probes and failovers share the actor's thread, and must not wait for thousands of explanations.
 const AT_ONCE: usize = 4;
 
-/// About these masters; those that are not known are left out.
+/// Requests explanations for these masters. Unknown masters are omitted.
 #[derive(Debug, Message)]
 #[rtype(result = "Vec<Explanation>")]
 pub struct AskWhy(pub Vec<MasterName>);
 
-/// Asks about one master, or all; `None` = no answer in time. An unknown name has no explanation.
+/// Explains one master, or all. Returns `None` on a timeout. An unknown master has no explanation.
 pub type WhyPort =
     Arc<dyn Fn(Option<MasterName>) -> BoxFuture<'static, Option<Vec<Explanation>>> + Send + Sync>;
 
-/// The port of the actor.
+/// Creates a `WhyPort` that asks the quorum actor.
 #[must_use]
 pub fn port(quorum_actor: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
     Arc::new(move |name| {

@@ -1,4 +1,4 @@
-//! What names resolved to, kept across restarts: a node that starts while DNS is down finds its servers.
+//! Persists resolved host names, so that a node that starts while DNS is down still finds its servers.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -8,12 +8,12 @@ use sentinel_core::model::hostnames::Hostnames;
 
 use super::Resolver;
 
-/// Name of the fact.
+/// The key in `LocalFacts`.
 const FACT: &str = "host-names";
-/// Between two writes.
+/// The minimum interval between writes.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Reads what an earlier run remembered. Blocks on the disk.
+/// Reads the cache of an earlier run. Blocks on the disk.
 pub(super) fn recall(facts: &LocalFacts) -> Hostnames {
     match facts.get(FACT) {
         Ok(bytes) => from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default())),
@@ -52,7 +52,7 @@ fn to_text<'a>(names: impl Iterator<Item = (&'a str, &'a [IpAddr])>) -> String {
         let words: Vec<String> = std::iter::once(host.to_owned()).chain(words).collect();
         words.join(" ") + "\n"
     };
-    // A name with a blank in it resolves to nothing, so there are none here.
+    // No quoting is needed, because a name that contains a space does not resolve.
     names.map(line).collect()
 }
 

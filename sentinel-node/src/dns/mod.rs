@@ -1,15 +1,14 @@
-//! Host names: looked up beside everything else, and waited for only briefly.
+//! Resolves host names in the background, so that callers wait only briefly.
 //!
 //! ```text
 //! connect, MONITOR, reports --ask--> table (one task) --> a thread per lookup, at most 16, one per name
 //!      reads: Snapshot (atomic) <---- publishes
 //! ```
 //!
-//! * What a name resolved to last is kept and used while lookups fail or hang; it survives a restart (`memory`).
-//! * A name is looked up again every second while connecting fails, once it succeeds, and every ten seconds after that.
-//! * A lookup that takes longer than a second counts as failed for whoever waits; its thread is left alone and its
-//!   result is taken when it comes. These are threads of their own and not the runtime's: a lookup that hangs holds
-//!   up neither other work nor the end of the process.
+//! * A name's last result is used while lookups fail or hang, and survives a restart (`cache_file`).
+//! * A name is looked up every second while connecting fails, again when it succeeds, and every ten seconds after that.
+//! * After a second, a lookup counts as failed for its callers, but a late result is still used. Lookups run on dedicated
+//!   threads instead of the runtime's, so a hung one delays neither other work nor shutdown.
 //! * Names in the log and in `sentinel peer` lines are always resolved. `resolve-hostnames` says whether this node
 //!   accepts new ones; `announce-hostnames` whether addresses are shown as names ([`Resolver::announced`]).
 
@@ -32,17 +31,17 @@ use tokio::task::JoinError;
 use crate::clock::SharedClock;
 use table::{Ask, Snapshot, Table};
 
-/// Questions that wait for the table; more are not asked.
+/// Capacity of the request queue. Further requests are dropped.
 const ASKS: usize = 1_024;
-/// A connection asks again for a name after this long.
+/// The maximum age of a result that is used for connecting.
 const RECONNECT_AGE_MS: u64 = 1_000;
-/// ... and a name that is only reported by servers, after this long.
+/// The maximum age of a result for a name that servers only report.
 const REPORTED_AGE_MS: u64 = 10_000;
 
-/// Does one lookup; may block for as long as it likes.
+/// Performs one lookup. May block indefinitely.
 pub type LookUp = Arc<dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync>;
 
-/// Handle of the names; cheap to clone, usable from every thread. The default one resolves nothing.
+/// A handle to the resolver, cheap to clone and usable from any thread. The default resolves nothing.
 #[derive(Clone)]
 pub struct Resolver {
     shared: Arc<Shared>,
@@ -80,7 +79,7 @@ pub(crate) fn system() -> LookUp {
     Arc::new(|host| Ok((host, 0).to_socket_addrs()?.map(|found| found.ip()).collect()))
 }
 
-/// The names of the process: starts with what an earlier run found, and remembers what this one finds.
+/// Starts the resolver from the cache file, and keeps that file up to date.
 ///
 /// # Errors
 /// When the runtime ends.
@@ -107,7 +106,7 @@ impl Resolver {
         Self { shared, asks }
     }
 
-    /// `resolve-hostnames` and `announce-hostnames`.
+    /// Sets `resolve-hostnames` and `announce-hostnames`.
     pub fn set_policy(&self, accepts: bool, announces: bool) {
         self.shared.accepts.store(accepts, Ordering::Relaxed);
         self.shared.announces.store(announces, Ordering::Relaxed);
@@ -119,13 +118,13 @@ impl Resolver {
         self.shared.accepts.load(Ordering::Relaxed)
     }
 
-    /// What is known.
+    /// The cached results.
     #[must_use]
     pub fn names(&self) -> Arc<Hostnames> {
         Arc::clone(&self.shared.snapshot.load().names)
     }
 
-    /// The address as clients and servers are told it: with an IP, unless `announce-hostnames` is yes.
+    /// The address to give to clients and servers: an IP, unless `announce-hostnames` is yes.
     #[must_use]
     pub fn announced(&self, address: &HostPort) -> HostPort {
         if address.ip().is_some() || self.shared.announces.load(Ordering::Relaxed) {
@@ -134,19 +133,19 @@ impl Resolver {
         self.shared.snapshot.load().names.with_ip(address)
     }
 
-    /// Whether both are one address, as far as known.
+    /// Whether the two addresses are known to be the same.
     #[must_use]
     pub fn same(&self, a: &HostPort, b: &HostPort) -> bool {
         a == b || self.shared.snapshot.load().names.same(a, b) == Some(true)
     }
 
-    /// IPs of a host that was found before, the preferred one first.
+    /// The cached IPs of a host, the preferred one first.
     #[must_use]
     pub fn ips(&self, host: &str) -> Vec<IpAddr> {
         self.shared.snapshot.load().names.ips(host).unwrap_or_default()
     }
 
-    /// Makes sure that this host is looked up now and then; does not wait. An address needs no lookup.
+    /// Starts a background lookup if the cached result is old. Does nothing for an IP address.
     pub fn want(&self, host: &str) {
         if host.parse::<IpAddr>().is_err() {
             let _ = self.ask(host, REPORTED_AGE_MS);
@@ -158,7 +157,7 @@ impl Resolver {
         let _ = self.ask(host, if is_new { RECONNECT_AGE_MS } else { REPORTED_AGE_MS });
     }
 
-    /// Whether a fresh lookup shows that a host has left this IP. A slow or failing resolver shows nothing.
+    /// Whether a fresh lookup shows that the host no longer has this IP. A slow or failed lookup is no evidence of that.
     pub async fn has_left(&self, host: &str, ip: IpAddr) -> bool {
         let patience = self.shared.snapshot.load().patience(host);
         if !patience.is_zero()
@@ -175,12 +174,12 @@ impl Resolver {
         if self.accepts() {
             self.want(host);
         } else if self.shared.snapshot.load().names.ips(host).is_none() {
-            // A full queue is no loss: it is reported again.
+            // Dropped if the queue is full, because the name will be reported again.
             let _ = self.asks.try_send(Ask::NotAccepted(host.to_owned()));
         }
     }
 
-    /// IPs of a host whose last lookup is not older than a second; empty when it failed. Waits a second at most.
+    /// The IPs from a lookup that is at most a second old, or none if it failed. Waits for at most a second.
     pub async fn refreshed(&self, host: &str) -> Vec<IpAddr> {
         match self.ask(host, RECONNECT_AGE_MS) {
             Some(answer) => answer.await.unwrap_or_default(),
@@ -188,13 +187,13 @@ impl Resolver {
         }
     }
 
-    /// The same with a deadline of one's own.
+    /// Like `refreshed`, with the caller's timeout.
     pub async fn look_up(&self, host: &str, within: Duration) -> Vec<IpAddr> {
         let found = tokio::time::timeout(within, self.refreshed(host)).await;
         found.unwrap_or_default()
     }
 
-    /// A connection to this IP of the host was made.
+    /// Makes `ip` the host's preferred address after a successful connection.
     pub fn connected(&self, host: &str, ip: IpAddr) {
         if self.ips(host).first() != Some(&ip.to_canonical()) {
             let _ = self.asks.try_send(Ask::Connected(host.to_owned(), ip));

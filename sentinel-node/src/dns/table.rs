@@ -1,4 +1,4 @@
-//! The one task that knows which lookups are under way, and the only writer of the snapshot.
+//! The task that schedules DNS lookups and publishes their results. It is the only writer of the snapshot.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -13,12 +13,12 @@ use super::{LookUp, Shared};
 use crate::clock::SharedClock;
 use crate::deadlines::LOOKUP;
 
-/// Lookups at the same time; others wait for their turn.
+/// The maximum number of concurrent lookups. Others are queued.
 const AT_A_TIME: usize = 16;
-/// Names kept; servers might report ever new ones.
+/// Limits the cache, because servers could report new names without end.
 const MAX_NAMES: usize = 4_096;
 
-/// What the task is told.
+/// A message to the task.
 #[derive(Debug)]
 pub(super) enum Ask {
     /// Look this host up, and answer with its IPs, none when that fails or takes too long.
@@ -29,11 +29,11 @@ pub(super) enum Ask {
     Connected(String, IpAddr),
     /// A lookup ended.
     Ended(String, Result<Vec<IpAddr>, String>),
-    /// A lookup was asked for `LOOKUP` ago.
+    /// The `LOOKUP` deadline of a request has passed.
     Late(String, u64),
 }
 
-/// What is known, and since when.
+/// The cached results and their age.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     pub(super) names: Arc<Hostnames>,
@@ -43,11 +43,11 @@ pub(super) struct Snapshot {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Looked {
-    /// When the last lookup ended, or turned out to be late; `None` = the first one is under way.
+    /// When the last lookup ended or timed out. `None` while one is in progress.
     at: Option<MonoTime>,
-    /// The last one that ended found something.
+    /// The last lookup found an address.
     found: bool,
-    /// The last one that ended, or turned out to be late, did not.
+    /// The last lookup failed or timed out.
     failed: bool,
 }
 
@@ -59,7 +59,7 @@ impl Snapshot {
         }
     }
 
-    /// Whether the last lookup of the host ended not longer ago than this.
+    /// Whether the host's last lookup ended less than `age_ms` ago.
     pub(super) fn is_younger(&self, host: &str, age_ms: u64, now: MonoTime) -> bool {
         let at = self.looked(host).and_then(|looked| looked.at);
         at.is_some_and(|at| now.ms_since(at) < age_ms)
@@ -95,7 +95,7 @@ impl Snapshot {
     }
 }
 
-/// A lookup that was asked for and did not end yet.
+/// A lookup that is queued or running.
 #[derive(Debug, Default)]
 struct Pending {
     number: u64,
@@ -106,7 +106,7 @@ pub(super) struct Table {
     shared: Arc<Shared>,
     clock: SharedClock,
     look_up: LookUp,
-    /// To itself; weak, so that the task ends with the last handle.
+    /// The task's own sender. It is weak, so that the task ends with the last handle.
     own: mpsc::WeakSender<Ask>,
     names: Hostnames,
     asked: BTreeMap<String, Looked>,
@@ -161,7 +161,7 @@ impl Table {
 
     fn asked_for(&mut self, host: String, answer: oneshot::Sender<Vec<IpAddr>>) {
         if let Some(pending) = self.pending.get_mut(&host) {
-            // One that is late already keeps nobody waiting.
+            // Do not wait for a lookup that has already timed out.
             let is_late = self.asked.get(&host).is_some_and(|looked| looked.at.is_some());
             if !is_late {
                 pending.waiting.push(answer);
@@ -172,7 +172,7 @@ impl Table {
             metrics::counter!("sentinel_names_refused_total").increment(1);
             return;
         }
-        // Until it ends it is as old as never looked up: whoever asks now waits for this one.
+        // Clear the timestamp, so that further callers wait for this lookup.
         self.asked.entry(host.clone()).or_default().at = None;
         self.next_number = self.next_number.wrapping_add(1);
         let number = self.next_number;
@@ -227,7 +227,7 @@ impl Table {
         }
     }
 
-    /// The thread goes on; who waited goes on, too.
+    /// Releases the callers of a lookup that has timed out. Its thread keeps running.
     fn late(&mut self, host: &str, number: u64) {
         let Some(pending) = self.pending.get_mut(host).filter(|p| p.number == number) else {
             return;
@@ -235,11 +235,11 @@ impl Table {
         let waiting = std::mem::take(&mut pending.waiting);
         let changed = self.take(host, &[], "no answer from the resolver");
         self.publish(changed);
-        // Dropping the answers says that there is none.
+        // Dropping the senders reports the failure.
         drop(waiting);
     }
 
-    /// Notes a result. Returns whether anything is different for readers.
+    /// Records a result. Returns whether the addresses changed.
     fn take(&mut self, host: &str, found: &[IpAddr], why: &str) -> bool {
         let now = self.clock.mono();
         let before = self.names.ips(host).unwrap_or_default();
@@ -249,7 +249,7 @@ impl Table {
         (looked.found, looked.failed) = (!found.is_empty(), found.is_empty());
         looked.at = Some(now);
         if found.is_empty() && first_failure {
-            // Sentinel's line, with what is done about it.
+            // Redis Sentinel's log message, extended with the fallback address.
             let used = before.first().map(|ip| format!("; {ip} is used as before"));
             tracing::warn!(
                 "Failed to resolve hostname '{host}' ({why}){}",

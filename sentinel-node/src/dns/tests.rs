@@ -31,7 +31,7 @@ fn model(count: Arc<AtomicUsize>) -> LookUp {
 }
 
 #[tokio::test]
-async fn a_name_is_looked_up_once_for_all_who_ask() {
+async fn concurrent_requests_share_one_lookup() {
     let count = Arc::new(AtomicUsize::new(0));
     let look_up = model(Arc::clone(&count));
     let resolver = start(look_up);
@@ -51,7 +51,7 @@ async fn a_name_is_looked_up_once_for_all_who_ask() {
 }
 
 #[tokio::test]
-async fn a_lookup_that_hangs_delays_nobody_else() {
+async fn a_hung_lookup_does_not_delay_others() {
     let look_up = model(Arc::default());
     let resolver = start(look_up);
     for n in 0..10 {
@@ -68,7 +68,7 @@ async fn a_lookup_that_hangs_delays_nobody_else() {
 }
 
 #[tokio::test]
-async fn what_is_shown_follows_the_policy_and_the_connection() {
+async fn the_announced_address_follows_the_policy_and_the_connection() {
     let look_up = model(Arc::default());
     let resolver = start(look_up);
     let address = at("db2:6379");

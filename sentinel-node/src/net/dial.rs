@@ -1,4 +1,4 @@
-//! Connecting through the system resolver, for the programs that are not a sentinel.
+//! Connects through the system resolver, for the programs that run without a sentinel's DNS cache.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

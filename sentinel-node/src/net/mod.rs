@@ -1,4 +1,4 @@
-//! What all connections of the node are made of: [`stream::Stream`], and [`outgoing::Outgoing`] for those that it makes.
+//! Network primitives: [`stream::Stream`] for all connections, and [`outgoing::Outgoing`] for those that this node opens.
 
 pub(crate) mod descriptors;
 pub(crate) mod dial;

@@ -1,4 +1,4 @@
-//! How connections leave this node, to Redis servers and to other sentinels: from which address, and in TLS or not.
+//! Opens connections to Redis servers and other sentinels, with the configured source address and TLS settings.
 
 use std::fmt;
 use std::io;
@@ -36,7 +36,7 @@ impl fmt::Debug for Outgoing {
 }
 
 impl PartialEq for Outgoing {
-    /// Certificates loaded again are no difference: they count from the next connection on.
+    /// Ignores reloaded certificates, which apply from the next connection on.
     fn eq(&self, other: &Self) -> bool {
         let tls = match (&self.tls, &other.tls) {
             (Some(a), Some(b)) => Arc::ptr_eq(a, b),
@@ -50,7 +50,7 @@ impl PartialEq for Outgoing {
 impl Eq for Outgoing {}
 
 impl Outgoing {
-    /// `source`: `bind-source-addr`; `tls`: what `tls-replication yes` needs, `None` = plain TCP.
+    /// `source` is `bind-source-addr`. `tls` is the configuration for `tls-replication yes`, or `None` for plain TCP.
     #[must_use]
     pub fn new(source: Option<IpAddr>, tls: Option<Arc<ArcSwap<ClientConfig>>>) -> Self {
         Self {
@@ -60,13 +60,13 @@ impl Outgoing {
         }
     }
 
-    /// The same with the names of this process; without, only IPs can be connected to.
+    /// Sets the resolver. Without one, only IP addresses can be used.
     #[must_use]
     pub fn with_names(self, names: Resolver) -> Self {
         Self { names, ..self }
     }
 
-    /// The names of this process.
+    /// The host name resolver.
     #[must_use]
     pub fn names(&self) -> &Resolver {
         &self.names
@@ -76,7 +76,7 @@ impl Outgoing {
     /// last is tried meanwhile.
     ///
     /// # Errors
-    /// Of the last attempt.
+    /// The error of the last attempt.
     pub async fn tcp(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         self.tcp_within(host, port, crate::deadlines::TASK).await
     }
@@ -84,7 +84,7 @@ impl Outgoing {
     /// As [`Self::tcp`]. `limit` excludes the lookup that follows a connection, so a timeout means that nothing was accepted.
     ///
     /// # Errors
-    /// Of the last attempt.
+    /// The error of the last attempt.
     pub async fn tcp_within(&self, host: &str, port: u16, limit: Duration) -> io::Result<TcpStream> {
         if let Ok(ip) = host.parse() {
             return timeout(limit, self.tcp_to(SocketAddr::new(ip, port))).await?;
@@ -118,7 +118,7 @@ impl Outgoing {
         } else {
             TcpSocket::new_v4()?
         };
-        // Only the address is chosen, not a port: many connections may leave from it.
+        // Bind to port 0, because many connections share the source address.
         let named = |error: io::Error| {
             io::Error::new(
                 error.kind(),
@@ -147,7 +147,7 @@ impl Outgoing {
     }
 }
 
-/// Says that it was TLS that failed, and what an answer in plain text means.
+/// Marks the error as a TLS failure, and adds a hint if the server replied in plain text.
 fn explain(error: &io::Error) -> io::Error {
     let text = error.to_string();
     let hint = if text.contains("InvalidContentType") {
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connections_leave_from_the_source_address() {
+    async fn connections_use_the_source_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let outgoing = Outgoing::new(Some(IpAddr::from([127, 0, 0, 7])), None);

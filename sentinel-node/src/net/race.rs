@@ -1,4 +1,4 @@
-//! Connecting to a name that may have several addresses, and other ones than a moment ago.
+//! Connects to a host name whose addresses may be several, or may just have changed, by racing staggered attempts.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,14 +10,14 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 
-/// The next address is tried after this long, beside those before it.
+/// The delay before the next address is tried. Earlier attempts keep running.
 const STAGGER: Duration = Duration::from_millis(100);
 
 /// Connects to the addresses known, one after the other, and to those that the lookup finds meanwhile; the first
 /// connection wins. A lookup is only waited for while nothing else can be tried.
 ///
 /// # Errors
-/// Of the last attempt that failed.
+/// The error of the last failed attempt.
 pub(super) async fn race<'c, T>(
     known: Vec<IpAddr>,
     refreshed: impl Future<Output = Vec<IpAddr>>,
@@ -51,7 +51,7 @@ pub(super) async fn race<'c, T>(
                 refreshing = false;
                 let new = |ip: &IpAddr| !tried.contains(ip) && !untried.contains(ip);
                 let mut new: VecDeque<IpAddr> = found.into_iter().filter(new).collect();
-                // What the name resolves to now comes before what it resolved to last.
+                // Fresh addresses take precedence over cached ones.
                 new.append(&mut untried);
                 untried = new;
             }

@@ -1,4 +1,4 @@
-//! A connection of any kind: plain TCP, TLS over TCP, or a Unix socket. Everything above it is the same for all.
+//! Provides one stream type for plain TCP, TLS and Unix socket connections.
 
 use std::fmt;
 use std::io;
@@ -32,19 +32,19 @@ impl Stream {
         }
     }
 
-    /// Written bytes may wait inside until a flush; elsewhere a flush does nothing.
+    /// Whether written bytes may stay buffered until a flush.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
-    /// In TLS.
+    /// Whether the connection uses TLS.
     #[must_use]
     pub fn is_tls(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
-    /// The other end showed a certificate, and the handshake found it good.
+    /// Whether the peer presented a certificate that the handshake verified.
     #[must_use]
     pub fn has_verified_certificate(&self) -> bool {
         match self {
@@ -53,8 +53,8 @@ impl Stream {
         }
     }
 
-    /// Lets the current runtime watch it from now on. Beneath TLS it cannot be taken out: there its old runtime goes on
-    /// watching it, and must live as long.
+    /// Moves a plain TCP stream to the current runtime. A socket cannot be extracted from TLS, so other streams stay on their
+    /// original runtime, which must outlive them.
     ///
     /// # Errors
     /// When there are no descriptors left; the connection is gone.
@@ -95,7 +95,7 @@ impl Stream {
         }
     }
 
-    /// Sends small writes at once. Best effort: the connection works without, too.
+    /// Sets `TCP_NODELAY`. Errors are ignored, because the connection also works without it.
     pub fn set_nodelay(&self) {
         if let Some(stream) = self.tcp() {
             let _ = stream.set_nodelay(true);
@@ -166,7 +166,7 @@ impl Endpoint {
         }
     }
 
-    /// On this machine.
+    /// Whether this is a loopback address or a Unix socket.
     #[must_use]
     pub fn is_local(&self) -> bool {
         self.ip().is_none_or(|ip| ip.is_loopback())

@@ -11,12 +11,12 @@ use crate::views::view::ReportedRole;
 use super::Operations;
 use crate::views::instances::Reader;
 
-/// Whose server it is, and what it is to be.
+/// The server's group, and the role that it should take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BootAnswer {
     pub(crate) master: MasterName,
     pub(crate) role: BootRole,
-    /// It is new and starts parked, so no master will list it.
+    /// The server is new and starts parked (as a replica of an unreachable address), so no master will list it.
     pub(crate) needs_adding: bool,
 }
 
@@ -87,13 +87,13 @@ impl Operations {
     }
 }
 
-/// `None` = it does not answer, or has not said yet.
+/// Returns `None` if the replica is unreachable or has not reported yet.
 fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<bool> {
     let view = reader.instance(group, replica)?;
     let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
     let text = view.info_text.as_ref().filter(|_| answers)?;
     let info = text.report();
-    // Keys are asked for every ten seconds, the offset each second.
+    // The key count is refreshed every ten seconds, and the offset every second.
     let has_received = info
         .offset()
         .is_some_and(|then| i128::from(view.offset()) > i128::from(then));

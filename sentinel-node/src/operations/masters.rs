@@ -78,7 +78,7 @@ impl Operations {
         self.change(by, Command::Ledger(master, Box::new(change))).await
     }
 
-    /// The group's spelling of an address.
+    /// The recorded form of an address.
     fn as_known(&self, master: &MasterName, server: HostPort) -> HostPort {
         let state = self.view.state.load();
         let group = state

@@ -1,4 +1,4 @@
-//! What operators can ask of a sentinel. The Redis port and the admin API parse a request, call one method here, and word the result.
+//! Carries out operators' requests. The Redis port and the admin API parse a request, call a method here, and format the result.
 //!
 //! The rules are in [`sentinel_core::operators::requests`]. This service gives them the committed state and the monitors' reports.
 
@@ -37,7 +37,7 @@ pub(crate) struct Operations {
 }
 
 impl Operations {
-    /// Makes a change that needs no preparation. Returns what there is to say about it, which is usually nothing.
+    /// Makes a change that needs no preparation. Returns a message for the operator, which is usually empty.
     pub(crate) async fn write(&self, by: Attribution, write: Write) -> Result<String> {
         match &write {
             // A reset may be what lets the cluster form.
@@ -63,7 +63,7 @@ impl Operations {
             })
     }
 
-    /// Waits, for a bounded time, until that has happened.
+    /// Waits, for a bounded time, until `is_forming` is false.
     pub(crate) async fn await_forming(&self, master: Option<&MasterName>) {
         let formed = async {
             while self.is_forming(master) {

@@ -1,4 +1,5 @@
-//! `SENTINEL SET`: pairs to changes of the log, all or nothing (Sentinel applies pairs up to the first bad one).
+//! Converts the arguments of `SENTINEL SET` to option changes. One invalid pair rejects all of them, whereas Redis Sentinel
+//! applies the pairs that precede it.
 
 use sentinel_core::commit::OptionChange;
 use sentinel_core::commit::options::{Takes, option_named};
@@ -34,8 +35,7 @@ impl Operations {
     }
 }
 
-/// Reads all pairs. `scripts` says whether a script path may be set: `None` = denied by
-/// `deny-scripts-reconfig`, else whether the file can be executed.
+/// Parses all pairs. `scripts` tests whether a path is executable, and is `None` under `deny-scripts-reconfig`.
 fn changes(
     pairs: &[SetPair],
     scripts: Option<&dyn Fn(&str) -> bool>,

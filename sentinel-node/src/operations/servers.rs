@@ -68,7 +68,7 @@ impl Operations {
             if takes_marks && state.may_stop() {
                 self.view.replica_users.left(server).await;
             }
-            // Only now are the marks known that precede this one.
+            // Evaluate again: only now are all drain marks visible that were committed before this one.
             let (group, server, seen) = self.observe(server)?;
             return Ok(drained(&group, &server, &seen, now));
         };
@@ -80,7 +80,7 @@ impl Operations {
         Ok(Drained::HandOver)
     }
 
-    /// A server's group, its address as the log spells it, and what the monitors see.
+    /// Returns a server's group, its recorded address, and the monitors' observations.
     fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, Seen)> {
         let reader = self.reader();
         if reader.state.is_unjoined() || !reader.has_majority() {
@@ -95,7 +95,7 @@ impl Operations {
         Ok((Arc::clone(group), address, seen(&reader, group)))
     }
 
-    /// Announces maintenance on a server for so many seconds; 0 ends it.
+    /// Announces maintenance on a server for `seconds`. Zero ends it.
     pub(crate) async fn downtime(
         &self,
         by: Attribution,

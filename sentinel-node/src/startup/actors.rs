@@ -26,48 +26,39 @@ use crate::service::supervise::Pulse;
 use crate::views::tuning::Tuning;
 use crate::views::view::NodeView;
 
-/// What the actors are made of.
+/// The actors' dependencies.
 pub(super) struct ActorParts {
-    /// Clock of the process.
     pub(super) clock: SharedClock,
-    /// Main runtime.
+    /// The main runtime.
     pub(super) runtime: Handle,
-    /// Snapshots.
     pub(super) view: Arc<NodeView>,
-    /// The log.
     pub(super) raft: RaftHandle,
-    /// State at start.
+    /// The state at startup.
     pub(super) recovered: Arc<State>,
-    /// Everything applied since.
+    /// The entries applied since then.
     pub(super) applied: mpsc::Receiver<Applied>,
-    /// News of the other sentinels.
+    /// Notifications from the peer connections.
     pub(super) notice: PeerEvent,
-    /// Connections to them.
     pub(super) peers: Peers,
-    /// Events.
     pub(super) events: EventSink,
     /// Client-reconfig scripts.
     pub(super) reconfigured: ReconfigSink,
-    /// Proposals.
     pub(super) propose: ProposePort,
     /// Operations on Redis servers.
     pub(super) execute: ExecutePort,
     /// Source address and TLS of links to Redis servers.
     pub(super) outgoing: Outgoing,
-    /// `SCRIPT KILL`.
     pub(super) kill_script: KillScriptPort,
-    /// Where hellos on the servers go, beside the quorum actor.
+    /// Receives the hellos from the monitored servers.
     pub(super) members: crate::membership::Inputs,
 }
 
 /// The running actors.
 pub(super) struct Actors {
-    /// The quorum actor.
     pub(super) quorum_actor: Recipient<ToQuorum>,
-    /// The same, for clients who want a failover.
+    /// The quorum actor's recipient for failover requests.
     pub(super) ask_failover: Recipient<AskFailover>,
     ask_why: Recipient<AskWhy>,
-    /// The supervisor.
     pub(super) supervisor: Recipient<ToSupervisor>,
     system: System,
     thread: JoinHandle<()>,
@@ -112,13 +103,13 @@ impl Actors {
         why::port(self.ask_why.clone(), Arc::clone(view))
     }
 
-    /// Asks their thread for a sign of life.
+    /// Returns a liveness check for the actors' thread.
     #[must_use]
     pub(super) fn pulse(&self) -> Pulse {
         let arbiter = self.system.arbiter().clone();
         Box::new(move || {
             let (beat, felt) = oneshot::channel();
-            // Without a thread to run it, `beat` is dropped: no answer.
+            // If the thread has ended, `beat` is dropped and the check fails.
             arbiter.spawn(async move {
                 let _ = beat.send(());
             });
@@ -151,7 +142,7 @@ fn announce(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
 async fn tell_times(tuning: Arc<Tuning>, actor: Recipient<Tuned>) {
     let mut changes = tuning.changes();
     while changes.changed().await.is_ok() {
-        // An actor that has ended needs no more news.
+        // The actor may have stopped.
         let _ = actor.send(Tuned(tuning.groups(), tuning.periods())).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Everything that outsiders connect to, started together: the client port, the admin port, the pid file.
+//! Opens and serves the client and admin ports, and manages the pid file.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ pub(super) struct Listeners {
     clients: Bound,
     admin: AdminPort,
     admin_runtime: Handle,
-    /// For the admin port; `None` = it speaks plain HTTP.
+    /// The admin port's TLS configuration, or `None` for plain HTTP.
     rules: Option<Arc<ArcSwap<ServerConfig>>>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Listeners {
 enum AdminPort {
     Off,
     Open(TcpListener),
-    /// Another process has it: it is opened once that is gone.
+    /// Another process is using the port. It is opened when it becomes free.
     Taken(SocketAddr),
 }
 
@@ -40,7 +40,7 @@ impl Listeners {
     /// Opens the client ports, to be served by the runtime `clients`, and the admin port unless it is off.
     ///
     /// # Errors
-    /// Text for the log: the process cannot run without them.
+    /// A message for the log, if a required port cannot be opened.
     pub(super) async fn open(
         config: &Config,
         tls: Option<&Tls>,
@@ -69,7 +69,7 @@ impl Listeners {
                 let bound = admin_runtime.spawn(admin::bind(address)).await;
                 match bound.map_err(|error| error.to_string())? {
                     Ok(listener) => AdminPort::Open(listener),
-                    // Nobody asked for this port: a stock file must not fail because something else has it.
+                    // The port was not configured explicitly, so a conflict must not break a stock Redis Sentinel file.
                     Err(reason) if config.admin.port.is_none() => {
                         tracing::warn!("{reason}. Retrying until it is free");
                         AdminPort::Taken(address)
@@ -159,7 +159,7 @@ impl PidFile {
 impl Drop for PidFile {
     fn drop(&mut self) {
         tracing::info!("Removing the pid file.");
-        // It may have been removed by hand.
+        // It may have been removed manually.
         let _ = std::fs::remove_file(&self.0);
     }
 }

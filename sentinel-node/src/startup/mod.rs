@@ -1,11 +1,12 @@
-//! Where the rooms are joined into one process. It is the only room that knows all others.
+//! Starts the threads and connects the components. This is the only module that depends on all others.
 //!
-//! | File | Joins |
+//! | File | Purpose |
 //! |---|---|
-//! | `run` | everything, in the order of the start and of the end |
-//! | `start` | the actors |
-//! | `ports` | the actors and what they call outside |
-//! | `front` | the listeners and their servers |
+//! | `run` | The order of startup and shutdown |
+//! | `actors` | Starts the actors |
+//! | `ports` | Callbacks between the actors and other components |
+//! | `listeners` | The client and admin ports |
+//! | `upgrade` | Checks for an upgrade from the first release |
 
 mod actors;
 mod listeners;

@@ -1,4 +1,5 @@
-//! What the actors call on the outside: events, operations on Redis servers, simulated failures, forced choices.
+//! Builds the callbacks ("ports") that connect the actors to the rest of the node: events, operations on Redis servers,
+//! simulated failures and manual failovers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +35,7 @@ use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
 
-/// Events to the log and the subscribers, then to the notification scripts; with addresses as this node shows them.
+/// Logs and publishes each event, then passes it to the notification scripts. Addresses follow `announce-hostnames`.
 #[must_use]
 pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSink {
     let (hub, scripts, names) = (hub.clone(), scripts.clone(), names.clone());
@@ -45,7 +46,7 @@ pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSin
     })
 }
 
-/// New addresses to the client-reconfig scripts.
+/// Passes address changes to the client-reconfig scripts.
 #[must_use]
 pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
     Arc::new(move |call| {
@@ -54,8 +55,8 @@ pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
     })
 }
 
-/// Operations; what changes anything is sent only with a fresh authority and while its guard holds. They run where they are
-/// awaited, on the thread of the links: clients wait for each change of threads.
+/// Runs operations. One that changes a server needs a freshly confirmed majority and a guard that still holds. They run on
+/// the caller's thread, which is also the links' thread, because each thread switch would delay paused clients.
 #[must_use]
 pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
     Arc::new(move |link, what, guard| {
@@ -73,7 +74,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
         async move {
             let (asked, master) = (what.clone(), guard.master.clone());
             if matches!(what, Operation::PauseWrites { .. }) {
-                // Asked before clients wait, it serves the orders that follow, too.
+                // Renew the lease before clients are paused, so that it also covers the commands that follow.
                 majority.renew().await;
             }
             let (is_read, instance) = (what.is_read(), link.address());
@@ -83,7 +84,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             };
             let result = link.operate(what, Box::new(lease_check)).await;
             match &result {
-                // Said when it matters: after the promotion.
+                // Logged only when it matters, which is after the promotion.
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
                 OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
                 OperationResult::Unfit(why) => {
@@ -111,7 +112,7 @@ pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPo
                 let (majority, master) = (majority.clone(), master.clone());
                 async move {
                     majority.confirm().await?;
-                    // What this node has applied since it asked counts.
+                    // Entries applied during the confirmation must be taken into account.
                     disabled_reason(&majority.state(), &master).map_or(Ok(()), |why| Err(why.to_string()))
                 }
                 .boxed()
@@ -138,7 +139,7 @@ pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPo
     })
 }
 
-/// A master is named to its replicas as it is to clients, and a replica to its master as that one lists it.
+/// Rewrites an operation's addresses: a master as it is announced to clients, and a replica as its master lists it.
 fn canonicalized(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
     let names = &view.names;
     match &mut what {
@@ -157,7 +158,7 @@ fn canonicalized(mut what: Operation, view: &NodeView, group: &MasterName, insta
     what
 }
 
-/// A Raft majority stands behind this node, and what it has applied since still wants the operation.
+/// Confirms a Raft majority, then checks that the applied state still allows the operation.
 async fn lease_check(majority: MajorityCheck, guard: Guard, clock: SharedClock) -> Result<(), String> {
     match guard.ledger {
         Some(_) => majority.confirm_afresh().await?,
@@ -200,7 +201,7 @@ pub(super) fn simulate(quorum_actor: Recipient<ToQuorum>) -> SimulatePort {
     })
 }
 
-/// Hellos that classic sentinels publish to this node: about the group of that name.
+/// Forwards hellos that Redis Sentinels publish directly to this node. Each applies to the master that it names.
 #[must_use]
 pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
     Arc::new(move |hello| {
@@ -211,8 +212,8 @@ pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
     })
 }
 
-/// Hellos on the watched servers: all to the membership, and those of classic sentinels (others have other fields) as being
-/// about the group for which the server is watched.
+/// Forwards hellos from the monitored servers to the membership task. Those in Redis Sentinel's format also go to the quorum
+/// actor, and apply to the group of the server on which they arrived.
 #[must_use]
 pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
     Arc::new(move |notice| {
@@ -230,8 +231,8 @@ pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> Hell
     })
 }
 
-/// `SENTINEL FAILOVER`: refused at once when nothing may be done about the master, or nobody could be promoted. The sentinel
-/// that was asked executes it, and asks the replicas before it says OK; one that does not watch the master names another.
+/// Prepares `SENTINEL FAILOVER`, and refuses at once if failover is disabled or no replica can be promoted. This sentinel leads
+/// the failover and queries the replicas before it replies OK. If it does not monitor the master, it names another leader.
 #[must_use]
 pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFailover>) -> ForcedChoicePort {
     Arc::new(move |mut requested: FailoverRequest| {
@@ -260,7 +261,7 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
     })
 }
 
-/// A replica may be named in any way that leads to it.
+/// Returns the recorded form of `target`, which may be any address that resolves to the same server.
 fn canonical_if_known(view: &NodeView, master: &MasterName, target: HostPort) -> HostPort {
     let state = view.state.load();
     let mut replicas = state

@@ -1,8 +1,9 @@
-//! Wiring of the process: who is started in which order, and how it ends.
+//! Starts and stops the components in order.
 //!
-//! Start: listeners (a second process on the same port changes nothing) -> data directory -> peers -> log -> actors ->
-//! clients -> the file's lines. Stop: clients and admin first, then the role of raft_leader is handed over, then the actors
-//! (nothing acts any more), then peers, then the log, which closes its files.
+//! Startup: listeners (so that a second process on the same port changes nothing), data directory, peers, Raft log, actors,
+//! clients, and finally the import of the configuration file into the log.
+//!
+//! Shutdown: client and admin ports, transfer of Raft leadership, actors, peers, Raft log.
 
 use std::net::IpAddr;
 use std::path::Path;
@@ -47,7 +48,7 @@ use crate::tls::Tls;
 use crate::views::view::NodeView;
 use crate::views::{counters, freshness};
 
-/// Applied entries that may wait for the actors; then the log waits.
+/// Capacity of the queue of applied entries. The Raft store waits when it is full.
 const APPLIED_QUEUE: usize = 1_024;
 
 /// Runs until stopped.
@@ -58,7 +59,7 @@ pub fn run(config: Config) -> anyhow::Result<ExitCode> {
     let mut settings = Settings::from_config(&config);
     let read = settings.acl.read_file(&config);
     read.map_err(|reason| anyhow!(reason))?;
-    // One thread: a heartbeat passes half a dozen tasks, and two workers spent more on waking each other than on those.
+    // One thread: a heartbeat passes through half a dozen tasks, and two workers would spend more on waking each other.
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     let clients = ClientThread::start("clients").context("cannot start the client thread")?;
@@ -198,7 +199,7 @@ async fn open_log(
     opened.map_err(anyhow::Error::from)
 }
 
-/// Tells systemd how things are, if it started this process. To be called once clients are served: what is returned.
+/// Returns a function to call once clients are served. It reports readiness, and starts the status reports to systemd.
 fn watch_over(
     config: &Config,
     pulse: Pulse,
@@ -216,7 +217,7 @@ fn watch_over(
     }
 }
 
-/// The others get the role of raft_leader first; nothing acts any more once the actors are gone; the log closes last.
+/// Transfers Raft leadership, stops the actors so that no more commands are sent, and closes the log last.
 async fn end(
     tasks: &[AbortHandle],
     actors: Actors,
@@ -234,7 +235,7 @@ async fn end(
     tracing::warn!("Sentinel is now ready to exit, bye bye...");
 }
 
-/// Where the writes of clients go, and the task that surveys `sync` groups.
+/// Creates the handler for clients' writes, and starts the task that surveys `sync` groups.
 fn proposals(
     actors: &Actors,
     members: MembersPort,
@@ -290,7 +291,7 @@ async fn open_listeners(
     Ok((tls, listeners))
 }
 
-/// What clients read, empty but for what an earlier run found about host names. Nothing at the start waits for a lookup.
+/// Creates the view, which at first holds only cached host names, so that startup never waits for DNS.
 async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyhow::Result<Arc<NodeView>> {
     let sentinel = &config.sentinel;
     let names = dns::start(dir.facts(), Arc::clone(clock)).await?;
@@ -317,7 +318,7 @@ async fn open_dir(config: &Config, outgoing: &Outgoing, clock: &SharedClock) -> 
         .map_err(anyhow::Error::from)
 }
 
-/// How connections leave; also starts to watch the certificates, those of the listeners, too.
+/// Configures outgoing connections, and starts watching all certificates for changes, including the listeners'.
 fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> anyhow::Result<Outgoing> {
     if let Some(tls) = tls {
         tls.watch(stop).context("cannot watch for SIGHUP")?;
@@ -344,7 +345,7 @@ fn peer_settings(
     let secret = peer_secret(config).with_sentinel(login.sentinel_user, login.sentinel_pass);
     Ok(PeerSettings {
         key: KeyPair::from_seed(dir.secret_key())?,
-        // Not the counter of starts: a copied directory has that, too.
+        // Random, because a copy of the data directory would have the same start counter.
         boot: rand::random(),
         announce_host: sentinel.announce_ip.clone(),
         announce_port: sentinel.announce_port.unwrap_or(config.announced_port()),
@@ -356,7 +357,7 @@ fn peer_settings(
     })
 }
 
-/// What the membership core is to know of this node before anything else.
+/// The local facts that the membership core starts with.
 async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
     let facts = dir.facts();
     let masters = config.masters.clone();
@@ -386,14 +387,14 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Loc
     })
 }
 
-/// The addresses where this node listens; empty = everywhere.
+/// The addresses on which this node listens. Empty means all interfaces.
 fn bound(config: &Config) -> Vec<IpAddr> {
     let ips = config.bind.iter().map(|bind| bind.host.parse::<IpAddr>().ok());
     let specific = ips.map(|ip| ip.filter(|ip| !ip.is_unspecified()));
     specific.collect::<Option<_>>().unwrap_or_default()
 }
 
-/// What client connections share, and what they ask of the file's writer.
+/// Creates the state that client connections share, and the queue of their requests to rewrite the configuration file.
 fn context(
     settings: Settings,
     rewrites: bool,
@@ -403,7 +404,7 @@ fn context(
     (clock, stop): (&SharedClock, &CancellationToken),
     clients: &Handle,
 ) -> (Arc<Context>, Option<Requests>) {
-    // The tables of clients and users belong to the thread that asks them most.
+    // The client and user tables run on the thread that uses them most.
     let _on = clients.enter();
     let (rewriter, requests) = Rewriter::new(rewrites);
     let settings = Settings { rewriter, ..settings };
@@ -432,7 +433,7 @@ fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: Local
     }
 }
 
-/// The file's lines go to the log; from then on the log's go to the file, if it is to be written.
+/// Imports the configuration file into the log. Afterwards, keeps the file up to date if rewriting is enabled.
 async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
     let (myid, raft) = (lines.view.myid.clone(), lines.raft.clone());
     let by = || Attribution {
@@ -460,7 +461,7 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
     );
 }
 
-/// A node whose disk failed neither votes nor acts any more, but goes on observing and answering: it says so.
+/// Logs storage failures. A node whose disk has failed neither votes nor acts, but still monitors and answers.
 async fn say_storage_failure(raft: RaftHandle) {
     let mut status = raft.watch();
     loop {
