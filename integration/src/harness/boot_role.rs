@@ -1,4 +1,4 @@
-//! Data servers that ask what they are to be before they start, as `deploy/redis-boot-role.conf` has it.
+//! Starts data servers as `deploy/redis-boot-role.conf` does: each first asks a sentinel which role it should take.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use super::sentinel::{GROUP, Program};
 use super::{Cluster, redis};
 
-/// Starts that server so. It may wait for a long time; this does not.
+/// Launches server `index` through `boot-role`. Returns immediately, although the server may wait a long time for its role.
 pub fn launch_asking(cluster: &mut Cluster, index: usize) -> Result<()> {
     let command = shipped_command(cluster, index)?;
     cluster
@@ -17,7 +17,7 @@ pub fn launch_asking(cluster: &mut Cluster, index: usize) -> Result<()> {
         .launch_through(&command)
 }
 
-/// What the shipped unit runs, with the paths and ports of one server and the sentinel beside it.
+/// The shipped unit's command, adapted to the paths and ports of server `index` and sentinel `index`.
 fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
     let Program::Ours(sentinel) = Program::from_environment()? else {
         anyhow::bail!("boot-role is ours");
@@ -32,7 +32,7 @@ fn shipped_command(cluster: &Cluster, index: usize) -> Result<String> {
     let file = server.file();
     for (shipped, here) in [
         ("$$", "$".to_owned()),
-        // Whoever kills the shell leaves nobody behind who asks forever.
+        // The timeout keeps `boot-role` from retrying forever if its shell is killed.
         (
             "/usr/bin/sentinel-node boot-role",
             format!(

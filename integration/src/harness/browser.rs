@@ -1,4 +1,4 @@
-//! Headless Chromium, told over two pipes what to do (its DevTools protocol): no driver program, no library, no port.
+//! Drives headless Chromium with the DevTools protocol over two pipes, which needs no driver, library or port.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -13,14 +13,14 @@ use tempfile::TempDir;
 use super::process::find_program;
 use super::wait::wait_for;
 
-/// Its names, as distributions have them.
+/// The executable's name varies by distribution.
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 /// The first start reads 300 MB from the disk.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// It reads requests from descriptor 3, and answers on 4.
+/// Chromium reads requests from descriptor 3 and replies on descriptor 4.
 const WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 
-/// A browser with one page; it ends when this is dropped.
+/// A browser with one page. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Browser {
     child: Child,
@@ -32,7 +32,7 @@ pub struct Browser {
     _profile: TempDir,
 }
 
-/// Where Chromium is; `None` = not installed.
+/// The path of Chromium, if it is installed.
 #[must_use]
 pub fn chromium() -> Option<PathBuf> {
     PROGRAMS.into_iter().find_map(find_program)
@@ -48,7 +48,7 @@ impl Browser {
         let mut child = Command::new("sh")
             .args(["-c", WITH_PIPES])
             .arg(program)
-            // Its sandbox needs rights that a container may not have; it opens nothing but the page under test.
+            // The sandbox needs privileges that a container may lack, and only the page under test is opened.
             .args([
                 "--headless",
                 "--no-sandbox",
@@ -92,7 +92,7 @@ impl Browser {
         Ok(browser)
     }
 
-    /// One command of the protocol.
+    /// Sends a DevTools command and waits for its result.
     fn ask(&mut self, method: &str, params: Value) -> Result<Value> {
         self.last_id += 1;
         let mut request = json!({"id": self.last_id, "method": method, "params": params});
@@ -112,7 +112,7 @@ impl Browser {
         }
     }
 
-    /// The next message, `None` = none in time. What a page complains of is kept.
+    /// Returns the next message, or `None` on timeout. Records any error that the page reports.
     fn message(&mut self, patience: Duration) -> Result<Option<Value>> {
         let message = match self.messages.recv_timeout(patience) {
             Ok(message) => message,
@@ -132,13 +132,13 @@ impl Browser {
         Ok(Some(message))
     }
 
-    /// Errors that the page has written to its console, or did not catch.
+    /// The page's console errors and uncaught exceptions.
     pub fn complaints(&mut self) -> Result<&[String]> {
         while self.message(Duration::ZERO)?.is_some() {}
         Ok(&self.complaints)
     }
 
-    /// Opens an address.
+    /// Navigates to `url`.
     pub fn open(&mut self, url: &str) -> Result<()> {
         let opened = self.ask("Page.navigate", json!({"url": url}))?;
         ensure!(opened["errorText"].is_null(), "{url}: {opened}");
@@ -160,7 +160,7 @@ impl Browser {
         Ok(text.to_owned())
     }
 
-    /// Waits until an element has a text in it.
+    /// Waits until an element's text contains `wanted`.
     pub fn wait_text(&mut self, selector: &str, wanted: &str, deadline: Duration) -> Result<()> {
         wait_for(&format!("{selector} says '{wanted}'"), deadline, || {
             let text = self.text(selector)?;
@@ -182,12 +182,12 @@ impl Browser {
         })
     }
 
-    /// Types a text where the focus is.
+    /// Types into the focused element.
     pub fn type_text(&mut self, text: &str) -> Result<()> {
         self.ask("Input.insertText", json!({"text": text})).map(drop)
     }
 
-    /// Presses Enter or Space where the focus is.
+    /// Presses a key on the focused element.
     pub fn press(&mut self, key: Key) -> Result<()> {
         let (name, code, number, text) = match key {
             Key::Enter => ("Enter", "Enter", 13, "\r"),
@@ -203,7 +203,7 @@ impl Browser {
         Ok(())
     }
 
-    /// A picture of the whole page, `width` pixels wide, as people see it who prefer a light or a dark one.
+    /// Saves a full-page screenshot, `width` pixels wide, in the `light` or `dark` color scheme.
     pub fn picture(&mut self, width: u32, scheme: &str, file: &Path) -> Result<()> {
         let features = json!([{"name": "prefers-color-scheme", "value": scheme}]);
         self.ask("Emulation.setEmulatedMedia", json!({"features": features}))?;
@@ -234,7 +234,7 @@ impl Drop for Browser {
     }
 }
 
-/// Whatever is no digit is passed over.
+/// Skips characters outside the Base64 alphabet.
 fn from_base64(text: &str) -> Vec<u8> {
     const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let digits = text

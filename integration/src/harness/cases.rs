@@ -1,5 +1,4 @@
-//! Tests of groups that mostly wait: several of them side by side in one test, so that together they take as long as the
-//! longest one.
+//! Runs several cases concurrently within one test. Cluster tests mostly wait, so together they take only as long as the slowest.
 
 use std::any::Any;
 use std::io::Write as _;
@@ -11,24 +10,24 @@ use anyhow::{Result, anyhow};
 use super::Deployment;
 use super::time::{ms_since, now};
 
-/// One of them: its name, and what it does in a world of its own.
+/// A case's name and body. Each case gets its own deployment.
 pub type Case<'a> = (&'a str, &'a (dyn Fn(&mut Deployment) -> Result<()> + Sync));
 
-/// Runs a test in a world of its own.
+/// Runs a single case in a new deployment.
 ///
 /// # Panics
 ///
-/// When it fails: that is how a test ends.
+/// Panics if the case fails.
 pub fn alone(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync)) {
     side_by_side(test, &[(test, body)]);
 }
 
-/// Runs all, at once. `SENTINEL_TEST_ONLY` names the only one that is wanted. On failure prints the tails of all logs of
-/// those that failed, and for each of them one line that repeats it.
+/// Runs all cases concurrently, or only the one that `SENTINEL_TEST_ONLY` names. For each failure, prints the log tails and
+/// a command that reproduces it.
 ///
 /// # Panics
 ///
-/// When one fails: that is how a test ends.
+/// Panics if any case fails.
 pub fn side_by_side(test: &str, cases: &[Case<'_>]) {
     let only = std::env::var("SENTINEL_TEST_ONLY").ok();
     let wanted = cases
@@ -70,14 +69,14 @@ fn run(test: &str, (name, body): Case<'_>) -> Result<()> {
                 variables(),
                 program(),
             );
-            // One write: others report at the same time.
+            // A single write keeps concurrent reports from interleaving.
             let _ = std::io::stderr().write_all(report.as_bytes());
         }
     }
     outcome
 }
 
-/// The name of the test program, which cargo ends with a hash.
+/// The name of the test binary, without Cargo's hash suffix.
 fn program() -> String {
     let path = std::env::current_exe().unwrap_or_default();
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -92,7 +91,7 @@ fn variables() -> String {
         .collect()
 }
 
-/// First seed of a test that draws: `SENTINEL_TEST_SEED`, else 1. Print it.
+/// The first seed of a randomized test: `SENTINEL_TEST_SEED`, or 1. The caller should print it.
 #[must_use]
 pub fn seed() -> u64 {
     let asked = std::env::var("SENTINEL_TEST_SEED").ok();

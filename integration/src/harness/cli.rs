@@ -1,4 +1,4 @@
-//! `sentinel-node VERB` as an operator uses it, with what is typed.
+//! Runs `sentinel-node` subcommands against a test cluster, as an operator would.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -8,10 +8,10 @@ use anyhow::{Context, Result, bail};
 use super::cluster::{Cluster, ClusterOptions};
 use super::sentinel::Program;
 
-/// Accepted by the deployments of [`options`].
+/// The admin token that [`options`] configures.
 pub const TOKEN: &str = "operator-of-the-test";
 
-/// The exit status, and what was printed.
+/// The result of a subcommand.
 #[derive(Debug)]
 pub struct Answer {
     /// Exit status.
@@ -30,7 +30,7 @@ pub fn options() -> ClusterOptions {
     options
 }
 
-/// Asks sentinel `node`; `typed` is its standard input.
+/// Runs a subcommand against sentinel `node`, with `typed` as its standard input.
 pub fn cli(cluster: &Cluster, node: usize, args: &[&str], typed: &str) -> Result<Answer> {
     let Program::Ours(program) = Program::from_environment()? else {
         bail!("only ours has a command line");
@@ -46,7 +46,7 @@ pub fn cli(cluster: &Cluster, node: usize, args: &[&str], typed: &str) -> Result
         .spawn()
         .context("the command line")?;
     let mut stdin = child.stdin.take().context("no standard input")?;
-    // It may have ended without reading.
+    // The process may have exited without reading.
     let _ = stdin.write_all(typed.as_bytes());
     drop(stdin);
     let output = child.wait_with_output().context("the command line")?;

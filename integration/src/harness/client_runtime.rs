@@ -1,5 +1,5 @@
-//! Runtimes of foreign client libraries: a Python environment, a Node folder and the Rust drivers under `target/`, PHP and
-//! Ruby with the libraries that the system's packages bring.
+//! Prepares the language runtimes for testing third-party client libraries. Python, Node and Rust packages are installed under
+//! `target/`. PHP and Ruby use the system's packages.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -12,18 +12,18 @@ use super::process::find_program;
 /// A runtime, or why there is none on this machine.
 #[derive(Debug, Clone)]
 pub enum Runtime {
-    /// Program to run scripts with (for Rust: the folder of the programs), and the folder to run it in.
+    /// The interpreter (for Rust, the directory of the binaries) and its working directory.
     Ready(PathBuf, PathBuf),
-    /// The language is not installed here and could not be.
+    /// The reason why the runtime or its packages are unavailable.
     Absent(String),
 }
 
-/// `packages` (as pip writes them) in a virtual environment.
+/// Installs `packages`, given in pip syntax, into a virtual environment.
 pub fn python(packages: &[&str]) -> Result<Runtime> {
     python_in("python", packages)
 }
 
-/// The same in an environment of this name, for other versions.
+/// Like `python`, but uses a separate environment, so that versions can coexist.
 pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     let Some(python) = find_program("python3") else {
         return Ok(Runtime::Absent(String::from("python3 is not installed")));
@@ -38,7 +38,7 @@ pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
             .output()
             .context("venv")?;
         if !made.status.success() {
-            // Half of one is left, which would be taken for a whole one the next time.
+            // The next run would mistake a partial environment for a complete one.
             let _ = std::fs::remove_dir_all(folder.join("venv"));
             let said = String::from_utf8_lossy(&made.stdout).into_owned();
             let first = said.lines().next().unwrap_or_default();
@@ -59,12 +59,12 @@ pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     Ok(fetched(install, "pip install")?.unwrap_or(Runtime::Ready(program, folder)))
 }
 
-/// `packages` (as npm writes them) in a folder of their own.
+/// Installs `packages`, given in npm syntax, into a private directory.
 pub fn node(packages: &[&str]) -> Result<Runtime> {
     node_in("node", packages)
 }
 
-/// The same in a folder of this name, for other versions.
+/// Like `node`, but uses a separate directory, so that versions can coexist.
 pub fn node_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     let (Some(node), Some(npm)) = (find_program("node"), find_program("npm")) else {
         return Ok(Runtime::Absent(String::from("node and npm are not installed")));
@@ -88,7 +88,7 @@ pub fn node_in(name: &str, packages: &[&str]) -> Result<Runtime> {
     Ok(fetched(install, "npm install")?.unwrap_or(Runtime::Ready(node, folder)))
 }
 
-/// An interpreter of the system, if `args` (a check that the library is there) ends well.
+/// Uses a system interpreter. Running it with `args` must succeed, to show that the library is installed.
 pub fn system(program: &str, args: &[&str]) -> Result<Runtime> {
     let Some(path) = find_program(program) else {
         return Ok(Runtime::Absent(format!("{program} is not installed")));
@@ -103,7 +103,7 @@ pub fn system(program: &str, args: &[&str]) -> Result<Runtime> {
     Ok(Runtime::Ready(path, folder("system")?))
 }
 
-/// Any program, in its own folder.
+/// Uses an arbitrary executable, which runs in the directory that contains it.
 pub fn given(program: &str) -> Result<Runtime> {
     let program = std::path::absolute(program).context("program")?;
     ensure!(program.is_file(), "{} is not a file", program.display());
@@ -111,7 +111,7 @@ pub fn given(program: &str) -> Result<Runtime> {
     Ok(Runtime::Ready(program, folder))
 }
 
-/// The programs of `integration/clients/rust`, built.
+/// Builds the programs in `integration/clients/rust`.
 pub fn rust() -> Result<Runtime> {
     let folder = folder("rust")?;
     let _lock = lock(&folder)?;
@@ -134,7 +134,7 @@ pub fn rust() -> Result<Runtime> {
     Ok(Runtime::Ready(folder.join("debug"), folder))
 }
 
-/// A script of `integration/clients/`.
+/// The path of a script in `integration/clients/`.
 #[must_use]
 pub fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name)
@@ -156,7 +156,7 @@ fn lock(folder: &Path) -> Result<std::fs::File> {
     Ok(file)
 }
 
-/// `None` when `command` got the packages. What a machine without a network does not get is absent, and not an error.
+/// Returns `None` if `command` fetched the packages. A failure is `Absent`, not an error, because the machine may be offline.
 fn fetched(command: Command, what: &str) -> Result<Option<Runtime>> {
     let output = end(command, what)?;
     let printed = String::from_utf8_lossy(&output.stderr);

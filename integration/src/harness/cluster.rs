@@ -1,4 +1,4 @@
-//! One master, two replicas, some sentinels: the deployment of every test.
+//! Starts the standard test deployment: by default, one master, two replicas and three sentinels.
 
 use std::collections::BTreeSet;
 use std::ops::{Deref, DerefMut};
@@ -17,10 +17,10 @@ use super::wait::wait_for;
 /// How long a cluster may take to form.
 const READY: Duration = Duration::from_secs(40);
 
-/// What to start.
+/// The size and configuration of a cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
-    /// Which sentinel.
+    /// The sentinel implementation. `None` takes it from the environment.
     pub program: Option<Program>,
     /// How many sentinels.
     pub sentinels: usize,
@@ -28,7 +28,7 @@ pub struct ClusterOptions {
     pub replicas: usize,
     /// Passwords of the data servers.
     pub access: Access,
-    /// What the sentinels' files say.
+    /// The sentinels' configuration.
     pub settings: Settings,
 }
 
@@ -52,7 +52,7 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    /// The default with another `down-after-milliseconds`.
+    /// The default options with a different `down-after-milliseconds`.
     #[must_use]
     pub fn down_after(down_after_ms: u64) -> Self {
         let mut options = Self::default();
@@ -61,7 +61,7 @@ impl ClusterOptions {
     }
 }
 
-/// Running processes; all end when this is dropped.
+/// One replication group and its sentinels. Dropping it kills all processes.
 #[derive(Debug)]
 pub struct Cluster {
     /// The first server was the master at the start.
@@ -128,7 +128,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stopped classic sentinels become ours, each on its own file.
+    /// Switches the stopped sentinels to `program`. Each keeps its configuration file.
     pub fn take_over(&mut self, program: &Program) -> Result<()> {
         let ports = self.sentinel_ports();
         for node in &mut self.nodes {
@@ -140,8 +140,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until every sentinel knows all replicas and all other sentinels, calls the master healthy and says that its
-    /// group acts on it, and every replica is attached.
+    /// Waits until every sentinel knows all replicas and sentinels, reports a healthy master and has failover enabled, and
+    /// every replica is attached.
     pub fn wait_ready(&mut self) -> Result<()> {
         for index in 0..self.nodes.len() {
             wait_for(&format!("node {index} sees the whole deployment"), READY, || {
@@ -156,7 +156,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// All nodes say that one and the same group acts on all that it knows, and all vote (so one may fail). Before that nothing is done to any server.
+    /// Checks that all nodes are voters in one cluster, which has failover enabled for every master.
     pub fn acts(&self) -> Result<()> {
         let mut cluster_ids = BTreeSet::new();
         for node in &self.nodes {
@@ -186,7 +186,7 @@ impl Cluster {
         expect("flags", String::from("master"))
     }
 
-    /// Waits until the server that all sentinels name is a master with all running servers attached to it.
+    /// Waits until the server that the sentinels name is a master with all other running servers attached.
     pub fn wait_attached(&mut self) -> Result<()> {
         let others = self
             .servers
@@ -214,13 +214,13 @@ impl Cluster {
         })
     }
 
-    /// The server that a living sentinel names as the master.
+    /// The master according to the first sentinel that replies.
     pub fn master_server(&self) -> Result<&Daemon> {
         let port = self.master_port()?;
         self.server_at(port)
     }
 
-    /// Port that the first answering sentinel names.
+    /// The master's port according to the first sentinel that replies.
     pub fn master_port(&self) -> Result<u16> {
         let mut last = None;
         for node in &self.nodes {
@@ -232,19 +232,19 @@ impl Cluster {
         Err(last.unwrap_or_else(|| anyhow::anyhow!("no sentinels")))
     }
 
-    /// A node, to do something to it.
+    /// Mutable access to sentinel `index`.
     pub fn node_mut(&mut self, index: usize) -> Result<&mut Daemon> {
         self.nodes
             .get_mut(index)
             .with_context(|| format!("no node {index}"))
     }
 
-    /// A node.
+    /// Sentinel `index`.
     pub fn node(&self, index: usize) -> Result<&Daemon> {
         self.nodes.get(index).with_context(|| format!("no node {index}"))
     }
 
-    /// Indices of the nodes that run.
+    /// The indices of the running nodes.
     pub fn running(&mut self) -> Vec<usize> {
         self.nodes
             .iter_mut()
@@ -268,7 +268,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Index of the node that at least half of the running nodes call Raft leader, and that calls itself so.
+    /// The index of the first running node that reports itself as Raft leader.
     pub fn raft_leader(&mut self) -> Result<usize> {
         for index in self.running() {
             let node = self.node(index)?;
@@ -289,7 +289,7 @@ impl Cluster {
         Ok(events)
     }
 
-    /// Waits until all running sentinels name one and the same master that is not `old`; its port.
+    /// Waits until all running sentinels agree on a master other than `old`, and returns its port.
     pub fn wait_new_master(&mut self, old: u16, deadline: Duration) -> Result<u16> {
         let running = self.running();
         self.wait_new_master_at(&running, old, deadline)
@@ -300,23 +300,23 @@ impl Cluster {
         self.deployment.wait_new_master(nodes, GROUP, old, deadline)
     }
 
-    /// What the cluster was started with.
+    /// The options that the cluster was started with.
     #[must_use]
     pub fn options(&self) -> &ClusterOptions {
         &self.options
     }
 
-    /// Whether the sentinels are ours.
+    /// Whether the sentinels run `sentinel-node`.
     #[must_use]
     pub fn is_ours(&self) -> bool {
         self.is_ours
     }
 
-    /// Ends a test of a feature that Redis Sentinel lacks.
+    /// Guards a test of a feature that Redis Sentinel lacks.
     ///
     /// # Panics
     ///
-    /// When the sentinels are not ours.
+    /// Panics unless the sentinels run `sentinel-node`.
     pub fn require_ours(&self) {
         assert!(
             self.is_ours,
@@ -324,7 +324,7 @@ impl Cluster {
         );
     }
 
-    /// What the sentinels know of the group's data, and the last lines of every log.
+    /// The admin API's report on the master and the last lines of every log, for failure reports.
     #[must_use]
     pub fn tails(&self, count: usize) -> String {
         let mut text = String::new();

@@ -1,4 +1,4 @@
-//! Slow networks, slow disks, stalling servers and TLS, for real processes. The helpers are in `integration/conditions/`.
+//! Runs real processes with slow networks, slow disks, stalling servers or TLS, using the helpers in `integration/conditions/`.
 
 use std::fmt;
 use std::fs::File;
@@ -102,7 +102,7 @@ pub fn tls_files() -> Vec<String> {
 
 /// A private network namespace in which traffic between loopback addresses is slow, except for that of 127.0.0.1.
 ///
-/// The thread that creates it is inside until it drops it, and so are the threads and processes that it starts.
+/// The creating thread stays in the namespace until it drops this value. Its new threads and processes inherit the namespace.
 #[derive(Debug)]
 pub struct SlowNetwork {
     relay: Child,
@@ -155,7 +155,7 @@ pub struct SlowDisks {
 }
 
 impl SlowDisks {
-    /// Compiles the library into `folder`. Returns `None` if the conditions need no such disks.
+    /// Like `compile`, but returns `None` if the conditions need no slow or hung disk.
     pub fn new(conditions: Conditions, folder: &Path) -> Result<Option<Self>> {
         if conditions.fsync_ms == 0 && !conditions.has_hung_disk {
             return Ok(None);
@@ -163,7 +163,7 @@ impl SlowDisks {
         Self::compile(folder, conditions.fsync_ms).map(Some)
     }
 
-    /// Compiles the library into `folder`.
+    /// Compiles the `LD_PRELOAD` library `slow_disk.c` into `folder`.
     pub fn compile(folder: &Path, fsync_ms: u64) -> Result<Self> {
         let compiled = Command::new("cc")
             .args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"])
@@ -196,7 +196,7 @@ impl SlowDisks {
         Ok(std::fs::write(self.control(disk), text)?)
     }
 
-    /// The command that runs a program on a disk, which works at first.
+    /// Clears the disk's fault, and returns the command that runs `program` on that disk.
     pub fn wrap(&self, disk: usize, program: &Path, args: &[String]) -> Result<(PathBuf, Vec<String>)> {
         self.set_hung(disk, false)?;
         let prefix = [
@@ -209,7 +209,7 @@ impl SlowDisks {
 }
 
 #[test]
-fn conditions_read_as_they_print() {
+fn conditions_round_trip_through_text() {
     for text in [
         "none",
         "rtt=70",

@@ -1,4 +1,4 @@
-//! One process with its folder, file and address. `redis.rs` adds what is special to servers, and `sentinel.rs` to sentinels.
+//! Manages one server or sentinel process in a test. `redis.rs` adds the methods for servers, and `sentinel.rs` those for sentinels.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use super::wait::wait_for;
 
 const START: Duration = Duration::from_secs(30);
 
-/// A process, its folder, its file and the address where it answers.
+/// A restartable process with its directory, configuration file and address.
 #[derive(Debug)]
 pub struct Daemon {
     name: String,
@@ -25,11 +25,11 @@ pub struct Daemon {
     file: PathBuf,
     output: PathBuf,
     program: PathBuf,
-    /// Its place among the sentinels.
+    /// Its index among the sentinels.
     pub(super) index: usize,
     /// Its port and its admin port, if it has reserved them itself.
     pub(super) reserved: Vec<Port>,
-    /// Given after the name of the file.
+    /// Arguments that follow the configuration file.
     args: Vec<String>,
     credentials: Option<Credentials>,
     names: Option<PrivateNames>,
@@ -37,14 +37,14 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Makes the folder `base/name`; starts nothing.
+    /// Creates the directory `base/name` without starting the process.
     pub fn prepare(name: &str, base: &Path, program: &Path, address: (&str, u16)) -> Result<Self> {
         let dir = base.join(name);
         std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         Ok(Self::on_file(name, dir.join("process.conf"), program, address))
     }
 
-    /// It runs in the folder of its file.
+    /// Describes a process that runs in the directory of its configuration file.
     #[must_use]
     pub fn on_file(name: &str, file: PathBuf, program: &Path, (ip, port): (&str, u16)) -> Self {
         let dir = file.parent().unwrap_or(&file).to_owned();
@@ -65,28 +65,28 @@ impl Daemon {
         }
     }
 
-    /// It runs in another folder than that of its file.
+    /// Sets a different working directory.
     #[must_use]
     pub fn in_folder(mut self, folder: &Path) -> Self {
         (self.dir, self.output) = (folder.to_owned(), folder.join("output.log"));
         self
     }
 
-    /// Gives its file another name. Its log has the same stem.
+    /// Sets the name of the configuration file. The log has the same stem.
     #[must_use]
     pub fn with_file_name(mut self, name: &str) -> Self {
         self.file.set_file_name(name);
         self
     }
 
-    /// For a process without a `logfile` line: what it prints goes to its log.
+    /// Redirects output to the log, for a process without a `logfile` directive.
     #[must_use]
     pub fn logging_to_stdout(mut self) -> Self {
         self.output = self.log_path();
         self
     }
 
-    /// Owns its port and an admin port from now on.
+    /// Takes ownership of `port`, and reserves an admin port.
     pub fn with_ports(mut self, port: Port) -> Result<Self> {
         self.reserved = vec![port, Port::reserve()?];
         Ok(self)
@@ -99,43 +99,43 @@ impl Daemon {
         Ok(())
     }
 
-    /// Further arguments, after the file.
+    /// Sets the arguments that follow the configuration file.
     #[must_use]
     pub fn with_args(mut self, args: &[&str]) -> Self {
         self.args = args.iter().map(|arg| (*arg).to_owned()).collect();
         self
     }
 
-    /// How tests log in.
+    /// Sets the credentials that tests log in with.
     #[must_use]
     pub fn with_credentials(mut self, credentials: Option<Credentials>) -> Self {
         self.credentials = credentials;
         self
     }
 
-    /// How tests log in from now on.
+    /// Replaces the credentials that tests log in with.
     pub fn set_credentials(&mut self, credentials: Option<Credentials>) {
         self.credentials = credentials;
     }
 
-    /// Hosts and resolver of its own.
+    /// Gives the process a private `/etc/hosts` and `/etc/resolv.conf`.
     #[must_use]
     pub fn with_names(mut self, names: Option<&PrivateNames>) -> Self {
         self.names = names.cloned();
         self
     }
 
-    /// Writes its whole file.
+    /// Overwrites the configuration file.
     pub fn write(&self, text: &str) -> Result<()> {
         std::fs::write(self.file(), text).with_context(|| format!("cannot write {}", self.file().display()))
     }
 
-    /// Its file as it is now.
+    /// Reads the configuration file.
     pub fn text(&self) -> Result<String> {
         std::fs::read_to_string(self.file()).with_context(|| format!("cannot read {}", self.file().display()))
     }
 
-    /// Replaces text in its file, as an operator with an editor does.
+    /// Replaces text in the configuration file. Fails if `from` does not occur.
     pub fn edit(&self, from: &str, to: &str) -> Result<()> {
         let text = self.text()?;
         ensure!(
@@ -146,7 +146,7 @@ impl Daemon {
         self.write(&text.replace(from, to))
     }
 
-    /// The next start runs another program on the present file.
+    /// Sets the program for the next start, keeping the configuration file.
     pub fn set_program(&mut self, program: &Path, args: &[&str]) -> Result<()> {
         ensure!(!self.is_running(), "{} is running", self.name);
         self.program = program.to_owned();
@@ -154,18 +154,18 @@ impl Daemon {
         Ok(())
     }
 
-    /// Starts it.
+    /// Starts the process without waiting for it.
     pub fn launch(&mut self) -> Result<()> {
         self.launch_as(&self.args.clone())
     }
 
-    /// The same with other options, which override the file.
+    /// Like `launch`, but with these options, which override the file.
     pub fn launch_as(&mut self, options: &[String]) -> Result<()> {
         let args = [&[self.file.display().to_string()], options].concat();
         self.launch_command(&self.program.clone(), &args)
     }
 
-    /// Runs any command that ends up as this process.
+    /// Starts the process through an arbitrary command, which must `exec` it.
     pub fn launch_command(&mut self, program: &Path, args: &[String]) -> Result<()> {
         ensure!(!self.is_running(), "{} is running", self.name);
         let (program, args) = match &self.names {
@@ -182,18 +182,18 @@ impl Daemon {
         Ok(())
     }
 
-    /// Starts it, and waits until this very process answers.
+    /// Starts the process and waits until it replies.
     pub fn start(&mut self) -> Result<()> {
         self.launch()?;
         self.wait_ping()
     }
 
-    /// Waits until this very process answers.
+    /// Waits until this process, and not another on the same port, replies.
     pub fn wait_ping(&mut self) -> Result<()> {
         self.wait_ping_for(START)
     }
 
-    /// The same for longer: with hundreds of masters, Redis Sentinel answers nobody for minutes.
+    /// Like `wait_ping`, with a custom timeout. With hundreds of masters, Redis Sentinel is unresponsive for minutes.
     pub fn wait_ping_for(&mut self, patience: Duration) -> Result<()> {
         let pid = self.process()?.id().to_string();
         let what = format!(
@@ -202,7 +202,7 @@ impl Daemon {
         );
         wait_for(&what, patience, || {
             if let Some(status) = self.process()?.exit_status() {
-                // There is no use in waiting longer.
+                // The outer `Ok` stops the polling.
                 return Ok(Err(anyhow::anyhow!(
                     "{} ended: {status}\n{}",
                     self.name,
@@ -233,14 +233,14 @@ impl Daemon {
         self.process.is_some()
     }
 
-    /// SIGTERM, and its orderly end.
+    /// Sends SIGTERM and waits for a successful exit.
     pub fn stop(&mut self) -> Result<()> {
         let status = self.process()?.terminate()?;
         ensure!(status.success(), "{} ended with {status}", self.name);
         Ok(())
     }
 
-    /// SIGKILL, if it runs.
+    /// Sends SIGKILL if the process is running.
     pub fn kill(&mut self) -> Result<()> {
         if self.is_running() {
             self.process()?.kill9()?;
@@ -248,7 +248,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Whether the process lives (a stopped one does).
+    /// Whether the process is alive, even if suspended by SIGSTOP.
     pub fn is_running(&mut self) -> bool {
         self.process
             .as_mut()
@@ -263,7 +263,7 @@ impl Daemon {
             .with_context(|| format!("{name} was never started"))
     }
 
-    /// Everything in its folder is lost, but its file and its logs: as when a volume is empty after a restart.
+    /// Deletes all subdirectories, to simulate a lost volume. The configuration file and the logs remain.
     pub fn wipe(&mut self) -> Result<()> {
         if self.is_running() {
             bail!("{} is running", self.name);
@@ -278,7 +278,7 @@ impl Daemon {
         Ok(())
     }
 
-    /// Name given at its making.
+    /// The name used in reports.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
@@ -302,13 +302,13 @@ impl Daemon {
         self.file.clone()
     }
 
-    /// Path of its log, which its file must name.
+    /// The path of the log. The `logfile` directive must match it.
     #[must_use]
     pub fn log_path(&self) -> PathBuf {
         self.file.with_extension("log")
     }
 
-    /// What it printed to stdout and stderr.
+    /// The file that captures stdout and stderr.
     #[must_use]
     pub fn output_path(&self) -> PathBuf {
         self.output.clone()
@@ -320,7 +320,7 @@ impl Daemon {
         &self.program
     }
 
-    /// A new connection, logged in.
+    /// Opens an authenticated connection.
     pub fn client(&self) -> Result<Client> {
         let mut client = Client::connect_to(&self.ip, self.port, REQUEST_TIMEOUT)?;
         if let Some(Credentials { user, password }) = &self.credentials {
@@ -335,13 +335,13 @@ impl Daemon {
         Ok(client)
     }
 
-    /// One command on a connection of its own.
+    /// Runs one command on a new connection.
     pub fn command(&self, words: &[&str]) -> Result<Value> {
         self.talk(|client| client.command(words))
     }
 
-    /// Sentinels disconnect a data server's clients whenever they reconfigure it, so that is asked again.
-    /// A sentinel has no such excuse.
+    /// Retries if a data server closes the connection, because sentinels disconnect its clients whenever they reconfigure it.
+    /// A disconnect by a sentinel is an error.
     fn talk<T>(&self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
         let is_server = self.program.to_string_lossy().ends_with("-server");
         match is_server && !self.args.iter().any(|arg| arg == "--sentinel") {
@@ -350,7 +350,7 @@ impl Daemon {
         }
     }
 
-    /// The same with the reply as text, and an error with its `-`.
+    /// Like `command`, but returns the reply as text. An error reply keeps its leading `-`.
     pub fn ask(&self, words: &[&str]) -> Result<String> {
         let reply = self.talk(|client| {
             client.set_read_timeout(Some(Duration::from_secs(5)))?;
@@ -359,7 +359,7 @@ impl Daemon {
         Ok(reply.text().unwrap_or_else(|_| reply.to_string()))
     }
 
-    /// A command that must be answered OK.
+    /// Runs a command, and fails unless the reply is OK.
     pub fn do_it(&self, words: &[&str]) -> Result<()> {
         let reply = self.command(words)?;
         ensure!(reply.is_ok(), "{} was answered {reply}", words.join(" "));
@@ -376,7 +376,7 @@ impl Daemon {
         ask(|| self.client(), role_of)
     }
 
-    /// How often a data server was asked for a command, by `INFO commandstats` (`config|set` for a part of it).
+    /// A command's call count in `INFO commandstats`. Subcommands are written like `config|set`.
     pub fn calls(&self, command: &str) -> Result<u64> {
         let stats = self.info("commandstats")?;
         let Some(line) = stats.get(&format!("cmdstat_{command}")) else {
@@ -399,7 +399,7 @@ impl Daemon {
         self.log().lines().filter(|line| line.contains(text)).count()
     }
 
-    /// Last lines of its log and output, for reports of failures.
+    /// The last lines of the log and output, for failure reports.
     #[must_use]
     pub fn tails(&self, count: usize) -> String {
         let log = tail(&self.log_path(), count);

@@ -1,4 +1,4 @@
-//! Keys in data servers, and what the sentinels' log knows of them.
+//! Helpers for data-safety tests: they write and count keys, manage RDB files, and check what the Raft log records about servers.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::wait::wait_for;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Writes `count` keys with this prefix, on another connection where the orders of a failover closed the first one.
+/// Writes `count` keys with this prefix. Reconnects if a failover closes the connection.
 pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<()> {
     let server = cluster.server_at(port)?;
     let write_all = |client: &mut Client| {
@@ -28,20 +28,20 @@ pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<(
     ask(|| server.client(), write_all)
 }
 
-/// Gives a server a command that may be repeated; an error reply is an error.
+/// Runs a command that is safe to retry, and fails on an error reply.
 pub fn tell(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
     let reply = cluster.server_at(port)?.command(words)?;
     ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
     Ok(())
 }
 
-/// Keys of a server.
+/// The number of keys on the server at `port`.
 pub fn keys(cluster: &Cluster, port: u16) -> Result<i64> {
     let server = cluster.server_at(port)?;
     ask(|| server.client(), keys_of)
 }
 
-/// Keys of the server behind a connection.
+/// The number of keys on the connected server.
 pub fn keys_of(client: &mut Client) -> Result<i64> {
     match client.observe(&["DBSIZE"])? {
         Value::Int(keys) => Ok(keys),
@@ -58,10 +58,10 @@ pub fn holds(cluster: &Cluster, port: u16, count: i64) -> Result<()> {
     })
 }
 
-/// Writes its snapshot, and waits until it is on disk.
+/// Runs `SAVE` on the server at `port`.
 pub fn save(cluster: &Cluster, port: u16) -> Result<()> {
     let server = cluster.server_at(port)?;
-    // Refused while a child that feeds a replica is about.
+    // Redis refuses SAVE while a child process is serving a full sync.
     wait_for("the snapshot is written", PATIENCE, || {
         let reply = server.client()?.command(&["SAVE"])?;
         ensure!(reply.is_ok(), "SAVE was answered {reply}");
@@ -78,7 +78,7 @@ pub fn remove_snapshot(cluster: &Cluster, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// A server that has nothing to do with the group, with a snapshot of its own.
+/// A server outside the replication group, with its own data.
 #[derive(Debug)]
 pub struct UnrelatedServer {
     process: Process,
@@ -87,7 +87,7 @@ pub struct UnrelatedServer {
 }
 
 impl UnrelatedServer {
-    /// Makes a database of `count` keys in a folder of this name, and ends its server again.
+    /// Creates the directory `name` with an RDB file of `count` keys, and returns its path.
     pub fn prepare(cluster: &Cluster, name: &str, count: i64) -> Result<PathBuf> {
         let dir = cluster.base().join(name);
         std::fs::create_dir_all(&dir)?;
@@ -102,7 +102,7 @@ impl UnrelatedServer {
         Ok(dir)
     }
 
-    /// Starts a server on the database in `dir`, if `config` is given from a file of that path.
+    /// Starts a server on the database in `dir`, with an optional configuration file.
     pub fn start(dir: &Path, port: u16, config: Option<&Path>) -> Result<Self> {
         let program = super::redis::program()?;
         let place = dir.display().to_string();
@@ -119,7 +119,7 @@ impl UnrelatedServer {
             "127.0.0.1",
         ];
         args.extend(own.map(str::to_owned));
-        // Else the replicas have its data before anybody can look: 5 s is what Redis waits by default.
+        // Keep Redis's default of 5 s. Otherwise the replicas would copy this data before the sentinels could react.
         args.extend(["--repl-diskless-sync-delay", "5"].map(str::to_owned));
         let process = Process::spawn("stranger", &program, &args, dir, &dir.join("output.log"))?;
         let dir = dir.to_owned();
@@ -137,7 +137,7 @@ impl UnrelatedServer {
         Client::connect(self.port, Duration::from_secs(2))
     }
 
-    /// It is a master, and has all its keys.
+    /// Checks that the server is still a master with `count` keys.
     pub fn is_untouched(&self, count: i64) -> Result<()> {
         let mut client = self.client()?;
         let role = super::redis::role_of(&mut client)?;
@@ -147,7 +147,7 @@ impl UnrelatedServer {
         Ok(())
     }
 
-    /// Ends it.
+    /// Kills the server and returns its directory.
     pub fn end(mut self) -> Result<PathBuf> {
         self.process.kill9()?;
         Ok(self.dir)
@@ -155,7 +155,7 @@ impl UnrelatedServer {
 }
 
 impl Cluster {
-    /// Ends all sentinels. Returns which were running.
+    /// Stops all sentinels, and returns the indices of those that were running.
     pub fn end_sentinels(&mut self) -> Result<Vec<usize>> {
         let running = self.running();
         for node in &running {
@@ -175,7 +175,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the log has the present process of every data server that runs in its in-sync set.
+    /// Waits until the Raft log records the current run ID of every running server as in sync.
     pub fn recorded(&mut self) -> Result<()> {
         let mut wanted = Vec::new();
         for server in &self.servers {
@@ -201,7 +201,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a server is protected: a read-only replica of itself.
+/// Waits until a server is fenced as a replica of port 0, which keeps its data and makes it read-only.
 pub fn protected(cluster: &Cluster, port: u16) -> Result<()> {
     wait_for("it is protected", PATIENCE, || {
         let info = cluster.server_at(port)?.info("replication")?;

@@ -1,22 +1,22 @@
-//! What became of the data that a server started with, by its own log.
+//! Reads a server's log to determine whether a full sync replaced the data that it started with.
 
 use anyhow::Result;
 
 use super::Daemon;
 
-/// See the module's description.
+/// What happened to a server's initial data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// No copy has replaced it.
+    /// No full sync replaced the data.
     Kept,
-    /// It copied the master that it was started with.
+    /// The server synced from the master that was configured at startup.
     CopiedUnasked,
-    /// It copied a master after a `REPLICAOF`.
+    /// The server synced from a master after a `REPLICAOF` command.
     CopiedByCommand,
 }
 
 impl Fate {
-    /// Of the server's last process.
+    /// Examines the log since the server's last start.
     pub fn of(server: &Daemon) -> Result<Self> {
         Ok(Self::in_log(&std::fs::read_to_string(server.log_path())?))
     }

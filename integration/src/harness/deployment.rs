@@ -1,4 +1,4 @@
-//! The servers and sentinels of one test or benchmark, with their ports and folder. [`super::Cluster`] is the usual one, ready made.
+//! Owns the servers, sentinels, ports and directory of one test or benchmark. [`super::Cluster`] builds the standard layout.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use super::wait::wait_for;
 /// How long data servers may take to attach.
 const READY: Duration = Duration::from_secs(40);
 
-/// Running processes; all end when this is dropped.
+/// A set of servers and sentinels. Dropping it kills all processes.
 #[derive(Debug)]
 pub struct Deployment {
     /// Data servers.
@@ -30,7 +30,7 @@ pub struct Deployment {
 }
 
 impl Deployment {
-    /// An empty folder, which `SENTINEL_TEST_KEEP` keeps.
+    /// Creates an empty deployment in a temporary directory, which is preserved if `SENTINEL_TEST_KEEP` is set.
     pub fn new() -> Result<Self> {
         let is_kept = std::env::var_os("SENTINEL_TEST_KEEP").is_some();
         let folder = tempfile::Builder::new()
@@ -48,13 +48,13 @@ impl Deployment {
         })
     }
 
-    /// Where everything is.
+    /// The root directory.
     #[must_use]
     pub fn base(&self) -> &Path {
         self.folder.path()
     }
 
-    /// A port that is ours until the end.
+    /// Reserves a port for the lifetime of the deployment.
     pub fn port(&mut self) -> Result<u16> {
         let port = Port::reserve()?;
         let number = port.number();
@@ -62,18 +62,18 @@ impl Deployment {
         Ok(number)
     }
 
-    /// Several of them.
+    /// Reserves `count` ports.
     pub fn free_ports(&mut self, count: usize) -> Result<Vec<u16>> {
         (0..count).map(|_| self.port()).collect()
     }
 
-    /// Starts a data server with these lines, besides what every one has; its index.
+    /// Starts a data server with these extra configuration lines, and returns its index.
     pub fn server(&mut self, access: Access, lines: &str) -> Result<usize> {
         let port = self.port()?;
         self.server_on(port, access, lines)
     }
 
-    /// The same at a port that was reserved.
+    /// Like `server`, on a port that is already reserved.
     pub fn server_on(&mut self, port: u16, access: Access, lines: &str) -> Result<usize> {
         let name = format!("redis-{}", self.servers.len());
         let mut server = Daemon::server(&name, self.base(), ("127.0.0.1", port), access, lines)?;
@@ -82,7 +82,7 @@ impl Deployment {
         Ok(self.servers.len() - 1)
     }
 
-    /// Starts a master and some replicas of it, attached; index of the master.
+    /// Starts a master with replicas, waits until they attach, and returns the master's index.
     pub fn group(&mut self, access: Access, replicas: usize) -> Result<usize> {
         let master = self.server(access, "")?;
         let port = self.servers[master].port();
@@ -93,7 +93,7 @@ impl Deployment {
         Ok(master)
     }
 
-    /// `count` replicas are online on the server with that index, which is a master.
+    /// Waits until the server with index `master` is a master with `count` online replicas.
     pub fn wait_attached(&self, master: usize, count: usize) -> Result<()> {
         wait_for(
             &format!("{count} replicas are attached to server {master}"),
@@ -111,13 +111,13 @@ impl Deployment {
         )
     }
 
-    /// The same for the server at a port.
+    /// Like `wait_attached`, for the server at `port`.
     pub fn wait_attached_port(&self, port: u16, count: usize) -> Result<()> {
         let master = self.servers.iter().position(|server| server.port() == port);
         self.wait_attached(master.with_context(|| format!("no server at {port}"))?, count)
     }
 
-    /// A sentinel with this file, to be started; its index. Its admin port is off.
+    /// Adds a sentinel with this configuration and no admin port, without starting it. Returns its index.
     pub fn node(&mut self, port: u16, text: impl FnOnce(&Path) -> String) -> Result<usize> {
         let index = self.nodes.len();
         let node = Daemon::prepare(
@@ -140,12 +140,12 @@ impl Deployment {
         nodes.iter().try_for_each(|index| self.nodes[*index].wait_ping())
     }
 
-    /// What these nodes say about members.
+    /// Each node's reply to `SENTINEL RAFT MEMBERS`.
     pub fn members(&self, nodes: &[usize]) -> Result<Vec<Members>> {
         nodes.iter().map(|index| self.nodes[*index].members()).collect()
     }
 
-    /// All of these nodes say that one and the same group acts on `name`; which.
+    /// Checks that these nodes are in one cluster with failover enabled for `name`, and returns the cluster ID.
     pub fn acting(&self, nodes: &[usize], name: &str) -> Result<String> {
         let mut cluster_ids = Vec::new();
         for index in nodes {
@@ -163,7 +163,7 @@ impl Deployment {
         Ok(first.clone())
     }
 
-    /// Waits for [`Deployment::acting`]; how long after `since` it was.
+    /// Waits for [`Deployment::acting`], and returns the time elapsed from `since`.
     pub fn wait_acting(
         &self,
         nodes: &[usize],
@@ -177,7 +177,7 @@ impl Deployment {
         Ok(now().saturating_duration_since(since))
     }
 
-    /// Waits until `INFO sentinel` of all these nodes says all of this about `name`.
+    /// Waits until each node's `INFO sentinel` line for `name` has all the comma-separated fields in `wanted`.
     pub fn wait_info(&self, nodes: &[usize], name: &str, wanted: &str, deadline: Duration) -> Result<()> {
         for index in nodes {
             let what = format!("node {index} says {wanted} of {name}");
@@ -186,7 +186,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Kills the master of `name`, and waits until all these nodes name the same other one; from where to where.
+    /// Kills the master `name` and waits until these nodes agree on a new one. Returns the old and new ports.
     pub fn fail_over(&mut self, nodes: &[usize], name: &str, deadline: Duration) -> Result<(u16, u16)> {
         let old = self.nodes[*nodes.first().context("no node")?].master_port_of(name)?;
         self.server_at_mut(old)?.process()?.kill9()?;
@@ -194,7 +194,7 @@ impl Deployment {
         Ok((old, new))
     }
 
-    /// All these nodes name one and the same master of `name` that is not `old`; its port.
+    /// Waits until these nodes agree on a master other than `old`, and returns its port.
     pub fn wait_new_master(&self, nodes: &[usize], name: &str, old: u16, deadline: Duration) -> Result<u16> {
         wait_for(
             &format!("nodes {nodes:?} name the same new master"),
@@ -220,7 +220,7 @@ impl Deployment {
             .with_context(|| format!("no server at {port}"))
     }
 
-    /// The server at a port, to do something to it.
+    /// Mutable access to the server at a port.
     pub fn server_at_mut(&mut self, port: u16) -> Result<&mut Daemon> {
         self.servers
             .iter_mut()
@@ -234,7 +234,7 @@ impl Deployment {
         self.wait_replica(port, master, deadline)
     }
 
-    /// Waits until the server at `port` is a replica of the one at `master`, attached.
+    /// Waits until the server at `port` replicates from `master` and its link is up.
     pub fn wait_replica(&self, port: u16, master: u16, deadline: Duration) -> Result<()> {
         wait_for(&format!("{port} follows {master}"), deadline, || {
             let info = self.server_at(port)?.info("replication")?;
@@ -245,7 +245,7 @@ impl Deployment {
         })
     }
 
-    /// Ends of all logs, and what the nodes say about members: for the report of a failure.
+    /// The tails of all logs and each node's member list, for failure reports.
     #[must_use]
     pub fn tails(&self, count: usize) -> String {
         let mut text: String = self

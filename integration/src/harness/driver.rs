@@ -1,4 +1,4 @@
-//! A running driver of a client library (`integration/clients/README.md`): what it was told, and what it says.
+//! Runs a driver, a program that exercises one client library (see `integration/clients/README.md`), and collects its reports.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader};
@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 
 use super::resp::Credentials;
 
-/// What a driver is started with.
+/// A driver's command and configuration.
 #[derive(Debug, Clone)]
 pub struct Task {
     /// Program with its first arguments.
     pub program: Vec<PathBuf>,
     /// Folder to run in.
     pub folder: PathBuf,
-    /// Package that the driver is to load, for those that serve several.
+    /// The package to load, for drivers that support several.
     pub library: String,
     /// Ports of the sentinels, in the order that the library gets them.
     pub sentinels: Vec<u16>,
@@ -26,11 +26,11 @@ pub struct Task {
     pub master: String,
     /// The set to write to.
     pub key: String,
-    /// For the sentinels.
+    /// Credentials for the sentinels.
     pub sentinel_access: Option<Credentials>,
-    /// For the data servers.
+    /// Credentials for the data servers.
     pub access: Option<Credentials>,
-    /// Certificate authority: TLS on all links.
+    /// The CA certificate. If set, all connections use TLS.
     pub ca: Option<PathBuf>,
 }
 
@@ -52,7 +52,7 @@ impl Task {
     }
 }
 
-/// The process, and all that it said.
+/// A driver process and its results so far.
 #[derive(Debug)]
 pub struct Driver {
     child: Child,
@@ -62,13 +62,13 @@ pub struct Driver {
     written: Vec<u64>,
     /// Reads that a replica answered.
     reads: usize,
-    /// Reads that something else answered.
+    /// Reads answered by a server that was not a replica.
     stray_reads: usize,
     errors: usize,
     version: Option<String>,
     /// Last lines, for reports.
     last: VecDeque<Value>,
-    /// Last lines that tell of an error, for reports.
+    /// The last error lines, for reports.
     last_errors: VecDeque<Value>,
 }
 
@@ -83,7 +83,7 @@ fn keep(lines: &mut VecDeque<Value>, line: Value) {
 }
 
 impl Driver {
-    /// Starts it.
+    /// Starts the driver.
     pub fn start(task: &Task) -> Result<Self> {
         let (program, args) = task.program.split_first().context("no program")?;
         let mut child = Command::new(program)
@@ -118,7 +118,7 @@ impl Driver {
         })
     }
 
-    /// Takes in what it said since the last call; an error when it has ended.
+    /// Processes the output since the last call. Fails if the driver has exited.
     pub fn listen(&mut self) -> Result<()> {
         while let Ok(value) = self.lines.try_recv() {
             match value["event"].as_str() {
@@ -158,7 +158,7 @@ impl Driver {
         self.reads
     }
 
-    /// Reads that a server answered which was no replica (any more).
+    /// The number of reads answered by a server that was not a replica.
     #[must_use]
     pub fn stray_reads(&self) -> usize {
         self.stray_reads

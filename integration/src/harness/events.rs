@@ -1,4 +1,4 @@
-//! Events of all sentinels of a cluster, stamped with the time they arrived here.
+//! Collects the Pub/Sub events of several sentinels, with their arrival times.
 
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -23,7 +23,7 @@ pub struct Event {
     pub payload: String,
 }
 
-/// Subscriptions to everything at some sentinels, merged in order of arrival.
+/// The events of several sentinels, merged in order of arrival.
 #[derive(Debug)]
 pub struct Events {
     sender: Sender<Event>,
@@ -34,7 +34,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Nothing subscribed yet.
+    /// Creates a collector without subscriptions.
     #[must_use]
     pub fn new() -> Self {
         let (sender, receiver) = channel();
@@ -84,7 +84,7 @@ impl Events {
         &self.seen
     }
 
-    /// Forgets what was seen.
+    /// Discards the events received so far.
     pub fn clear(&mut self) {
         self.all();
         self.seen.clear();

@@ -1,4 +1,4 @@
-//! A packet filter in a private network namespace.
+//! Lets a test filter packets with nftables, inside a private network namespace.
 
 use std::process::Command;
 
@@ -7,17 +7,17 @@ use tempfile::TempDir;
 
 use super::hosts::Hosts;
 
-/// The thread that creates it is in the namespace until it drops it, and so is everything that the thread starts.
+/// The creating thread stays in the namespace until it drops this value. Its new threads and processes inherit the namespace.
 #[derive(Debug)]
 pub struct Firewall {
     _namespace: Hosts,
     _folder: TempDir,
-    /// Another thread would change the machine's own firewall.
+    /// Makes the type `!Send`: on another thread, it could change the machine's real firewall.
     _same_thread: std::marker::PhantomData<*const ()>,
 }
 
 impl Firewall {
-    /// Needs root and `nft`.
+    /// Enters a new namespace. Requires root and `nft`.
     pub fn enter() -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let firewall = Self {

@@ -1,4 +1,5 @@
-//! Hosts for real processes: a network namespace each, routed through a private one, with their own names and small disks.
+//! Simulates hosts for real processes. Each has a network namespace behind a private router, its own `/etc/hosts`, and access
+//! to small disks.
 //!
 //! Every namespace belongs to a child that waits for its input to close, so nothing outlives the test.
 
@@ -92,7 +93,8 @@ pub enum Block {
 
 /// The hosts of one test, and the router between them.
 ///
-/// The thread that creates it is on the router until it drops it, and so are the threads that it starts. They reach every host.
+/// The creating thread and the threads that it starts run in the router's namespace, so they reach every host. Dropping this
+/// value restores the creating thread's namespace.
 #[derive(Debug)]
 pub struct Hosts {
     router: Namespaces,
@@ -161,7 +163,7 @@ impl Hosts {
         format!("10.0.{host}.2")
     }
 
-    /// Connects a host to the network, or cuts it off without a word to anybody.
+    /// Connects a host to the network, or disconnects it without closing its connections.
     pub fn set_plugged(&self, host: usize, is_plugged: bool) -> Result<()> {
         self.hosts[host].run(&match is_plugged {
             true => format!("ip link set eth0 up\nip route replace default via 10.0.{host}.1"),
@@ -182,7 +184,7 @@ impl Hosts {
             Block::Drop => "blackhole",
             Block::Reject => "prohibit",
             Block::DropNew => {
-                // New connections can then be told by their source port.
+                // This makes new connections recognizable by their source port.
                 self.hosts[from].run("echo 61000 65000 >/proc/sys/net/ipv4/ip_local_port_range")?;
                 "sport 61000-65000 blackhole"
             }
@@ -221,7 +223,7 @@ impl Hosts {
         self.router.run(&script)
     }
 
-    /// The arguments of `nsenter` that run a program on a host. It is one process all along.
+    /// The arguments of `nsenter` that run a program on a host. The program keeps the PID of `nsenter`.
     #[must_use]
     pub fn wrap(&self, host: usize, program: &Path, args: &[String]) -> Vec<String> {
         [
@@ -232,7 +234,7 @@ impl Hosts {
         .concat()
     }
 
-    /// Does something with a host's own loopback interface.
+    /// Runs `work` in a host's network namespace, where it can reach that host's loopback interface.
     pub fn on<T>(&self, host: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.hosts[host].enter()?;
         let result = work();

@@ -1,4 +1,4 @@
-//! One HTTP GET, for the admin RPC.
+//! A minimal HTTP client for GET requests to the admin API.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -17,7 +17,7 @@ pub fn get(port: u16, path: &str) -> Result<(u16, String)> {
     Ok((status, body))
 }
 
-/// Head and body of the answer.
+/// Returns the response's headers and body.
 pub fn get_whole(port: u16, path: &str) -> Result<(String, String)> {
     let timeout = Duration::from_secs(3);
     let mut stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), timeout)

@@ -1,11 +1,11 @@
-//! Durations that tests observe. A test fails at a generous deadline; `make bench-latency` fails at the budget.
+//! Checks measured durations. Tests fail only at a generous deadline, while `make bench-latency` enforces the budget itself.
 
 use std::fs::File;
 use std::io::Write as _;
 
 use anyhow::{Context, Result, ensure};
 
-/// Fails if a duration exceeds its budget by more than a busy machine explains: four times the budget, from 2 to 10 s.
+/// Fails if a duration exceeds its budget plus an allowance for busy machines: four times the budget, clamped to 2 to 10 s.
 pub fn check(what: &str, took_ms: f64, budget_ms: f64) -> Result<()> {
     let allowance_ms = (4.0 * budget_ms).clamp(2_000.0, 10_000.0);
     check_within(what, took_ms, budget_ms, budget_ms + allowance_ms)

@@ -1,4 +1,4 @@
-//! The client libraries of docs/COMPATIBILITY.md, and how their drivers are started.
+//! Lists the client libraries of docs/COMPATIBILITY.md, and locates the driver program that exercises each.
 //!
 //! `SENTINEL_TEST_CLIENTS=fred,predis` chooses some of them. `SENTINEL_TEST_DRIVERS="go-redis 5=/path/program,..."` runs
 //! drivers of other libraries or versions instead, or beside those that the first variable names.
@@ -10,16 +10,14 @@ use anyhow::{Context, Result};
 
 use super::client_runtime::{self, Runtime};
 
-/// Python packages, as pip writes them.
 const PYTHON: [&str; 2] = ["redis==8.1.0", "valkey==6.2.0"];
-/// Node packages, as npm writes them.
 const NODE: [&str; 3] = ["ioredis@6.0.0", "iovalkey@0.4.0", "redis@6.3.1"];
 
 /// redis-py 8 retries after `-UNBLOCKED`, which would hide it.
 const JOB_PYTHON: [&str; 3] = ["celery==5.5.3", "rq==2.6.0", "redis==5.2.1"];
 const JOB_NODE: [&str; 1] = ["bullmq@5.58.0"];
 
-/// What this process found out: several libraries share a runtime, and without a network each attempt takes its time.
+/// Cached, because several libraries share a runtime and each installation attempt is slow when offline.
 static PYTHON_HERE: OnceLock<Runtime> = OnceLock::new();
 static NODE_HERE: OnceLock<Runtime> = OnceLock::new();
 static RUST_HERE: OnceLock<Runtime> = OnceLock::new();
@@ -33,9 +31,9 @@ pub enum Language {
     Node,
     /// `integration/clients/rust`.
     Rust,
-    /// An interpreter of the system and how to see that it has the library.
+    /// A system interpreter, and the arguments that check for the library.
     System(&'static str, &'static [&'static str]),
-    /// Any: `driver` is the path of a program.
+    /// An external program, whose path is in `driver`.
     Given,
 }
 
@@ -44,41 +42,41 @@ pub enum Language {
 pub struct Library {
     /// As in docs/COMPATIBILITY.md.
     pub name: &'static str,
-    /// How to get it.
+    /// The runtime that provides it.
     pub language: Language,
     /// File in `integration/clients/`, or the program in `integration/clients/rust`.
     pub driver: &'static str,
-    /// What it cannot do, with any Sentinel.
+    /// Features that it lacks with any Sentinel implementation.
     pub lacks: &'static [Lack],
-    /// Rules that its user at the sentinels needs besides `DISCOVERY`.
+    /// ACL rules that it needs on the sentinels, in addition to `DISCOVERY`.
     pub needs: &'static str,
 }
 
-/// What the documentation of Redis recommends for the user of clients at sentinels.
+/// The ACL rules that the Redis documentation recommends for Sentinel clients.
 pub const DISCOVERY: &str = "-@all +auth +client|getname +client|id +client|setname +command +hello +ping +role \
                              +sentinel|get-master-addr-by-name +sentinel|master +sentinel|myid +sentinel|replicas \
                              +sentinel|sentinels";
 
 const SLAVES: &str = "+sentinel|slaves";
 const MASTERS_AND_SLAVES: &str = "+sentinel|masters +sentinel|slaves";
-/// For drivers of which nothing is known.
+/// Generous rules for external drivers, whose needs are unknown.
 const NEEDS: &str = "+sentinel|masters +sentinel|slaves +subscribe +psubscribe &*";
 
-/// What a library cannot do by itself.
+/// A feature that a library does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lack {
-    /// Password of a sentinel.
+    /// Authenticating to a sentinel.
     SentinelPassword,
-    /// User name at a data server.
+    /// Authenticating to a data server with a user name.
     User,
-    /// Reads from replicas while it talks to sentinels.
+    /// Reading from replicas in Sentinel mode.
     ReplicaReads,
 }
 
 const PREDIS: &[&str] = &["-r", "require 'Predis/Autoloader.php';"];
 const PHPREDIS: &[&str] = &["-r", "exit(class_exists('RedisSentinel') ? 0 : 1);"];
 
-/// All of them.
+/// All libraries that have a driver in this repository.
 #[rustfmt::skip]
 pub const LIBRARIES: [Library; 12] = [
     Library { name: "redis-py", language: Language::Python, driver: "redis_py.py", lacks: &[], needs: MASTERS_AND_SLAVES },
@@ -116,7 +114,7 @@ pub fn wanted() -> Result<Vec<Library>> {
 }
 
 impl Library {
-    /// Name of the package to load, for drivers of several.
+    /// The package to load, for drivers that support several.
     #[must_use]
     pub fn package(&self) -> &'static str {
         match self.name.split(' ').next() {
@@ -127,9 +125,9 @@ impl Library {
         }
     }
 
-    /// A driver from outside. Nothing is known of it, so less is asked of it: it need not read from replicas.
+    /// An external driver. Its features are unknown, so it is not required to read from replicas.
     fn given(name: &str, program: &str) -> Self {
-        // As long as the process, like the names of the table.
+        // Leak the strings to get the `'static` lifetime that the table uses.
         Self {
             name: String::leak(name.to_owned()),
             language: Language::Given,
@@ -139,7 +137,7 @@ impl Library {
         }
     }
 
-    /// Program and folder; an error if the library is not installed.
+    /// The driver's command and working directory. Fails if the library is unavailable.
     pub fn program(&self) -> Result<(Vec<PathBuf>, PathBuf)> {
         let runtime = match self.language {
             Language::Python => once(&PYTHON_HERE, || client_runtime::python(&PYTHON)),
@@ -159,7 +157,7 @@ impl Library {
     }
 }
 
-/// The arguments of `env` that run a program of `integration/clients/jobs`, up to its role.
+/// The arguments of `env` that run a program in `integration/clients/jobs`. The caller appends the role, such as `worker`.
 pub fn job_runtime(name: &str) -> Result<Vec<String>> {
     let (runtime, file) = match name {
         "bullmq" => (client_runtime::node_in("node-jobs", &JOB_NODE)?, "jobs/bullmq.js"),

@@ -1,4 +1,4 @@
-//! `SENTINEL RAFT MEMBERS`, read: the group as one node sees it, and why nothing acts where nothing does.
+//! Parses `SENTINEL RAFT MEMBERS`, which gives one node's view of the cluster and any reason why failover is disabled.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,28 +9,28 @@ use super::resp::{Client, Value};
 /// The whole reply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Members {
-    /// The group, in hex; `None` = the node is lone.
+    /// The cluster ID in hex, or `None` if the node has not joined.
     pub cluster_id: Option<String>,
-    /// Voters that may fail.
+    /// How many voters may fail.
     pub failures_tolerated: i64,
-    /// Why nothing acts at all; empty = see the names.
+    /// Why failover is disabled for all masters. If it is empty, see `names`.
     pub reason: String,
-    /// What the group watches.
+    /// The monitored masters, by name.
     pub names: BTreeMap<String, NameSeen>,
-    /// Members, then expected and lone ones.
+    /// The members, followed by sentinels that are expected or have not joined.
     pub members: Vec<MemberSeen>,
 }
 
-/// One name of a master.
+/// The status of one master.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NameSeen {
-    /// The group may act on it.
+    /// Failover is enabled.
     pub enabled: bool,
-    /// The group in favour of which this one does not act; empty = none.
+    /// The ID of another cluster to which this one defers, or empty.
     pub suspended_for: String,
-    /// Classic sentinels that were heard.
+    /// How many Redis Sentinel instances were heard from.
     pub redis_sentinel: i64,
-    /// Why nothing acts on it.
+    /// Why failover is disabled, or empty.
     pub reason: String,
 }
 
@@ -45,21 +45,21 @@ pub struct MemberSeen {
     pub role: String,
     /// The node that was asked.
     pub is_self: bool,
-    /// It is the raft_leader.
+    /// It is the Raft leader.
     pub leads: bool,
     /// It is connected.
     pub healthy: bool,
-    /// Names that it watches.
+    /// The masters that it monitors.
     pub monitors: BTreeSet<String>,
 }
 
 impl Members {
-    /// Asks over a connection.
+    /// Sends the command and parses the reply.
     pub fn ask(client: &mut Client) -> Result<Self> {
         Self::parse(&client.command(&["SENTINEL", "RAFT", "MEMBERS"])?).context("SENTINEL RAFT MEMBERS")
     }
 
-    /// Reads the reply of RESP2.
+    /// Parses a RESP2 reply.
     pub fn parse(reply: &Value) -> Result<Self> {
         let fields = Fields::of(reply)?;
         let cluster_id = fields.text("gid")?;
@@ -84,7 +84,7 @@ impl Members {
         })
     }
 
-    /// The group acts on `name`, as far as this node knows: it is settled, nothing is said against it, and somebody leads.
+    /// Checks that failover is enabled and not suspended for `name`, the cluster has a Raft leader, and this node is healthy.
     pub fn acts_on(&self, name: &str) -> Result<()> {
         ensure!(self.cluster_id.is_some(), "it is lone: {}", self.why(name));
         let seen = self
@@ -106,13 +106,13 @@ impl Members {
         Ok(())
     }
 
-    /// The node that was asked may order servers of `name` about now: it leads a group that acts.
+    /// Whether the queried node is the Raft leader of a cluster that can fail over `name`.
     #[must_use]
     pub fn commands(&self, name: &str) -> bool {
         self.acts_on(name).is_ok() && self.members.iter().any(|member| member.is_self && member.leads)
     }
 
-    /// Why nothing acts on `name`; empty where something does.
+    /// Why failover is disabled for `name`, or an empty string.
     #[must_use]
     pub fn why(&self, name: &str) -> String {
         let own = self.names.get(name).map_or("", |seen| seen.reason.as_str());
@@ -123,13 +123,13 @@ impl Members {
         }
     }
 
-    /// How many have a role.
+    /// The number of sentinels with this role.
     #[must_use]
     pub fn count(&self, role: &str) -> usize {
         self.members.iter().filter(|member| member.role == role).count()
     }
 
-    /// Ids and roles of voters and learners: what nobody from outside may change.
+    /// The IDs and roles of voters and learners, for checking that the membership has not changed.
     #[must_use]
     pub fn roll(&self) -> BTreeMap<String, String> {
         let members = self
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reply_is_read_and_says_who_acts() {
+    fn the_parsed_reply_shows_whether_failover_is_enabled() {
         let seen = Members::parse(&reply("yes", "")).unwrap();
         assert!(seen.acts_on("m").is_ok() && seen.commands("m"));
         assert!(seen.acts_on("n").is_err());

@@ -1,4 +1,5 @@
-//! Processes, ports, waiting and the small clients that tests are made of.
+//! The test harness starts real servers and sentinels, injects faults, and observes the results through small clients.
+//! Start with `scenario` and `Cluster`, or with `Deployment` for a custom layout.
 
 pub mod boot_role;
 pub mod browser;

@@ -1,4 +1,4 @@
-//! A private `/etc/hosts` and `/etc/resolv.conf` for the processes of a test.
+//! Gives the processes of a test a private `/etc/hosts` and `/etc/resolv.conf`, through a mount namespace.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -15,14 +15,14 @@ pub struct PrivateNames {
 }
 
 impl PrivateNames {
-    /// Writes both files; an error where the machine does not allow a mount namespace.
+    /// Writes both files. Fails if the machine does not allow mount namespaces.
     pub fn new(base: &Path) -> Result<Self> {
         let names = Self {
             hosts: base.join("hosts"),
             resolv: base.join("resolv.conf"),
         };
         names.set_hosts("")?;
-        // Nobody listens there: refused at once.
+        // No DNS server listens there, so lookups fail immediately.
         names.set_resolver("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")?;
         let (program, args) = names.wrap(Path::new("/bin/true"), &[])?;
         let done = Command::new(program).args(args).output().context("unshare")?;
@@ -33,7 +33,7 @@ impl PrivateNames {
 
     /// Replaces `/etc/hosts`; `localhost` stays.
     pub fn set_hosts(&self, text: &str) -> Result<()> {
-        // In place: the file itself is mounted, not its name.
+        // Write in place, because a bind mount refers to the inode.
         std::fs::write(&self.hosts, format!("127.0.0.1 localhost\n{text}")).context("hosts")
     }
 
@@ -42,7 +42,7 @@ impl PrivateNames {
         std::fs::write(&self.resolv, text).context("resolv.conf")
     }
 
-    /// The command that runs `program` with these files. It is one process all along.
+    /// The command that runs `program` with these files. It uses `exec`, so the PID stays the same.
     pub(crate) fn wrap(&self, program: &Path, args: &[String]) -> Result<(PathBuf, Vec<String>)> {
         let unshare = find_program("unshare").context("unshare is not installed")?;
         let script = "mount --bind \"$1\" /etc/hosts && mount --bind \"$2\" /etc/resolv.conf && shift 2 && exec \"$@\"";

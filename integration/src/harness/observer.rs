@@ -1,5 +1,5 @@
-//! A thread that asks all sentinels of a test, again and again, what must never be seen: two groups that act on one master,
-//! an epoch that falls, two addresses for one epoch.
+//! Polls all sentinels in the background for safety violations: two clusters that can fail over the same master, a config
+//! epoch that decreases, or two addresses for one config epoch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,10 +15,9 @@ use super::time::{ms_since, now, pause_ms};
 
 /// A node that does not answer within this time is frozen or dead.
 const ANSWER: Duration = Duration::from_millis(300);
-/// Between two rounds.
 const ROUND_MS: u64 = 100;
 
-/// The running thread.
+/// A handle to the polling thread.
 #[derive(Debug)]
 pub struct Observer {
     stop: Arc<AtomicBool>,
@@ -26,19 +25,19 @@ pub struct Observer {
     thread: Option<JoinHandle<Observed>>,
 }
 
-/// What it saw.
+/// The observer's results.
 #[derive(Debug, Default)]
 pub struct Observed {
-    /// Answers that said that a group acts.
+    /// The number of replies that reported failover as enabled.
     pub acting: u64,
-    /// What must not be.
+    /// Descriptions of the violations.
     pub wrong: Vec<String>,
-    /// Longest time in which no node led a group that acts, in milliseconds.
+    /// The longest time without a Raft leader that could fail over, in milliseconds.
     pub longest_gap_ms: f64,
 }
 
 impl Observer {
-    /// Asks the sentinels at these ports about `name`.
+    /// Starts polling the sentinels at these ports about the master `name`.
     #[must_use]
     pub fn start(ports: &[u16], name: &str) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -64,14 +63,14 @@ impl Observer {
         }
     }
 
-    /// The node at that place lost its disk: it is another one from now on.
+    /// Forgets the last config epoch of a node whose disk was wiped.
     pub fn forget(&self, node: usize) {
         if let Some(life) = self.lives.get(node) {
             life.fetch_add(1, Ordering::Relaxed);
         }
     }
 
-    /// Ends it; an error if it saw what must not be.
+    /// Stops polling. Fails if there was a violation.
     pub fn end(mut self) -> Result<Observed> {
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().ok_or_else(|| anyhow!("it has ended"))?;
@@ -138,7 +137,7 @@ impl Rounds {
         self.seen
     }
 
-    /// One look at every node: for each group that acts, the place of a node that leads it.
+    /// Polls every node once. Maps each cluster that has failover enabled to the index of its Raft leader.
     fn round(&mut self) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::new();
         for place in 0..self.nodes.len() {
@@ -153,7 +152,7 @@ impl Rounds {
             let Some((members, epoch, address)) = node.ask(&name) else {
                 continue;
             };
-            // While it was asked it may have been wiped.
+            // The node may have been wiped during the query.
             if node.life.load(Ordering::Relaxed) != life || members.acts_on(&name).is_err() {
                 continue;
             }
@@ -189,7 +188,7 @@ impl Rounds {
         }
     }
 
-    /// One round is no instant: both must say it twice.
+    /// A round is not atomic, so a conflict counts only if both leaders repeat their claims.
     fn look_again(&mut self, claims: &BTreeMap<String, usize>) {
         let name = self.name.clone();
         let mut still = Vec::new();

@@ -1,8 +1,7 @@
-//! Free ports that no other test takes meanwhile.
+//! Reserves free ports, so that concurrent tests never collide.
 //!
-//! A port is chosen below the range from which the kernel takes ports of outgoing connections, locked by a
-//! file that lives as long as the reservation (so that parallel tests, which are processes of their own,
-//! never collide), and nobody may listen there.
+//! Ports come from below the kernel's ephemeral range, and must have no listener. Each reservation holds a file lock, which
+//! also excludes tests in other processes.
 
 use std::fs::{File, OpenOptions};
 use std::io::ErrorKind;
@@ -17,11 +16,11 @@ use rustix::process::geteuid;
 
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
-/// A node without `admin-port` takes the port that lies so much higher: no other test has that one.
+/// The offset of a node's default admin port. Every other block of this size is left free for those ports.
 const TO_ADMIN: u16 = 1_000;
 const ATTEMPTS: usize = 4_000;
 
-/// A port of 127.0.0.1 that is ours until dropped, whether something listens there or not.
+/// A port on 127.0.0.1, reserved until this is dropped.
 #[derive(Debug)]
 pub struct Port {
     number: u16,
@@ -50,7 +49,7 @@ impl Port {
             if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
                 continue;
             }
-            // Not tried with a listener: a process that another thread is starting would hold a copy of it for a moment.
+            // Do not probe by binding: a process that another thread is spawning would briefly inherit the listener.
             if TcpStream::connect(("127.0.0.1", number))
                 .is_err_and(|e| e.kind() == ErrorKind::ConnectionRefused)
             {
@@ -67,7 +66,7 @@ impl Port {
     }
 }
 
-/// The first user who comes makes it; others, who may not write there, have one of their own, and only that look between them.
+/// The first user owns the shared directory. Others get their own, so only the listener check protects users from each other.
 fn lock_folder() -> Result<PathBuf> {
     let me = geteuid().as_raw();
     let shared = std::env::temp_dir().join("sentinel-test-ports");

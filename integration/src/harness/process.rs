@@ -1,4 +1,4 @@
-//! A child process with a directory and a log file of its own, killed when dropped.
+//! Wraps a child process: captures its output in a file, sends it signals, and kills it on drop.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -62,34 +62,34 @@ impl Process {
         kill_process(pid, signal).with_context(|| format!("cannot send {signal:?} to {}", self.name))
     }
 
-    /// SIGKILL, and waits until it is gone.
+    /// Sends SIGKILL and waits for the exit.
     pub fn kill9(&mut self) -> Result<()> {
         self.kill9_no_wait()?;
         self.wait_exit(Duration::from_secs(10)).map(drop)
     }
 
-    /// SIGKILL without waiting, to strike several processes in one instant.
+    /// Sends SIGKILL without waiting, so that several processes can be killed together.
     pub fn kill9_no_wait(&mut self) -> Result<()> {
         self.signal(Signal::KILL)
     }
 
-    /// SIGTERM, and waits for an orderly end.
+    /// Sends SIGTERM and waits for the exit.
     pub fn terminate(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         self.wait_exit(Duration::from_secs(20))
     }
 
-    /// SIGSTOP: the process hangs, its connections stay open.
+    /// Sends SIGSTOP. The process hangs, but its connections stay open.
     pub fn freeze(&mut self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub fn thaw(&mut self) -> Result<()> {
         self.signal(Signal::CONT)
     }
 
-    /// How it ended, if it has.
+    /// The exit status, or `None` while the process is alive.
     pub fn exit_status(&mut self) -> Option<ExitStatus> {
         if self.ended.is_none() {
             self.ended = self.child.try_wait().ok().flatten();
@@ -97,7 +97,7 @@ impl Process {
         self.ended
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub fn wait_exit(&mut self, deadline: Duration) -> Result<ExitStatus> {
         let start = now();
         loop {
@@ -115,7 +115,7 @@ impl Process {
         }
     }
 
-    /// Resident memory in bytes, from `/proc`; `None` where there is none.
+    /// Resident memory in bytes, or `None` if `/proc` does not report it.
     #[must_use]
     pub fn resident_bytes(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).ok()?;
@@ -156,7 +156,7 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
         .find(|path| path.is_file())
 }
 
-/// Last `count` lines of a file, for reports of failures.
+/// The last `count` lines of a file, for failure reports.
 #[must_use]
 pub fn tail(path: &Path, count: usize) -> String {
     let Ok(bytes) = std::fs::read(path) else {

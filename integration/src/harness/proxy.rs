@@ -1,4 +1,4 @@
-//! A running `sentinel-node proxy`.
+//! Runs `sentinel-node proxy` in a test, and reads its health checks and metrics.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::wait::wait_for;
 
 const PATIENCE: Duration = Duration::from_secs(45);
 
-/// It ends when this is dropped.
+/// A running proxy, killed on drop.
 #[derive(Debug)]
 pub struct Proxy {
     /// Its process.
@@ -32,7 +32,7 @@ impl Proxy {
         Self::start_program(&Program::ours()?, sentinels, options)
     }
 
-    /// The same with another `sentinel-node`.
+    /// Like `start`, with a different `sentinel-node` binary.
     pub fn start_program(program: &Path, sentinels: &[String], options: &str) -> Result<Self> {
         let (port, http, folder) = (Port::reserve()?, Port::reserve()?, tempfile::tempdir()?);
         let line = format!(
@@ -90,7 +90,7 @@ impl Proxy {
         )
     }
 
-    /// Waits for a sample, given without the prefix of its name.
+    /// Waits for a metric sample, given without the `sentinel_proxy_` prefix.
     pub fn await_metric(&self, sample: &str) -> Result<()> {
         self.await_page("/metrics", 200, &format!("\nsentinel_proxy_{sample}\n"))
     }
@@ -132,7 +132,7 @@ impl Proxy {
             .collect())
     }
 
-    /// Waits until it has a master, and follows the holds of this sentinel.
+    /// Waits until the proxy has a master, and at least `proxies` proxies poll this sentinel with `SENTINEL HOLD`.
     pub fn await_holds_of(&self, sentinel: &super::Daemon, proxies: usize) -> Result<()> {
         self.await_metric("ready 1")?;
         wait_for("the proxy polls for holds", PATIENCE, || {

@@ -1,4 +1,4 @@
-//! Real data servers.
+//! Configures and starts real `redis-server` processes for tests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,12 +18,12 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Ports to try for a server.
 const ATTEMPTS: usize = 3;
 
-/// Who may talk to the data servers.
+/// How the data servers authenticate clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// No password anywhere.
     Open,
-    /// The tutorial's: the default user has a password, and replication and sentinels use `master_user`.
+    /// As in the tutorial: the default user has a password, and replicas and sentinels use `master_user`.
     Acl,
 }
 
@@ -40,7 +40,6 @@ impl Access {
         }
     }
 
-    /// Lines of a server's file.
     fn config(self) -> &'static str {
         match self {
             Self::Open => "",
@@ -54,7 +53,7 @@ impl Access {
     }
 }
 
-/// The data server that the environment names.
+/// The path of `REDIS_SERVER`, which defaults to `redis-server`.
 pub fn program() -> Result<PathBuf> {
     let name = std::env::var("REDIS_SERVER").unwrap_or_else(|_| String::from("redis-server"));
     find_program(&name)
@@ -111,7 +110,7 @@ impl Daemon {
         .map(drop)
     }
 
-    /// Runs a shell command that ends up as the server.
+    /// Starts the server through a shell command, which must `exec` it.
     pub fn launch_through(&mut self, command: &str) -> Result<()> {
         self.launch_command(Path::new("/bin/sh"), &[String::from("-c"), command.to_owned()])
     }

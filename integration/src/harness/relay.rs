@@ -25,9 +25,9 @@ pub struct Link {
 /// What to do with the bytes that have arrived.
 #[derive(Debug, Clone, Copy)]
 pub enum Verdict {
-    /// Forwards so many of them. The rest is shown again with the next bytes.
+    /// Forward this many bytes. The filter sees the rest again with the next bytes.
     Forward(usize),
-    /// Asks again in a moment.
+    /// Forward nothing, and call the filter again shortly.
     Delay,
 }
 
@@ -56,7 +56,7 @@ impl Relay {
         Self::start_at(Port::reserve()?, target, filter)
     }
 
-    /// The same on a port that others already know.
+    /// Like `start`, on a port that is already reserved.
     pub fn start_at(
         port: Port,
         target: String,
@@ -87,13 +87,13 @@ impl Relay {
         Ok(relay)
     }
 
-    /// Where it listens.
+    /// The listening port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port.number()
     }
 
-    /// The same as `host:port`.
+    /// The listening address, as `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port())

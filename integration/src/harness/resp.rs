@@ -1,4 +1,4 @@
-//! A blocking RESP2 client over one TCP connection, as small as tests need.
+//! A minimal blocking RESP2 client for tests.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -96,7 +96,7 @@ impl fmt::Display for Value {
 /// User and password of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// ACL user; `None` = the password only.
+    /// The ACL user, or `None` to send only the password.
     pub user: Option<String>,
     /// Password.
     pub password: String,
@@ -113,12 +113,12 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to a port of 127.0.0.1; `timeout` holds for the connection and for every later read and write.
+    /// Connects to a port on 127.0.0.1. `timeout` applies to connecting and to every read and write.
     pub fn connect(port: u16, timeout: Duration) -> Result<Self> {
         Self::connect_to("127.0.0.1", port, timeout)
     }
 
-    /// The same for any literal IP.
+    /// Like `connect`, for any literal IP address.
     pub fn connect_to(ip: &str, port: u16, timeout: Duration) -> Result<Self> {
         let address = SocketAddr::new(ip.parse().with_context(|| format!("no IP: {ip}"))?, port);
         let stream = TcpStream::connect_timeout(&address, timeout)
@@ -209,13 +209,13 @@ impl Client {
         self.stream.try_clone().context("cannot clone the stream")
     }
 
-    /// Changes the deadline of reads; `None` = wait for ever.
+    /// Sets the read timeout. `None` waits indefinitely.
     pub fn set_read_timeout(&self, timeout: Option<Duration>) -> Result<()> {
         self.stream.set_read_timeout(timeout).context("read timeout")
     }
 }
 
-/// Asks a question that may be repeated, on a connection of its own. See [`retry_if_closed`].
+/// Runs a request that is safe to retry on a new connection. See [`retry_if_closed`].
 pub fn ask<T>(
     connect: impl Fn() -> Result<Client>,
     question: impl Fn(&mut Client) -> Result<T>,
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observer_logs_in_and_asks_again_when_it_is_disconnected() {
+    fn observe_reconnects_and_authenticates_after_a_disconnect() {
         let mut deployment = crate::harness::Deployment::new().unwrap();
         let index = deployment.server(crate::harness::redis::Access::Acl, "").unwrap();
         let server = &deployment.servers[index];
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_reply_is_an_error() {
+    fn a_truncated_reply_is_an_error() {
         let mut bytes: &[u8] = b"*2\r\n+OK\r\n";
         assert!(read_value(&mut bytes).is_err());
     }

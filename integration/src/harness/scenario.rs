@@ -1,4 +1,4 @@
-//! The frame of every test with processes: runs it, and on failure prints what is needed to look into it.
+//! Runs a test against a new cluster, and prints diagnostics if it fails.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -8,12 +8,12 @@ use anyhow::Result;
 use super::cluster::{Cluster, ClusterOptions};
 use super::process::find_program;
 
-/// Starts a cluster, runs `body` on it and ends it. On failure it prints the tails of all logs and one line that
-/// repeats the run.
+/// Starts a cluster, runs `body` once it is ready, and stops it. On failure, prints the tails of all logs and a command that
+/// reproduces the run.
 ///
 /// # Panics
 ///
-/// When the body fails: that is how a test ends.
+/// Panics if the cluster does not start or `body` fails.
 pub fn scenario(name: &str, options: ClusterOptions, body: impl FnOnce(&mut Cluster) -> Result<()>) {
     let mut cluster = match Cluster::start(options) {
         Ok(cluster) => cluster,

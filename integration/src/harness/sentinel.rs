@@ -1,4 +1,4 @@
-//! Sentinel processes: ours, or the system's `redis-sentinel` with the same settings.
+//! Configures and queries sentinel processes: either `sentinel-node`, or the system's `redis-sentinel` with the same settings.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use super::process::find_program;
 use super::redis::Access;
 use super::resp::{Client, Credentials, Value};
 
-/// Name of the group that tests monitor.
+/// The name of the master that tests monitor.
 pub const GROUP: &str = "redis-master-node";
 
 /// Which program is tested.
@@ -26,7 +26,7 @@ pub enum Program {
 }
 
 impl Program {
-    /// The one that the environment names, else the `sentinel-node` built beside this binary.
+    /// The program in `SENTINEL_PROGRAM`, or else the `sentinel-node` built alongside this binary.
     pub fn from_environment() -> Result<Self> {
         match std::env::var("SENTINEL_PROGRAM") {
             Ok(name) if name == "stock" => Ok(Self::Stock),
@@ -54,7 +54,7 @@ impl Program {
         Ok(Self::Ours(found))
     }
 
-    /// Whether this is our node.
+    /// Whether this is `sentinel-node`.
     #[must_use]
     pub fn is_ours(&self) -> bool {
         matches!(self, Self::Ours(_))
@@ -77,7 +77,7 @@ impl Program {
     }
 }
 
-/// What a sentinel's file says about the group.
+/// The settings to write to `sentinel.conf`.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// Sentinels that must agree for ODOWN.
@@ -86,11 +86,11 @@ pub struct Settings {
     pub down_after_ms: u64,
     /// `failover-timeout`.
     pub failover_timeout_ms: u64,
-    /// Our `crash-down-after-milliseconds`; 0 = off (not written).
+    /// `crash-down-after-milliseconds`, for `sentinel-node` only. Omitted if 0.
     pub crash_down_after_ms: u64,
-    /// `requirepass` of the sentinels, also used between them; `None` = no password.
+    /// The sentinels' `requirepass`, if any. They also use it with each other.
     pub password: Option<String>,
-    /// Further lines, as they are.
+    /// Extra lines, written verbatim.
     pub extra: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ impl Daemon {
         Ok(node)
     }
 
-    /// Starts our node on this text, as `sentinel.conf` in `folder`.
+    /// Writes `text` to `sentinel.conf` in `folder`, and starts `sentinel-node` with it.
     pub fn on_text(folder: &Path, text: &str, port: u16) -> Result<Self> {
         let file = folder.join("sentinel.conf");
         std::fs::write(&file, text)?;
@@ -192,7 +192,7 @@ impl Daemon {
         self.write(&text)
     }
 
-    /// The next start runs `program` on the present file, with the lines that only our node knows after it.
+    /// Sets `program` for the next start, and appends the peer and admin port directives to the existing file.
     pub fn take_over(&mut self, program: &Program, peers: &[u16]) -> Result<()> {
         ensure!(!self.is_running(), "node {} is running", self.index);
         let path = self.file();
@@ -205,7 +205,7 @@ impl Daemon {
         self.set_program(&program.path()?, &[])
     }
 
-    /// Place in the cluster, from 0.
+    /// The zero-based index in the cluster.
     #[must_use]
     pub fn index(&self) -> usize {
         self.index
@@ -272,7 +272,7 @@ impl Daemon {
         Members::ask(&mut self.client()?)
     }
 
-    /// Its group acts on `name`, as far as it knows.
+    /// Checks that this node's cluster can fail over `name`.
     pub fn acts_on(&self, name: &str) -> Result<()> {
         self.members()?
             .acts_on(name)
@@ -288,7 +288,7 @@ impl Daemon {
             .with_context(|| format!("no {name} in INFO sentinel: {info:?}"))
     }
 
-    /// One field of that line.
+    /// One field of the `INFO sentinel` line for `name`.
     pub fn info_field(&self, name: &str, field: &str) -> Result<String> {
         let line = self.info_line_of(name)?;
         let start = format!("{field}=");
@@ -298,7 +298,7 @@ impl Daemon {
             .with_context(|| format!("no {field} in {line}"))
     }
 
-    /// That line says all of this.
+    /// Checks that the `INFO sentinel` line for `name` has all the comma-separated fields in `wanted`.
     pub fn info_says(&self, name: &str, wanted: &str) -> Result<()> {
         let line = self.info_line_of(name)?;
         let has = |part: &str| line.split(',').any(|found| found == part);
@@ -315,7 +315,7 @@ impl Daemon {
         self.command(&["SENTINEL", "MASTER", name])?.pairs()
     }
 
-    /// One number of it.
+    /// A numeric field of `SENTINEL MASTER`.
     pub fn master_number(&self, name: &str, field: &str) -> Result<u64> {
         let master = self.master_of(name)?;
         let value = master.get(field).with_context(|| format!("no {field}"))?;
@@ -335,7 +335,7 @@ impl Daemon {
         reply.array()?.iter().map(Value::pairs).collect()
     }
 
-    /// Addresses (`ip:port`) of these, in order.
+    /// The sorted `ip:port` addresses from `instances`.
     pub fn addresses(&self, what: &str, name: &str) -> Result<Vec<String>> {
         let field =
             |instance: &BTreeMap<String, String>, key: &str| instance.get(key).cloned().unwrap_or_default();
@@ -362,7 +362,7 @@ pub fn master_port(client: &mut Client) -> Result<u16> {
     port.parse().with_context(|| format!("bad port {port:?}"))
 }
 
-/// `PID:X DD Mon YYYY HH:MM:SS.mmm L message` without everything before the message.
+/// Extracts the message from `PID:X DD Mon YYYY HH:MM:SS.mmm L message`.
 fn message_of(line: &str) -> Option<&str> {
     let mut rest = line;
     for _ in 0..6 {

@@ -1,4 +1,4 @@
-//! The one place of this crate that reads a clock or sleeps.
+//! Wraps reading the clock and sleeping, which Clippy disallows elsewhere in this crate.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ pub fn now() -> Instant {
     Instant::now()
 }
 
-/// Lets time pass: the gap between two polls, two writes, or two signals of a fault that is defined by its length.
+/// Sleeps. Use it only between polls or writes, or for a fault of a fixed duration.
 #[expect(
     clippy::disallowed_methods,
     reason = "pollers pause, and faults such as SIGSTOP have a length"

@@ -1,4 +1,4 @@
-//! Waiting for conditions, never for time.
+//! Polling helpers that let tests wait for a condition instead of sleeping for a fixed time.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use anyhow::{Result, bail};
 
 use super::time::{now, pause};
 
-/// Gap between two looks at a condition.
+/// The default polling interval.
 const GAP: Duration = Duration::from_millis(25);
 
-/// Polls until `look` gives a value. After `deadline` an error says what did not happen, and what was seen last.
+/// Polls until `look` succeeds. After `deadline`, fails with `what` and the last error.
 pub fn wait_for<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
     wait_for_every(GAP, what, deadline, look)
 }
 
-/// [`wait_for`] with another gap between looks.
+/// [`wait_for`] with a custom polling interval.
 pub fn wait_for_every<T>(
     gap: Duration,
     what: &str,
@@ -34,7 +34,7 @@ pub fn wait_for_every<T>(
     }
 }
 
-/// Holds for the whole of `length`, looked at again and again.
+/// Checks that `look` succeeds on every poll for the duration `length`.
 pub fn holds_for(what: &str, length: Duration, mut look: impl FnMut() -> Result<()>) -> Result<()> {
     let start = now();
     while now().saturating_duration_since(start) < length {

@@ -1,4 +1,4 @@
-//! Threads that look at a process without a pause and note when something changed.
+//! Polls servers and sentinels rapidly on background threads, to time changes such as a promotion or a new master address.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,7 @@ use super::resp::{Client, Credentials};
 use super::sentinel::master_port;
 use super::time::{now, pause_ms};
 
-/// A thread that ends with a value, or when told.
+/// A thread that polls until it has a result or is stopped.
 #[derive(Debug)]
 pub struct Watch<T> {
     stop: Arc<AtomicBool>,
@@ -29,7 +29,7 @@ impl<T: Send + 'static> Watch<T> {
         }
     }
 
-    /// Its value, once it has one; an error after `deadline`.
+    /// Waits for the result, and fails after `deadline`.
     pub fn wait(mut self, what: &str, deadline: Duration) -> Result<T> {
         let start = now();
         while !self.finished() && now().saturating_duration_since(start) < deadline {
@@ -45,7 +45,7 @@ impl<T: Send + 'static> Watch<T> {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Ends it now; its value, if it has one.
+    /// Stops the thread and returns its result, if any.
     pub fn end(mut self) -> Option<T> {
         self.take()
     }
@@ -65,14 +65,14 @@ impl<T> Drop for Watch<T> {
     }
 }
 
-/// How a returned master was treated.
+/// The timeline of a returning master's demotion.
 #[derive(Debug, Clone, Copy)]
 pub struct Demotion {
-    /// First answer that the server gave us.
+    /// When the server first replied.
     pub first_answer: Instant,
     /// First time a sentinel's connection was seen on it.
     pub first_contact: Instant,
-    /// First time it called itself a replica.
+    /// When it first reported the replica role.
     pub role_slave: Instant,
 }
 
@@ -124,14 +124,14 @@ fn role_and_contact(client: &mut Client) -> Result<(String, bool)> {
     Ok((role, clients.contains("name=sentinel-")))
 }
 
-/// Looks for an instant in which two of these servers are masters. Has a value only if there was one.
+/// Produces a result only if two of these servers are masters at the same time.
 #[must_use]
 pub fn two_masters(ports: Vec<u16>) -> Watch<String> {
     Watch::start(move |stop| {
         while !stop.load(Ordering::Relaxed) {
             let masters: Vec<u16> = ports.iter().copied().filter(|port| is_master(*port)).collect();
             if let [first, second, ..] = masters[..] {
-                // The first one was a master before the second one was asked, and is one yet.
+                // If the first is a master both before and after the second was queried, their roles overlapped.
                 if is_master(first) {
                     return Some(format!("{first} and {second} are masters at once"));
                 }
@@ -147,8 +147,8 @@ fn is_master(port: u16) -> bool {
     role.is_ok_and(|role| role == "master")
 }
 
-/// Asks a server as sentinels do, but every 10 ms, until it is ended: the longest time without an answer. Tells how slow
-/// the machine was, whatever the sentinels thought.
+/// Pings a server every 10 ms until stopped, and returns the longest time without a reply. This measures machine stalls
+/// independently of the sentinels.
 #[must_use]
 pub fn longest_silence(port: u16, credentials: Option<Credentials>) -> Watch<Duration> {
     Watch::start(move |stop| {
@@ -173,7 +173,7 @@ pub fn longest_silence(port: u16, credentials: Option<Credentials>) -> Watch<Dur
     })
 }
 
-/// Notes when one of `ports` first calls itself a master: the instant and the port.
+/// Records the time and port when one of `ports` first reports the master role.
 #[must_use]
 pub fn promotion(ports: Vec<u16>, credentials: Option<Credentials>) -> Watch<(Instant, u16)> {
     Watch::start(move |stop| {
@@ -199,7 +199,7 @@ pub fn promotion(ports: Vec<u16>, credentials: Option<Credentials>) -> Watch<(In
     })
 }
 
-/// Notes when the sentinel at `sentinel` first answers another master than `old`: the instant and the port.
+/// Records the time and port when the sentinel first reports a master other than `old`.
 #[must_use]
 pub fn new_address(sentinel: u16, old: u16) -> Watch<(Instant, u16)> {
     Watch::start(move |stop| {
@@ -221,8 +221,7 @@ pub fn new_address(sentinel: u16, old: u16) -> Watch<(Instant, u16)> {
     })
 }
 
-/// Notes when a client that asks the sentinels in turn for the master has its first write accepted by another one
-/// than `old`.
+/// Records when a master other than `old` first accepts a write from a client that queries the sentinels in turn.
 #[must_use]
 pub fn first_write(sentinels: Vec<u16>, old: u16, credentials: Option<Credentials>) -> Watch<Instant> {
     Watch::start(move |stop| {

@@ -15,7 +15,7 @@ use super::time::{now, pause};
 /// Key of the set that holds the numbers.
 const KEY: &str = "acknowledged";
 
-/// No two writers use the same number: one that is in the set from an earlier round would be no write, and could not be missed.
+/// Shared by all writers, because a number that an earlier round left in the set would hide a lost write.
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
 /// One acknowledged write.
@@ -36,7 +36,7 @@ pub struct Written {
     pub acknowledged: Vec<Write>,
     /// Requests that failed or were refused.
     pub errors: u64,
-    /// How many of the first writes were given up.
+    /// How many of the earliest writes are exempt from the loss check.
     written_off: usize,
     /// When the writer started and stopped.
     span: Vec<Instant>,
@@ -66,7 +66,7 @@ impl Written {
             .collect())
     }
 
-    /// The sum of all times without an acknowledgement that are longer than `least`, from start to stop.
+    /// The total of all gaps without an acknowledgement that exceed `least`, from start to stop.
     #[must_use]
     pub fn outage(&self, least: Duration) -> Duration {
         let mut times: Vec<Instant> = self
@@ -83,13 +83,13 @@ impl Written {
             .sum()
     }
 
-    /// Longest time between two acknowledgements that follow each other.
+    /// The longest time between consecutive acknowledgements.
     #[must_use]
     pub fn longest_gap(&self) -> Duration {
         self.gaps().map(|(_, gap)| gap).max().unwrap_or_default()
     }
 
-    /// The same for each of the times between two of these moments.
+    /// The longest gap that begins in each interval between consecutive `moments`.
     #[must_use]
     pub fn longest_gaps(&self, moments: &[Instant]) -> Vec<Duration> {
         let between = |pair: &[Instant]| {
@@ -100,7 +100,7 @@ impl Written {
         moments.windows(2).map(between).collect()
     }
 
-    /// When each began, and how long it was.
+    /// The start and length of each gap between acknowledgements.
     fn gaps(&self) -> impl Iterator<Item = (Instant, Duration)> {
         self.acknowledged.windows(2).filter_map(|pair| match pair {
             [first, second] => Some((first.at, second.at.saturating_duration_since(first.at))),
@@ -191,12 +191,12 @@ impl Writer {
         })
     }
 
-    /// Ends it and hands over what it saw.
+    /// Stops the writer and returns its results.
     pub fn stop(mut self) -> Result<Written> {
         self.finish()
     }
 
-    /// The same in place.
+    /// Like `stop`, without consuming the writer.
     pub fn finish(&mut self) -> Result<Written> {
         self.shared.0.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("the writer is not running")?;
@@ -204,7 +204,7 @@ impl Writer {
         Ok(self.written())
     }
 
-    /// The operator is discarding all data on purpose, so the writes so far do not count as lost.
+    /// Exempts all writes so far from the loss check, for scenarios that discard data on purpose.
     pub fn write_off(&self) {
         self.shared
             .1
