@@ -1,7 +1,8 @@
-//! How long a failover waits for servers and for the other sentinels.
+//! Defines how long a failover waits for servers, proxies and the other sentinels.
 //!
-//! A deadline is for something broken, and follows from `down-after-milliseconds`. The short waits elsewhere in this crate only
-//! choose between outcomes that both work, and are lengthened by the measured [`crate::observe::infrastructure::Infrastructure::slack_ms`].
+//! A deadline detects something broken, and is derived from `down-after-milliseconds`. The short waits elsewhere in this crate
+//! only choose between outcomes that both work, and are lengthened by the measured
+//! [`crate::observe::infrastructure::Infrastructure::slack_ms`].
 
 /// Covers a stall of 3 s, as in a fork, followed by a new TLS connection over a round trip of 300 ms.
 pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;
@@ -9,7 +10,7 @@ pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;
 /// A server that has been silent for longer than this is not relied on to be serving.
 pub const ANSWERING_MS: u64 = 1_000;
 
-/// A new connection and its first command: TCP, TLS 1.2, `AUTH`, `CLIENT SETNAME` and the command.
+/// Round trips for a new connection and its first command: TCP, TLS 1.2, `AUTH`, `CLIENT SETNAME` and the command.
 pub(crate) const ROUND_TRIPS_TO_ASK: u64 = 6;
 
 /// A server that has been silent for less than this is slow, and a planned failover waits for it.
@@ -37,7 +38,7 @@ pub(crate) fn drain_ms(round_trip_ms: u64) -> u64 {
         .min(LONGEST_DRAIN_MS)
 }
 
-/// Less than [`HOLD_LEASE_MS`], because a proxy does not poll while it drains.
+/// The longest wait for the proxies to drain. Less than [`HOLD_LEASE_MS`], because a proxy does not poll while it drains.
 pub const LONGEST_DRAIN_MS: u64 = 2_500;
 
 /// A sentinel answers a proxy's `SENTINEL HOLD` after this at the latest.
@@ -46,7 +47,7 @@ pub const HOLD_POLL_MS: u64 = 1_000;
 /// A proxy ends a hold that has not been repeated for this long, and a sentinel no longer waits for a proxy that has not asked.
 pub const HOLD_LEASE_MS: u64 = 3_000;
 
-/// Covers a planned failover at 500 ms per `fsync`.
+/// The longest time that a proxy holds its clients. Covers a planned failover at 500 ms per `fsync`.
 pub const LONGEST_HOLD_MS: u64 = 10_000;
 
 /// How long a proxy's clients get to finish their commands on a replica that it no longer uses. `drain` waits for [`HOLD_LEASE_MS`].

@@ -1,4 +1,4 @@
-//! What the tests of several cores start from.
+//! Provides the states and snapshots that this crate's unit tests share.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,17 +13,15 @@ use crate::model::history::Lineage;
 use crate::model::instance::ServerSnapshot;
 use crate::time::MonoTime;
 
-/// The group of [`three_nodes`].
+/// The name of the master in [`three_nodes`].
 pub(crate) fn name() -> MasterName {
     MasterName::new("m").unwrap()
 }
 
-/// A port of this machine.
 pub(crate) fn at(port: u16) -> HostPort {
     HostPort::new("127.0.0.1", port)
 }
 
-/// `odown_quorum` 2, down-after 1 s, failover-timeout 10 s.
 pub(crate) fn options() -> GroupOptions {
     let mut options = GroupOptions::with_quorum(2);
     options.down_after_ms = 1_000;
@@ -31,8 +29,8 @@ pub(crate) fn options() -> GroupOptions {
     options
 }
 
-/// Sentinels 1 to 3 at ports from 26379, settled, and a group with its master at 6379 and replicas at 6380 and 6381. Five commands
-/// are applied.
+/// Sentinels 1 to 3 at ports from 26379, with failover enabled, and a group with its master at 6379 and replicas at 6380 and
+/// 6381. The last applied log index is 5.
 pub(crate) fn three_nodes(options: GroupOptions) -> State {
     let members = (1..=3u8).map(|node| Command::SetMember {
         node: NodeId(u64::from(node)),
@@ -59,7 +57,7 @@ pub(crate) fn three_nodes(options: GroupOptions) -> State {
     state
 }
 
-/// A group of sentinels that may act.
+/// A cluster in which failover is enabled for the master.
 pub(crate) fn enabled() -> Arc<Membership> {
     Arc::new(Membership {
         cluster_id: 1,
@@ -68,7 +66,7 @@ pub(crate) fn enabled() -> Arc<Membership> {
     })
 }
 
-/// Of the members, only these watch the group's name.
+/// Makes `nodes` the only members that monitor the master.
 pub(crate) fn monitored_by(state: &mut State, nodes: &[u64]) {
     for (node, member) in &mut state.members {
         member.monitors_all = false;
@@ -80,7 +78,7 @@ pub(crate) fn monitored_by(state: &mut State, nodes: &[u64]) {
     }
 }
 
-/// Every combination of what decides whether a name may be acted on.
+/// Every combination of the flags that decide whether failover is enabled for the master.
 pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
     (0..16u8).map(|bits| {
         let has = |bit: u8| bits & (1 << bit) != 0;
@@ -99,7 +97,7 @@ pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
     })
 }
 
-/// A line with these ids, without forks.
+/// A replication history with these IDs and no forks.
 pub(crate) fn lineage(ids: &[&str]) -> Arc<Lineage> {
     let mut lineage = Lineage::default();
     for id in ids {
@@ -111,7 +109,7 @@ pub(crate) fn lineage(ids: &[&str]) -> Arc<Lineage> {
     Arc::new(lineage)
 }
 
-/// What a process shows: an INFO of lines, with `role`, `master_replid` and the rest as given.
+/// A snapshot parsed from these `INFO` lines. The pseudo-field `keys:N` fills the keyspace section.
 pub(crate) fn snapshot(lines: &str, follows: Option<HostPort>) -> ServerSnapshot {
     let text = format!(
         "loading:0\nmaster_replid2:0000\nsecond_repl_offset:-1\nrepl_backlog_active:1\n{lines}\n# Keyspace\n"

@@ -1,10 +1,10 @@
-//! Every decision of Sentinel on Raft, as pure functions and clock-free state machines.
+//! This crate makes every decision of Sentinel on Raft, in pure functions and state machines.
 //!
 //! ```text
-//! observe (monitor) -> decide (this crate) -> commit (raft-store) -> reconcile (this crate's effects)
+//! observe (probe servers) -> decide (propose entries) -> commit (apply the Raft log) -> reconcile (send commands to Redis)
 //! ```
 //!
-//! No clock, no IO, no async, no randomness: time and every choice come in as arguments.
+//! It uses no clock, IO, async or randomness. The caller passes in the time and the inputs, and runs the returned effects.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]

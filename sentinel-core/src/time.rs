@@ -1,4 +1,4 @@
-//! Monotonic time of one process.
+//! Represents monotonic time as a plain value, so that the caller controls the clock.
 
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +22,7 @@ impl MonoTime {
     }
 }
 
-/// One of `slots`, always the same for a name: what is done for many groups is not done for all at one moment.
+/// Hashes a master's name to one of `slots`, to spread the periodic work for many groups over time.
 pub(crate) fn spread(name: &sentinel_proto::MasterName, slots: u64) -> u64 {
     let mix = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(u64::from(byte));
     name.as_str().bytes().fold(7, mix).checked_rem(slots).unwrap_or(0)

@@ -1,9 +1,8 @@
-//! Taking over an applied state: a later one of the same group of sentinels, or that of another group.
+//! Updates the engine with a newly applied state, which is either a later state of the same cluster or that of another cluster.
 //!
-//! With another group the members, their identities and the incarnations of the masters are others; the servers are the same,
-//! and so is what the monitors see of them. So facts stay, and so do operations on their way: there is never more than one for an
-//! instance, and the guard of a former one does not hold any more. What sentinels said to each other goes, and what this node did
-//! for a plan is over.
+//! Another cluster has different members, node IDs and group incarnations, but the same Redis servers. So the monitors' facts are
+//! kept. Operations in flight are kept too: a server never has more than one, and its guard no longer holds. The sentinels'
+//! opinions are dropped, and this node stops working on any failover.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +16,7 @@ use crate::observe::repair_delay::Presence;
 use crate::time::MonoTime;
 
 impl super::Engine {
-    /// This node is another one to Raft from now on. The state of its new group follows.
+    /// Changes this node's Raft ID. The state of its new cluster arrives next.
     pub(super) fn identify(&mut self, me: NodeId) {
         if me == self.core.me {
             return;
@@ -35,10 +34,10 @@ impl super::Engine {
         }
     }
 
-    /// Takes over a state; returns the groups that differ from before (unchanged ones are shared).
+    /// Replaces the applied state, and returns the groups that changed. Unchanged groups are shared between the states.
     pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
         let other_cluster_id = state.membership.cluster_id != self.core.state.membership.cluster_id;
-        // Who counts, who watches, and what may be done, is asked for each group again.
+        // A membership change can alter which sentinels monitor a group, and whether its failover is enabled.
         let concerned = concerned(&state, &self.core.state).filter(|_| !other_cluster_id);
         let touched = state
             .groups_changed_since(&self.core.state)
@@ -67,7 +66,7 @@ impl super::Engine {
                 _ if observations.config_epoch != group.config_epoch => failover_leader.forget_repairs(None),
                 _ => {}
             }
-            // The listing may be older than a replica's removal, and would bring it back. The master's monitor lists anew.
+            // The listing may predate a replica's removal, and would add it again. The master's monitor will send a new one.
             if let Some((before, (_, listing))) = before
                 .zip(observations.listed.as_mut())
                 .filter(|_| !other_cluster_id)
@@ -83,7 +82,7 @@ impl super::Engine {
                 self.core.refresh.forget_hashes();
             }
         }
-        // All that the state has are here now: whoever is too many is gone from it.
+        // Every group of the state has an entry by now, so any surplus entries are removed groups.
         if self.core.groups.len() > state.groups.len() {
             self.core.groups.retain(|name, _| state.groups.contains_key(name));
             self.core.refresh.forget_hashes();
@@ -107,7 +106,7 @@ impl super::Engine {
         touched
     }
 
-    /// The groups whose proposals waited for a state of this index.
+    /// Releases the proposals that were waiting for `index` to be applied here, and returns their groups.
     fn see_applied(&mut self, index: u64) -> Vec<MasterName> {
         let later = self.core.awaited.split_off(&index.saturating_add(1));
         let names = std::mem::replace(&mut self.core.awaited, later).into_values();

@@ -1,17 +1,17 @@
-//! Everything that this node knows of the watched groups, and does about them: one owner, one copy of the facts.
+//! The engine owns this node's only copy of the facts about all monitored groups, and runs the decide and reconcile stages on them.
 //!
 //! ```text
-//! monitors, peers, log, answers --GroupsInput-->   Engine   --GroupsEffect--> peers, log, Redis, clients
+//! monitors, peers, log, replies --GroupsInput-->   Engine   --GroupsEffect--> peers, log, Redis, clients
 //!                                                  |
 //!                                for each group that the input names, or that is due:
-//!                                  judge    crate::decide::quorum     opinion, ODOWN, what is to be in the log
-//!                                  execute  crate::reconcile   open plan, repairs
+//!                                  decide::quorum   opinion, ODOWN, proposals for the log
+//!                                  reconcile        the open failover, repairs
 //! ```
 //!
-//! * A step looks at the groups that its input names and at those that are due; what repeats itself is stored, and its group is
-//!   looked at when its turn comes. So an event costs the same with one group and with a thousand.
-//! * In TILT nothing is judged anew and nothing is executed.
-//! * Each group has two proposals on their way at most: what is recorded never holds up a failover.
+//! * A step evaluates only the groups that its input names and those that are due. An input that changes nothing is stored for the
+//!   group's next scheduled evaluation. So an event costs the same with one group as with a thousand.
+//! * In TILT, no verdict changes and no command is sent.
+//! * Each of the two stages may have one proposal in flight per group, so bookkeeping never delays a failover in progress.
 //!
 //! References: sentinel.c `sentinelHandleRedisInstance`, which walks all instances ten times a second.
 
@@ -43,10 +43,10 @@ use crate::operators::Explanation;
 use crate::reconcile::Reconciler;
 use crate::time::MonoTime;
 
-/// With fewer masters a start takes a few seconds anyway.
+/// Probes are throttled during startup above this many masters. With fewer, startup takes only a few seconds anyway.
 const MANY: usize = 400;
 
-/// The groups' state, and the executor that acts on it.
+/// The groups' state, and the reconciler that acts on it.
 #[derive(Debug)]
 pub struct Engine {
     pub(crate) core: GroupsCore,
@@ -94,20 +94,20 @@ impl Engine {
         self.core.explain(name, now, wall)
     }
 
-    /// Soft state by group.
+    /// The observations of each group.
     #[must_use]
     pub fn groups(&self) -> &BTreeMap<MasterName, Box<GroupObservations>> {
         &self.core.groups
     }
 
-    /// How this node is, for its monitors. `is_overloaded`: see [`crate::observe::overload`].
+    /// The node-wide conditions that the monitors adapt to. For `is_overloaded`, see [`crate::observe::overload`].
     #[must_use]
     pub fn conditions(&self, periods: Periods, is_overloaded: bool) -> Conditions {
         let (all, enabled) = (
             self.core.state.groups.len(),
             self.core.state.membership.enabled.len(),
         );
-        // Of hundreds of masters more than a tenth wait to be settled: the group needs the CPU to get there.
+        // While over a tenth of the masters wait for failover to be enabled, the cluster needs the CPU for that.
         let is_starting = all > MANY && all.saturating_sub(enabled) > all / 10;
         Conditions {
             periods,
@@ -316,12 +316,12 @@ impl Engine {
             || !self.reconciler.is_at_rest(&name)
         {
             true => Touched::One(name),
-            // Nothing new of a group for which nothing is done: its turn comes.
+            // The group is idle and unchanged, so it can wait for its scheduled evaluation.
             false => Touched::None,
         }
     }
 
-    /// Returns the name of the group if the progress is a reason to look at it.
+    /// Returns the group's name if it must be evaluated now.
     fn take_progress(
         &mut self,
         name: MasterName,
@@ -364,12 +364,12 @@ impl Engine {
                     .follow(group, observations.instances.get(&group.address), (now, wall));
             }
         }
-        // What sentinels said about a former master is gone.
+        // Readers must see that the opinions about a former master were dropped.
         effects.extend(touched.iter().cloned().map(GroupsEffect::Changed));
         Touched::Some(touched.into_iter().collect())
     }
 
-    /// Answers to proposals that were made under another raft_leader may never come.
+    /// Also clears the pending proposals, because those made under another Raft leader may never be answered.
     fn take_role(&mut self, raft_leader: Option<NodeId>, has_majority: bool) -> Touched {
         (self.core.raft_leader, self.core.has_majority) = (raft_leader, has_majority);
         for observations in self.core.groups.values_mut() {
@@ -393,7 +393,7 @@ impl Engine {
             && answer.is_none()
             && !others.any(|(_, observations)| observations.proposing.busy(now).is_some())
         {
-            // No epoch is on its way any more: the next proposal need not leave a gap.
+            // No proposed epoch is in flight any more, so the next proposal need not leave a gap.
             self.core.proposed_epoch = self.core.state.current_epoch;
         }
         if let Some(observations) = self.core.groups.get_mut(name) {
@@ -408,7 +408,7 @@ impl Engine {
         }
     }
 
-    /// Judges a group, does what is to be done for it, and notes when to do so again.
+    /// Runs both stages for a group, and schedules its next evaluation.
     fn evaluate(
         &mut self,
         name: &MasterName,
@@ -443,7 +443,7 @@ impl GroupObservations {
         self.instances.remove(instance);
     }
 
-    /// Takes in what a monitor tells. Returns whether it is news.
+    /// Stores a monitor's facts. Returns whether they changed significantly.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
         let before = self.instances.insert(Arc::clone(&facts));
         let repeats = before.is_some_and(|before| facts.repeats(&before));
@@ -454,7 +454,7 @@ impl GroupObservations {
     }
 }
 
-/// The groups to be looked at.
+/// The groups to evaluate after an input.
 enum Touched {
     None,
     One(MasterName),

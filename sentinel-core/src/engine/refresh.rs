@@ -1,10 +1,11 @@
-//! Keeping opinions from expiring. What changes is sent at once; of the rest a sentinel says a [`Digest`] each second.
+//! Keeps this node's opinions about masters from expiring at its peers. Changed opinions are sent at once. For the rest, each
+//! sentinel sends a [`Digest`] of hashes every second.
 //!
-//! * Who has the same hash of the speaker's opinions has heard the calm ones again. That a master is silent or down is never kept
-//!   alive by a hash: opinions of suspect groups are repeated in full.
-//! * The digest also says what the speaker has of the others. As long as one connected sentinel does not say that it has ours, they
-//!   are repeated. So nobody asks for anything: a lost frame, a restart, and a build that knows no digests or hashes differently
-//!   are all the same case.
+//! * A receiver whose hash of the sender's opinions matches renews those about healthy masters. A hash never renews an opinion
+//!   that a master is silent or down: opinions about suspect groups are resent in full.
+//! * The digest also echoes the sender's hashes of its peers' opinions. A node resends its opinions until every connected peer
+//!   echoes the right hash. No request message is needed, and one mechanism covers a lost frame, a restart, and a build that
+//!   lacks digests or hashes differently.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -18,11 +19,11 @@ use crate::decide::quorum::show;
 use crate::observe::odown::OPINION_REFRESH_MS;
 use crate::time::MonoTime;
 
-/// The opinions of so few groups are one small frame every other second: less than their digests.
+/// Up to this many groups, resending the opinions takes one small frame every other second, which is cheaper than digests.
 const FEW: usize = 4;
 
 impl GroupsCore {
-    /// Adds to the opinions that are about to be sent those that have to be repeated.
+    /// Adds the opinions that must be resent to the outgoing ones in `sent`.
     pub(super) fn refresh(
         &mut self,
         now: MonoTime,
@@ -32,7 +33,7 @@ impl GroupsCore {
         self.refresh.due = now.plus(OPINION_REFRESH_MS);
         self.refresh.is_odd_turn = !self.refresh.is_odd_turn;
         let is_echoed = self.groups.len() > FEW && self.say_digest(now, effects);
-        // Who has ceased to match may have missed a turn already. Else every other turn is in time.
+        // A peer that has just stopped matching may have missed a refresh already. Otherwise every second refresh suffices.
         let is_urgent = std::mem::replace(&mut self.refresh.was_echoed, is_echoed);
         let is_repeated = |name: &MasterName, observations: &GroupObservations| {
             let is_odd = || name.as_str().bytes().fold(0, |sum, byte| sum ^ byte) & 1 == 1;
@@ -55,7 +56,7 @@ impl GroupsCore {
         show(sent, effects);
     }
 
-    /// Returns whether all who are connected have this node's opinions as they are.
+    /// Sends the digest. Returns whether every connected peer has this node's current opinions.
     fn say_digest(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let own = self.hash_of(self.me);
         let all = self.connected.clone().into_iter().chain([self.me]);

@@ -12,7 +12,7 @@ use crate::observe::odown::OPINION_TTL_MS;
 
 const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
 
-/// Two sentinels of many masters.
+/// Two sentinels that monitor many masters.
 struct Pair {
     cores: [Engine; 2],
     now: MonoTime,
@@ -77,7 +77,7 @@ impl Pair {
         }
     }
 
-    /// Returns the fewest opinions of the first that counted at the second meanwhile.
+    /// Advances time. Returns the lowest number of the first sentinel's opinions that were valid at the second.
     fn pass(&mut self, seconds: u64) -> usize {
         let mut fewest = usize::MAX;
         for _ in 0..seconds * 10 {
@@ -108,7 +108,7 @@ fn at_rest_no_opinion_is_sent_and_none_expires() {
 }
 
 #[test]
-fn a_lost_change_is_made_up_for_before_anything_expires() {
+fn a_lost_change_is_resent_before_anything_expires() {
     let mut pair = Pair::at_rest();
     pair.loses_opinions = true;
     pair.see(0, names().next().unwrap(), EvidenceClass::Loading);
@@ -121,14 +121,14 @@ fn a_lost_change_is_made_up_for_before_anything_expires() {
 }
 
 #[test]
-fn who_knows_no_digests_hears_the_opinions() {
+fn a_peer_without_digests_receives_full_opinions() {
     let mut pair = Pair::at_rest();
     pair.loses_digests = true;
     assert_eq!(pair.pass(20), 20);
 }
 
 #[test]
-fn no_digest_keeps_a_master_down() {
+fn a_digest_does_not_renew_a_down_opinion() {
     let mut pair = Pair::at_rest();
     pair.see(0, names().next().unwrap(), EvidenceClass::Refused);
     assert_eq!(pair.pass(10), 20);
@@ -139,7 +139,7 @@ fn no_digest_keeps_a_master_down() {
 }
 
 #[test]
-fn who_starts_with_hundreds_of_masters_is_sparing_until_nine_in_ten_are_settled() {
+fn startup_with_hundreds_of_masters_is_throttled_until_nine_in_ten_are_enabled() {
     let mut state = three_nodes(options());
     let name = |n: u64| MasterName::new(format!("m{n}")).unwrap();
     let conditions = |state: &crate::commit::State, is_overloaded| {

@@ -1,4 +1,7 @@
-//! The rules of `durability sync`.
+//! Implements the rules of `durability sync`, under which a failover loses no confirmed write.
+//!
+//! A server is *parked* when it is a read-only replica of an unreachable address, so that its offset cannot move. A *receipt* is
+//! a server's report of its offset, and the *floor* is the offset that a future master must have reached.
 //!
 //! A write is confirmed once a replica has acknowledged it. The [`Ledger`] in the Raft log maintains one invariant: **every
 //! confirmed write is covered by the floor, or was acknowledged by a current sync replica.** A process is enrolled before it
@@ -22,7 +25,7 @@ use smol_str::SmolStr;
 use crate::model::fitness::Defects;
 use crate::model::history::Position;
 
-/// Whether replies need barriers. Later variants promise more.
+/// The durability of a group, which decides whether a proxy's replies wait for a replica. Later variants promise more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mode {
     /// `durability async`.
@@ -45,7 +48,8 @@ impl Mode {
     }
 }
 
-/// Forgetting an old ID can block a failover, and forgetting an old process can raise the alarm. Neither can lose a write.
+/// How many old IDs and processes the ledger keeps. Forgetting an ID can block a failover, and forgetting a process can raise
+/// the alarm. Neither can lose a write.
 const REMEMBERED: usize = 32;
 
 /// What the Raft log stores about a group under `durability sync`. The layout cannot change.
@@ -61,11 +65,11 @@ pub struct Ledger {
     pub replicas: BTreeMap<HostPort, SyncReplica>,
     /// The failover epoch, and the server that this failover may promote.
     pub chosen: Option<(u64, HostPort)>,
-    /// A server that was found attached, or as a master, without the sentinels' doing. It voids the guarantee.
+    /// A server that became a linked replica or a master without a command from the sentinels. It voids the guarantee.
     pub alarm: Option<HostPort>,
     /// Processes that the sentinels gave a role earlier, and that may still have it.
     former: Vec<SmolStr>,
-    /// Stored and sent beside the rest. `None` until every sentinel understands strays; until then none are made or remembered.
+    /// Serialized separately. `None` until every sentinel supports strays; until then none are created or stored.
     #[serde(skip)]
     pub strays: Option<Strays>,
 }
@@ -78,7 +82,7 @@ pub type Strays = BTreeMap<HostPort, (HostPort, SyncReplica)>;
 pub struct SyncReplica {
     /// Its `run_id`; `None` once an operator has declared it destroyed.
     pub run_id: Option<SmolStr>,
-    /// If it is still there, it has acknowledged nothing.
+    /// Its position at enrolment. If it is still at that position, it has acknowledged nothing.
     enrolled_at: Position,
 }
 
@@ -191,7 +195,7 @@ impl Ledger {
                 .any(|replica| replica.run_id.as_ref() == Some(run_id))
     }
 
-    /// The strays of an address.
+    /// The strays that replicate from `address`.
     pub(crate) fn strays_of<'a>(
         &'a self,
         address: &'a HostPort,
@@ -203,7 +207,7 @@ impl Ledger {
             .map(|(server, (_, replica))| (server, replica))
     }
 
-    /// After an operator has declared a replica destroyed. It stays enrolled, without a process, until the floor has been raised.
+    /// Records that an operator has declared a replica destroyed. It stays enrolled, without a `run_id`, until the floor is raised.
     pub(crate) fn without(mut self, server: &HostPort) -> Self {
         self.forget_stray(server);
         self.replicas
@@ -250,7 +254,7 @@ impl Ledger {
         push_bounded(&mut self.floor, position);
     }
 
-    /// Notes the master's ID. Redis draws a new one when it creates or frees its backlog; only a full copy can have that ID.
+    /// Records the master's ID. Redis generates a new one when it creates or frees its backlog; only a full copy can have that ID.
     fn observe(&mut self, master: &Receipt) {
         if self
             .floor
@@ -382,7 +386,7 @@ impl Ledger {
         self.released(&parked, true)
     }
 
-    /// `ACCEPT-LOSS`: releases every sync replica unseen, and resets the floor to what one server has. `address` is the master's.
+    /// For `ACCEPT-LOSS`: releases every sync replica unchecked, and resets the floor to `kept`. `address` is the master's.
     pub(crate) fn overridden(&self, kept: &Receipt, parked: &Receipts, address: &HostPort) -> Self {
         let mut next = Self {
             floor: vec![kept.position.clone()],

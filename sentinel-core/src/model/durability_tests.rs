@@ -43,7 +43,7 @@ fn the_floor_rises_to_the_furthest_sync_replica() {
 }
 
 #[test]
-fn a_replica_that_cannot_say_what_it_acknowledged_blocks_the_release() {
+fn a_replica_with_unknown_acknowledgements_blocks_the_release() {
     for (third, blocker) in [
         ((4, "d", "x", 900), Blocker::Unreachable(at(3))),
         ((3, "c2", "x", 900), Blocker::Restarted(at(3))),

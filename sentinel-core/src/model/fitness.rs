@@ -1,8 +1,9 @@
-//! An offset proves that a server received a write, not that it still has it. These signs rank servers whose offsets are good enough.
+//! Ranks promotion candidates whose offsets are good enough. An offset proves only that a server received a write, not that it
+//! still has it.
 
 use sentinel_proto::info::InstanceReport;
 
-/// Smaller is better. The fields are in order of importance.
+/// Reasons to prefer another candidate. Smaller is better, and the fields are in order of importance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Defects {
     /// It has neither keys nor function libraries.

@@ -1,38 +1,38 @@
-//! Host names as this node resolves them, and which addresses are one and the same.
+//! Caches this node's host name lookups, and decides whether two addresses refer to the same server.
 //!
-//! The log keeps an address as the operator or the instance spelled it; each node resolves it by itself. What other
-//! instances report (the replicas that a master lists, the master that a replica follows) may spell the same address
-//! otherwise. It is brought into the spelling of the log before anything is decided, so that all decisions compare
-//! addresses as they are.
+//! The Raft log keeps an address as the operator or server wrote it, and each node resolves it separately. A server may report
+//! the same address in another form, for example in a master's list of replicas. Such addresses are translated to the log's form
+//! first, so that all decisions can compare them with `==`.
 //!
-//! * Equal ports, and equal hosts or a common IP: the same address (sentinel.c `sentinelAddrEqualsHostname`).
-//! * A name that does not resolve keeps the addresses it had; one that never did is compared as text.
-//! * Before the first lookup of a name has ended, nothing is said about it.
+//! * Two addresses match if their ports are equal and their hosts are equal or share an IP (sentinel.c
+//!   `sentinelAddrEqualsHostname`).
+//! * A name that stops resolving keeps its last IPs. A name that never resolved is compared as text.
+//! * Comparisons are undecided until the first lookup of a name has finished.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use sentinel_proto::types::HostPort;
 
-/// What is known of host names: an immutable snapshot. Names are compared without case.
+/// A snapshot of the lookup results. Names are case-insensitive.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Hostnames {
     known: BTreeMap<String, Vec<IpAddr>>,
 }
 
-/// How an address stands to those of the log.
+/// The result of matching an address against those in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Canonical<'a> {
-    /// It is this one.
+    /// It matches this address.
     Known(&'a HostPort),
-    /// It is none of them.
+    /// It matches none of them.
     New,
     /// A name has not been looked up yet.
     Undecided,
 }
 
 impl Hostnames {
-    /// Takes over the result of a lookup, the preferred IP first; none: it failed, and what was known before stays.
+    /// Stores the result of a lookup, preferred IP first. An empty `ips` means that the lookup failed, and keeps the previous IPs.
     /// Returns whether anything changed.
     pub fn note(&mut self, host: &str, ips: &[IpAddr]) -> bool {
         let known = self.known.entry(host.to_ascii_lowercase());
@@ -54,7 +54,7 @@ impl Hostnames {
         changed || is_new
     }
 
-    /// A connection was made to this IP of the name: it becomes the preferred one. Returns whether anything changed.
+    /// Prefers this IP because a connection to it succeeded. Returns whether anything changed.
     pub fn prefer(&mut self, host: &str, ip: IpAddr) -> bool {
         let ip = ip.to_canonical();
         let Some(known) = self.known.get_mut(&host.to_ascii_lowercase()) else {
@@ -69,7 +69,7 @@ impl Hostnames {
         }
     }
 
-    /// IPs of a host, the preferred one first; empty = does not resolve, `None` = never looked up.
+    /// The IPs of a host, preferred one first. Empty if it does not resolve, and `None` if it was never looked up.
     #[must_use]
     pub fn ips(&self, host: &str) -> Option<Vec<IpAddr>> {
         match host.parse::<IpAddr>() {
@@ -78,13 +78,13 @@ impl Hostnames {
         }
     }
 
-    /// Names known, with or without an IP.
+    /// The number of names looked up, including those that did not resolve.
     #[must_use]
     pub fn len(&self) -> usize {
         self.known.len()
     }
 
-    /// No name was ever looked up.
+    /// Whether no name has been looked up.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.known.is_empty()
@@ -97,7 +97,7 @@ impl Hostnames {
             .map(|(name, ips)| (name.as_str(), ips.as_slice()))
     }
 
-    /// Whether both are one address; `None` = a lookup has to end first.
+    /// Whether two addresses match; `None` until their names have been looked up.
     #[must_use]
     pub fn same(&self, a: &HostPort, b: &HostPort) -> Option<bool> {
         if a.port != b.port {
@@ -137,7 +137,7 @@ impl Hostnames {
         }
     }
 
-    /// The address with its preferred IP; unchanged while the name has none: a client may still resolve it.
+    /// The address with its preferred IP. An unresolved name is returned unchanged, because a client may still resolve it.
     #[must_use]
     pub fn with_ip(&self, address: &HostPort) -> HostPort {
         let ip = self.ips(&address.host).and_then(|ips| ips.first().copied());

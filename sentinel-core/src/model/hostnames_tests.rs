@@ -17,7 +17,7 @@ fn names(entries: &[(&str, &[&str])]) -> Hostnames {
 }
 
 #[test]
-fn spellings_of_one_address_are_the_same() {
+fn different_forms_of_one_address_match() {
     let names = names(&[
         ("db1", &["10.0.0.1", "::1"]),
         ("Master.local", &["10.0.0.1"]),

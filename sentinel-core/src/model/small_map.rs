@@ -1,11 +1,12 @@
-//! Maps of a few entries, stored like any other map. A length that a file or a peer claims reserves nothing.
+//! Provides lookup and serde for a small `LiteMap`, which is encoded like any other map. Decoding goes through a `BTreeMap`, so
+//! an untrusted length from a file or peer allocates no memory.
 
 use std::collections::BTreeMap;
 
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Among a few, comparing costs less than ordering.
+/// With few entries, a linear search is faster than a binary one.
 pub(crate) fn find<'a, K: PartialEq, V>(map: &'a LiteMap<K, V>, key: &K) -> Option<&'a V> {
     map.iter()
         .find_map(|(other, value)| (other == key).then_some(value))

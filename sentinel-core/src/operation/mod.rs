@@ -1,4 +1,8 @@
-//! Inputs, effects and operations on Redis servers.
+//! Defines the operations that a sentinel performs on Redis servers, their results, and the guards that cancel outdated ones.
+//! It also has the types of a client's failover request. `commands.rs` lists the Redis commands of each operation.
+//!
+//! A *plan* is the committed record of a failover in progress. To *park* a server is to make it a read-only replica of an
+//! unreachable address. The *ledger* is the committed state of `durability sync` (see `model::durability`).
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
@@ -15,125 +19,121 @@ mod recheck;
 pub use commands::RedisCommand;
 pub use recheck::{Condition, Recheck, Unfit};
 
-/// An order is sent no later than this after a majority was asked whether it stands behind the sender: its answer counts for half of that
-/// time, and the look at the server beside it may take the other half.
+/// The longest time from confirming a Raft majority to sending a command. The confirmation is valid for half of it, and the
+/// concurrent recheck of the server may take the other half.
 pub const LEASE_MS: u64 = 20;
 
-/// A pause of writes waits no longer than this for the file of the replica that is to be promoted, in milliseconds.
+/// How long a write pause is delayed at most for the candidate's trial `CONFIG REWRITE`.
 pub const REHEARSAL_MS: u64 = 100;
 
 /// A deliberate crash, armed by `SENTINEL SIMULATE-FAILURE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Crash {
-    /// This node is the executor of an applied plan.
+    /// After applying a plan that names this node as failover leader.
     AfterOpen,
-    /// The choice is applied, nothing sent.
+    /// After applying the choice of replica, before sending any command.
     AfterChoose,
-    /// The promotion is confirmed, nothing committed about it.
+    /// After the promotion is confirmed, before the switch is committed.
     AfterPromotion,
-    /// The switch is applied, replicas not yet re-pointed.
+    /// After applying the switch, before reconfiguring the replicas.
     AfterSwitch,
 }
 
-/// What is done to one Redis server. Each is one round trip, and every reply is checked.
+/// An action on one Redis server. Every reply is checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
-    /// Closes the command connections of a former executor (CLIENT LIST, CLIENT KILL ID).
+    /// Closes the command connections of a former failover leader, to cancel its late commands.
     CutConnections {
-        /// `myid` of the former executor.
+        /// The `myid` of the former failover leader.
         of: SentinelId,
     },
-    /// `CLIENT PAUSE <ms> WRITE`, then `INFO`.
+    /// Pauses writes on the master, and reports the offset that the candidate must reach.
     PauseWrites {
         /// Milliseconds after which the server ends the pause by itself.
         ms: u64,
-        /// Before that, [`Operation::RewriteFile`] on this replica, for [`REHEARSAL_MS`] at most: one that hangs over its disk is found
-        /// out by the comparison then, and its promotion need not wait for the file.
+        /// A replica on which to run [`Operation::RewriteFile`] first, waiting [`REHEARSAL_MS`] at most. If its disk hangs, the
+        /// offset comparison detects that, so the promotion need not wait for the file.
         rehearsal: Option<HostPort>,
     },
-    /// `CONFIG REWRITE`.
+    /// Saves the server's role in its configuration file.
     RewriteFile,
-    /// `CLIENT UNPAUSE`.
+    /// Ends a write pause.
     ResumeWrites,
-    /// `SCRIPT KILL`: ends a script that has not written anything yet.
+    /// Ends a script that has not written anything yet.
     KillScript,
-    /// `ROLE` (or `INFO replication`).
+    /// Reads the server's role and offset.
     ReadRole,
-    /// `INFO replication`: for what ROLE does not tell, the state of a hand-over, or where a promoted replica branched off.
+    /// Reads what `ROLE` omits: the state of a handover, or where a promoted replica forked.
     ReadReplication,
-    /// All of `INFO`, right before a choice.
+    /// Reads the server's full state, just before a replica is chosen.
     ReadAll,
-    /// To a master: MULTI, CLIENT PAUSE `<ms>` WRITE, FAILOVER TO `<replica>` TIMEOUT `<ms>`, EXEC; then
-    /// `INFO replication`. Refused when the server does not take the order; writes may be paused all the same.
+    /// Asks a master to hand over to a replica by itself, in a coordinated failover. Writes may be paused even if it refuses.
     HandOver {
-        /// The replica.
+        /// The replica that is to become the master.
         to: HostPort,
-        /// Milliseconds for both.
+        /// The timeout of both the write pause and the handover.
         ms: u64,
     },
-    /// `FAILOVER ABORT`, then `INFO replication`. That there is nothing to abort is no refusal.
+    /// Aborts a handover. Also succeeds if none is in progress.
     CallOff,
-    /// MULTI, CLIENT KILL TYPE normal, CLIENT KILL TYPE pubsub, CLIENT UNPAUSE, CONFIG REWRITE, EXEC; then ROLE.
+    /// Completes a handover on one server: disconnects its clients, ends the write pause and saves its role.
     Release {
-        /// Only if it says that it is a replica: writes must not be resumed on a second master. Refused if not.
+        /// Refuse unless the server reports that it is a replica, because writes must not resume on a second master.
         demoted: bool,
     },
-    /// INFO; where that shows what was chosen, on the same connection (so to the same process): MULTI, SLAVEOF NO ONE,
-    /// INFO replication for the id under which it goes on, CLIENT KILL TYPE normal, CLIENT KILL TYPE pubsub, CONFIG REWRITE, EXEC;
-    /// then ROLE. The file is part of it: who hangs over its disk is found out before clients are sent there.
+    /// Makes the chosen replica a master, and reports its new replication ID. It also saves the role, which reveals a hung disk
+    /// before clients are sent to the server.
     Promote {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
-        /// It has just written its file, and clients wait: CONFIG REWRITE follows when they are served again. Beside the commit
-        /// of the switch it would keep that waiting, too, where both are on one disk.
+        /// The server has just rewritten its file and clients are paused, so the role is saved after they resume. On a shared
+        /// disk, an immediate rewrite would also delay the commit of the switch.
         is_rehearsed: bool,
     },
-    /// The same transaction with SLAVEOF `<master>` and, when asked, CLIENT UNPAUSE at its end: writes are never let go on
-    /// a server that did not become a replica, and its file is rewritten a moment later. Then ROLE.
+    /// Makes a server a replica of `master`.
     Follow {
-        /// New master.
+        /// The master to replicate from.
         master: HostPort,
-        /// End a pause of writes.
+        /// End a write pause in the same transaction, so that writes never resume on a server that is still a master. The role
+        /// is then saved a moment later.
         resume_writes: bool,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// To the old master, before the switch: MULTI, INFO, SLAVEOF `<parking>`, EXEC; then ROLE. It takes no write
-    /// any more, its data and its clients stay, and the report says where its stream ended.
+    /// Parks the old master before the switch. It keeps its data but takes no more writes, and reports where its stream ended.
     StepDown {
         /// See [`State::parking_address`].
         parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// Undoes that: the transaction of `Promote`, to the old master.
+    /// Undoes `StepDown` by promoting the old master again.
     StepUp {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// MULTI, INFO replication, SLAVEOF `<parking>`, CLIENT KILL TYPE slave, EXEC; then ROLE. Its data stays, it is
-    /// read-only, and no replica can copy it. The file is not rewritten: a restart ends it.
+    /// Parks a server: it keeps its data, is read-only, and cannot be copied. The role is not saved, so a restart ends this.
     Park {
         /// See [`State::parking_address`].
         parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// Ends that: MULTI, SLAVEOF NO ONE, INFO replication, CLIENT KILL TYPE normal, EXEC; then ROLE.
+    /// Makes a parked server a master again.
     Unpark {
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// The transaction of `Park`, which also disconnects clients and rewrites the file, so that it survives a restart.
+    /// Parks a server whose data must not be overwritten, and saves the role so that it survives a restart.
     Protect {
         /// See [`State::parking_address`].
         parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
-    /// Undoes a promotion that came too late to lose nothing: the transaction of `Follow`, to the promoted replica.
+    /// Undoes a promotion that came too late to be lossless, by making the promoted server a replica again.
     TakeBack {
-        /// The master that stays it.
+        /// The original master, which keeps its role.
         master: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
@@ -169,37 +169,37 @@ impl Operation {
         })
     }
 
-    /// Changes nothing at the server: needs no authority.
+    /// Whether it leaves the server unchanged, and so needs no lease.
     #[must_use]
     pub fn is_read(&self) -> bool {
         matches!(self, Self::ReadRole | Self::ReadReplication | Self::ReadAll)
     }
 }
 
-/// What came of an operation.
+/// The outcome of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperationResult {
-    /// Done; with what the server said about itself afterwards, where it was asked.
+    /// It succeeded.
     Done {
-        /// ROLE.
+        /// The server's reply to `ROLE`, if it was queried.
         role: Option<RoleReport>,
-        /// INFO replication.
+        /// The server's reply to `INFO`, if it was queried.
         report: Option<Box<InstanceReport>>,
     },
-    /// The server refused: its error text.
+    /// The server refused with this error.
     Refused(String),
-    /// No connection: it was not sent.
+    /// It was not sent, because there is no connection.
     Unreachable(String),
-    /// Sent, and no answer in time, or the connection broke: it may have happened, or may still happen.
+    /// It was sent, but timed out or lost its connection. It may have taken effect, or may still do so.
     Unanswered(String),
-    /// Not promoted, or not made a replica: the server is not what was chosen, or judged.
+    /// It was not sent, because the server failed the recheck.
     Unfit(Unfit),
-    /// Not sent: the plan is not the applied one any more, or no authority.
+    /// It was not sent, because the guard no longer holds or this node has no lease.
     Denied(String),
 }
 
 impl OperationResult {
-    /// The server itself said it, whether yes or no.
+    /// Whether the server replied, with success or not.
     pub(crate) fn is_answer(&self) -> bool {
         match self {
             Self::Done { .. } | Self::Refused(_) | Self::Unfit(_) => true,
@@ -211,35 +211,36 @@ impl OperationResult {
 /// What must still be true of the applied state when the operation is sent, and when its result is taken.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Guard {
-    /// Group.
+    /// The master's name.
     pub master: MasterName,
-    /// Its incarnation.
+    /// The group's incarnation, which distinguishes it from earlier groups of the same name.
     pub incarnation: u64,
-    /// Its config epoch.
+    /// The group's config epoch.
     pub config_epoch: u64,
-    /// The open plan; `None` = no plan may be open.
+    /// The open plan; `None` requires that no plan is open.
     pub plan: Option<PlanMark>,
-    /// The process of the master that is to be read-only.
+    /// The `run_id` of the master process that `data-park` keeps read-only.
     pub parked: Option<SmolStr>,
     /// The version of the ledger, under `durability sync`.
     pub ledger: Option<u64>,
-    /// Not sent later than this: what it rests on does not last longer.
+    /// The deadline for sending, after which the operation's preconditions expire.
     pub not_after: Option<MonoTime>,
-    /// What an order to follow rests on: a raft_leader that has just been started may give it before it has applied all that is committed.
+    /// The record on which a `Follow` is based. A Raft leader that has just started may decide on one before it has applied all
+    /// committed entries.
     pub remembered: Option<Box<Remembered>>,
 }
 
-/// What the log remembers of a server, but for how far it is.
+/// The log's record of a server, without its offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Remembered {
     server: HostPort,
-    /// Its process, whether that was in sync, and whether it was a master.
+    /// `run_id`, `in_sync` and `was_master`.
     record: Option<(SmolStr, bool, bool)>,
     is_protected: bool,
 }
 
 impl Remembered {
-    /// Of this server.
+    /// Captures the current record of `server`.
     #[must_use]
     pub fn of(group: &Group, server: &HostPort) -> Self {
         let record = group.lineage.servers.get(server);
@@ -252,7 +253,7 @@ impl Remembered {
 }
 
 impl Guard {
-    /// What an operation of now needs.
+    /// Captures the group's current state.
     #[must_use]
     pub fn of(group: &Group) -> Self {
         Self {
@@ -267,7 +268,7 @@ impl Guard {
         }
     }
 
-    /// Whether the state still allows it.
+    /// Whether failover is still enabled and the group's state is unchanged.
     #[must_use]
     pub fn holds(&self, state: &State) -> bool {
         let group = state.groups.get(&self.master);
@@ -279,7 +280,7 @@ impl Guard {
         now.as_ref() == Some(self)
     }
 
-    /// Whether it may be sent by what is committed: also what it rests on is still so. [`Guard::not_after`] counts as well.
+    /// Whether the guard holds and the server's record is unchanged too. The sender must also check [`Guard::not_after`].
     #[must_use]
     pub fn permits(&self, state: &State) -> bool {
         let group = state.groups.get(&self.master);
@@ -288,21 +289,21 @@ impl Guard {
     }
 }
 
-/// What an open plan looks like. An order given for another choice, or by an executor of another generation, is void.
+/// Identifies the state of an open plan. A command is void once the chosen replica or the failover leader has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanMark {
-    /// Which plan.
+    /// The plan's failover epoch.
     pub failover_epoch: u64,
-    /// The executor's generation.
+    /// The failover leader's generation, which rises when the plan is reassigned.
     pub leader_generation: u32,
-    /// The replica that it is about; `None` = none is chosen.
+    /// The chosen replica, if any.
     pub replica: Option<HostPort>,
-    /// The address is switched.
+    /// The new master's address is committed.
     pub switched: bool,
 }
 
 impl PlanMark {
-    /// Of a plan.
+    /// Captures the plan's current state.
     #[must_use]
     pub fn of(plan: &Plan) -> Self {
         Self {
@@ -314,44 +315,44 @@ impl PlanMark {
     }
 }
 
-/// The failover that a client wants.
+/// A client's request for a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailoverRequest {
-    /// Group.
+    /// The master's name.
     pub master: MasterName,
-    /// The replica that it names; `None` = the best one.
+    /// The replica to promote; `None` selects the best one.
     pub target: Option<HostPort>,
-    /// It says so: loss does not matter.
+    /// Proceed even if data is lost (`ACCEPT-LOSS`).
     pub accept_loss: bool,
-    /// The master itself is to hand over (`COORDINATED`).
+    /// Let the master perform the handover (`COORDINATED`).
     pub coordinated: bool,
 }
 
-/// How a failover that a client wants would begin.
+/// How a requested failover would begin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailoverPreview {
-    /// Who would execute it.
+    /// The sentinel that would lead it.
     pub failover_leader: NodeId,
-    /// Whom it would promote at this moment; `None` = that is for another node to say.
+    /// The server that it would promote now; `None` if another sentinel will choose.
     pub target: Option<HostPort>,
 }
 
-/// Why nobody would be promoted.
+/// Why a failover request is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoChoice {
     /// Unknown master.
     #[error("No such master with that name")]
     NoSuchMaster,
-    /// Nothing may be done about the master now.
+    /// Failover is disabled for the master.
     #[error("{0}")]
     DisabledReason(DisabledReason),
-    /// Nobody leads the sentinels.
+    /// No Raft leader is known.
     #[error("no Raft leader is known")]
     NoRaftLeader,
-    /// This node does not watch the master.
+    /// This node does not monitor the master.
     #[error("this sentinel does not watch that master")]
     NotMonitored,
-    /// Too many clients ask.
+    /// Too many requests are pending.
     #[error("too many failover requests are pending")]
     Busy,
     /// A failover is under way.
@@ -360,17 +361,17 @@ pub enum NoChoice {
     /// No replica can be promoted.
     #[error("No suitable replica to promote")]
     NoGoodReplica,
-    /// Somebody else's server is in the master's place: to hand over would make it a replica of the group.
+    /// An unrelated server is at the master's address, and a handover would make it a replica of the group.
     #[error("{0} is an unrelated server and cannot hand over: fail over without COORDINATED")]
     ForeignMaster(HostPort),
-    /// The server named is no replica of this master.
+    /// The target is not a replica of this master.
     #[error("{0} is not a known replica of this master")]
     NotAReplica(HostPort),
-    /// The server named does not answer this node.
+    /// The target does not reply to this node.
     #[error("{0} cannot be reached from this sentinel")]
     Unreachable(HostPort),
-    /// The server named is empty while others hold keys, holds somebody else's data, or was made a master by hand and lacks
-    /// what the master was given since.
+    /// The target is empty while other servers have keys, has unrelated data, or was promoted manually and lacks the master's
+    /// later writes.
     #[error("{0} lacks some of this group's data: add ACCEPT-LOSS to promote it anyway")]
     WouldLose(HostPort),
     /// It would break the guarantee of `durability sync`.
@@ -379,7 +380,7 @@ pub enum NoChoice {
     /// Redis's own hand-over bypasses the ledger.
     #[error("COORDINATED is not possible under durability sync: use a plain failover")]
     Coordinated,
-    /// Nothing is held, so an override would only do harm.
+    /// The master is serving and nothing is blocked, so `ACCEPT-LOSS` could only do harm.
     #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
     NothingHeld,
 }

@@ -1,4 +1,5 @@
-//! The last check before a `REPLICAOF`, made on the connection that sends it.
+//! Checks that a server has not changed since the decision to send it `REPLICAOF`. The check runs on the sending connection, so
+//! it sees the same process as the command.
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use smol_str::SmolStr;
@@ -10,11 +11,11 @@ use crate::model::instance::ChangeMark;
 pub struct Recheck {
     /// The process about which the decision was made.
     pub run_id: Option<SmolStr>,
-    /// What else the decision rests on.
+    /// What else the decision assumed.
     pub condition: Condition,
 }
 
-/// The state that a decision rests on.
+/// The server state that a decision assumed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Condition {
     /// Any state will do.

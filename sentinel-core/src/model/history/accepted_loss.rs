@@ -1,8 +1,8 @@
-//! An operator's word: what one server holds is the truth, and what the others had beside it is given up
+//! Records an operator's decision to keep one server's data and discard what only the other servers have
 //! (`SENTINEL ACCEPT-LOSS`, `SENTINEL FAILOVER ... TO ... ACCEPT-LOSS`).
 //!
-//! The word is about what was there when it was said: the ids that anybody showed, and the processes that ran. Who is written
-//! to under a new id afterwards, or followed the master in between, is judged like everybody else.
+//! The decision covers only the replication IDs and processes that existed when it was made. The usual data rules apply again to
+//! a server that later takes writes under a new ID, or that has replicated from the master since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,34 +13,34 @@ use smol_str::SmolStr;
 
 use crate::model::history::Lineage;
 
-/// What was given up, and for whom; replaced by the next word.
+/// The data that the last `ACCEPT-LOSS` discarded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptedLoss {
-    /// `run_id` of the server that holds the truth; empty = not known.
+    /// The `run_id` of the server whose data was kept; empty if unknown.
     pub by: SmolStr,
-    /// Replication ids that count as contained in whatever does not show one of them.
+    /// Replication IDs whose data may be overwritten.
     pub ids: BTreeSet<SmolStr>,
-    /// Processes that do so whatever they show, until they follow the master.
+    /// Processes that may be overwritten whatever their replication ID, until they have synced with the master.
     pub processes: BTreeMap<HostPort, SmolStr>,
-    /// `current_epoch` when it was said: failovers up to this one left nothing to wait for.
+    /// `current_epoch` at the time. Servers that a failover up to this epoch did not wait for need no protection.
     pub current_epoch: u64,
 }
 
-/// What an operator's word about the master takes from what the servers show.
+/// What the servers reported when an operator chose to keep the master's data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChosenData {
     /// `run_id` of the master.
     pub run_id: SmolStr,
-    /// Its replication id; empty = it shows none.
+    /// The master's replication ID; empty if it reports none.
     pub id: SmolStr,
-    /// Replication ids of the others.
+    /// The replication IDs of the other servers.
     pub ids: BTreeSet<SmolStr>,
-    /// The processes of the others that could be seen.
+    /// The `run_id` of each other server that could be reached.
     pub processes: BTreeMap<HostPort, SmolStr>,
 }
 
 impl ChosenData {
-    /// From what the master shows, and what each of the others does. `None` = the master says no `run_id`, or is loading.
+    /// Reads the servers' `INFO`. Returns `None` if the master reports no `run_id`, or is loading.
     #[must_use]
     pub fn of<'a>(
         master: &InstanceReport,
@@ -72,14 +72,14 @@ impl ChosenData {
 }
 
 impl Lineage {
-    /// The master's data is the truth: nobody else is waited for, and all that is remembered beside it is given up.
+    /// Keeps the master's data and discards all other recorded history, so that no other server is protected or waited for.
     pub fn accept_loss(&mut self, master: &HostPort, truth: &ChosenData, current_epoch: u64) {
         let mut given_up = self.everything(master, current_epoch);
         given_up.by.clone_from(&truth.run_id);
         given_up.ids.extend(truth.ids.iter().cloned());
         given_up.ids.remove(&truth.id);
         given_up.processes.extend(truth.processes.clone());
-        // It is recorded anew, as the process that it is now.
+        // The master's current process will be recorded afresh.
         self.servers.remove(master);
         self.line.enter(super::Branch {
             id: truth.id.clone(),
@@ -88,7 +88,7 @@ impl Lineage {
         self.given_up = Some(given_up);
     }
 
-    /// A failover with `ACCEPT-LOSS` switched to this server.
+    /// Records that a failover with `ACCEPT-LOSS` has switched to `promoted`.
     pub fn accept_loss_of_others(&mut self, promoted: &HostPort, current_epoch: u64) {
         let mut given_up = self.everything(promoted, current_epoch);
         if let Some(record) = self.servers.get(promoted) {
@@ -113,7 +113,7 @@ impl Lineage {
         given_up
     }
 
-    /// Who follows the master holds what it holds: that process is judged like any other from now on.
+    /// Ends the exemption of processes that are in sync again, because they now have the master's data.
     pub(crate) fn note_followers(&mut self) {
         let Some(given_up) = &mut self.given_up else {
             return;
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_master_shows_stays_and_the_rest_is_given_up() {
+    fn keeps_the_masters_history_and_discards_the_rest() {
         let mut lineage = lineage();
         let other = report("other", "cccc");
         let truth = ChosenData::of(&report("master", "bbbb"), [(&at(6380), &other)]).unwrap();
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_that_followed_since_is_judged_again() {
+    fn a_process_that_has_resynced_is_no_longer_discarded() {
         let mut lineage = lineage();
         let truth = ChosenData::of(&report("master", "bbbb"), []).unwrap();
         lineage.accept_loss(&at(6379), &truth, 7);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_master_that_loads_or_names_no_process_holds_no_truth() {
+    fn a_master_that_is_loading_or_has_no_run_id_cannot_be_chosen() {
         assert_eq!(ChosenData::of(&report("", "bbbb"), []), None);
         let loading = InstanceReport::parse(b"run_id:a\nrole:master\nloading:1\n".as_slice());
         assert_eq!(ChosenData::of(&loading, []), None);

@@ -1,8 +1,8 @@
-//! The line of a group: its replication ids, each with the place on an older one where it forked off.
+//! Tracks a group's replication IDs and where each forked from an older one, so that offsets under different IDs can be compared.
 //!
 //! ```text
-//! aaaa ----------------+----------->           aaaa lost its master at 700; who was promoted shows bbbb,
-//!                  700 |                       with aaaa up to 700 before it
+//! aaaa ----------------+----------->           A replica of aaaa was promoted at offset 700. It reports the ID bbbb,
+//!                  700 |                       and shares aaaa up to that offset.
 //! bbbb                 +------------->
 //! ```
 
@@ -13,18 +13,18 @@ use smol_str::SmolStr;
 /// The stored form of [`Branch::end_of`]: a prefix of the ID.
 const END_OF: &str = "end-of-";
 
-/// Log version 6 marked the IDs of held servers with this prefix. It is only read.
+/// Log version 6 marked the IDs of protected servers with this prefix. It is never written.
 const MANUAL: &str = "by-hand-";
 
-/// Ids kept per group; one comes with each promotion and each restart of a master.
+/// IDs kept per group. Each promotion and each restart of a master adds one.
 const MAX_IDS: usize = 64;
 
-/// How far a process has got: `master_replid` and `master_repl_offset`.
+/// A position in a replication stream: `master_replid` and `master_repl_offset`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
-    /// Replication id.
+    /// The replication ID.
     pub id: SmolStr,
-    /// Bytes of its stream.
+    /// The offset in bytes.
     pub offset: u64,
 }
 
@@ -37,7 +37,7 @@ impl Position {
         }
     }
 
-    /// The id that a process had before, and up to where; `None` = none, which are all zeroes and -1.
+    /// The last position under a process's previous ID. `None` if it has none, which Redis reports as zeroes and -1.
     pub(crate) fn before(info: &InstanceReport) -> Option<Self> {
         let id = info.replid2.clone().filter(|id| id.chars().any(|c| c != '0'))?;
         let valid_until = u64::try_from(info.second_repl_offset?).ok()?;
@@ -48,23 +48,23 @@ impl Position {
     }
 }
 
-/// Where an id forked off an older one.
+/// Where an ID forked from an older one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fork {
-    /// The last place that both have, in the older id.
+    /// The last shared position, under the older ID.
     pub parent: Position,
-    /// The same place in the younger id: Redis goes on counting, unless the process started from an append-only file.
+    /// The same position under the newer ID. Redis continues the offset, unless the process started from an AOF.
     pub start: u64,
-    /// Nobody saw the fork, it was concluded: what lies beyond it is in nothing else, and a loss across it is unknown.
+    /// The fork was inferred, not observed, so the loss across it is unknown and no other ID covers the data beyond it.
     pub is_fuzzy: bool,
 }
 
-/// One id of a line.
+/// One replication ID and its origin.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Branch {
-    /// Replication id.
+    /// The replication ID.
     pub id: SmolStr,
-    /// `None` = where the line begins, as far as it is remembered.
+    /// `None` if the recorded history begins with this ID.
     pub fork: Option<Fork>,
 }
 
@@ -98,7 +98,7 @@ impl Branch {
     }
 }
 
-/// The ids of a group, the newest last.
+/// The replication IDs of a group, newest last.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdChain {
     branches: Vec<Branch>,
@@ -107,20 +107,20 @@ pub struct IdChain {
 /// What one position has beyond another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Excess {
-    /// Bytes.
+    /// The difference in bytes of the replication stream.
     pub bytes: u64,
-    /// `false` = a fuzzy fork lies between: there may be more.
+    /// `false` if an inferred fork lies between the positions, so that the difference may be larger.
     pub is_exact: bool,
 }
 
 impl IdChain {
-    /// Whether this id is one of the group's.
+    /// Whether this ID belongs to the group.
     #[must_use]
     pub fn knows(&self, id: &str) -> bool {
         self.branches.iter().rev().any(|branch| branch.id == id)
     }
 
-    /// Whether log version 6 held a server with this ID.
+    /// Whether log version 6 protected a manually promoted server with this ID.
     #[must_use]
     pub fn is_manual(&self, id: &str) -> bool {
         self.branches
@@ -153,7 +153,7 @@ impl IdChain {
         })
     }
 
-    /// Whether a server showed where this id forked off another one.
+    /// Whether a server reported where this ID forked from another one.
     pub(crate) fn has_seen_fork(&self, id: &str) -> bool {
         let branch = self.branches.iter().rev().find(|branch| branch.id == id);
         branch
@@ -161,24 +161,24 @@ impl IdChain {
             .is_some_and(|fork| !fork.is_fuzzy)
     }
 
-    /// Whether no id was ever recorded.
+    /// Whether no ID has been recorded.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.branches.is_empty()
     }
 
-    /// All ids, the newest last.
+    /// All IDs, newest last.
     pub fn ids(&self) -> impl DoubleEndedIterator<Item = &SmolStr> {
         let ids = self.branches.iter().map(|branch| &branch.id);
         ids.filter(|id| !id.starts_with(END_OF) && !id.starts_with(MANUAL))
     }
 
-    /// Adds an id, unless it is known; forgets the oldest above the limit. Returns whether anything changed.
+    /// Adds an ID unless it is known, and drops the oldest above the limit. Returns whether anything changed.
     pub fn enter(&mut self, branch: Branch) -> bool {
         if branch.id.is_empty() || self.knows(&branch.id) {
             return false;
         }
-        // Most lines have one, and there are thousands.
+        // Most chains have one ID, and there can be thousands of chains.
         self.branches.reserve_exact(1);
         self.branches.push(branch);
         let surplus = self.branches.len().saturating_sub(MAX_IDS);
@@ -186,14 +186,14 @@ impl IdChain {
         true
     }
 
-    /// The ids that another line does not know, the newest last.
+    /// The branches that `other` lacks, newest last.
     pub(crate) fn beyond(&self, other: &Self) -> Vec<Branch> {
         let news = self.branches.iter().filter(|branch| !other.knows(&branch.id));
         news.cloned().collect()
     }
 
-    /// Where an id is in the line. Looked for from `below` backwards: mostly it is the one before, so a way back through all ids
-    /// costs a step for each.
+    /// Finds an ID, searching backwards from `below` first. A parent usually comes just before its child, so walking the whole
+    /// ancestry takes linear time.
     fn index_of(&self, id: &str, below: usize) -> Option<usize> {
         let is_it = |branch: &Branch| branch.id == id;
         let before = self.branches.get(..below).unwrap_or(&self.branches);
@@ -205,7 +205,7 @@ impl IdChain {
         self.branches.get(ancestor.index?)?.fork.as_ref()
     }
 
-    /// The places on the way from a position to where its line begins: the position, then each fork in turn.
+    /// Yields `from`, and then each fork point back to the start of its history.
     fn ancestry<'a>(&'a self, from: &'a Position) -> impl Iterator<Item = Ancestor<'a>> {
         let first = Ancestor {
             id: &from.id,
@@ -216,7 +216,7 @@ impl IdChain {
         };
         let before = move |ancestor: &Ancestor<'a>| {
             let fork = self.fork_of(ancestor)?;
-            // One that did not get as far as the fork is an older place of the parent, if that is where it forked off.
+            // A position before the start of its own branch maps to an earlier offset of the parent.
             let short = fork.start.saturating_sub(ancestor.offset);
             let beyond = ancestor.offset.saturating_sub(fork.start);
             Some(Ancestor {
@@ -227,20 +227,20 @@ impl IdChain {
                 is_exact: ancestor.is_exact && !fork.is_fuzzy,
             })
         };
-        // A line has no circles; should one say that it has, its length is the bound.
+        // The bound guards against a malformed chain with a cycle.
         let bound = self.branches.len().saturating_add(1);
         std::iter::successors(Some(first), before).take(bound)
     }
 
-    /// How far `position` goes on this id; `None` = it has nothing of it.
+    /// The highest offset under `id` that `position` includes; `None` if `id` is not in its ancestry.
     pub(crate) fn reach(&self, position: &Position, id: &str) -> Option<u64> {
         let mut way = self.ancestry(position);
         way.find(|ancestor| ancestor.id == id)
             .map(|ancestor| ancestor.offset)
     }
 
-    /// What `of` has beyond `over`; `None` = they have no ancestor in common. `owns`: `over` is of the process that writes that
-    /// id, so all that anybody has of it is there, however old its last report is.
+    /// What `of` has beyond `over`; `None` if they have no common ancestor. `owns` means that `over` comes from the master that
+    /// writes its ID, which has everything under that ID however old its last report is.
     #[must_use]
     pub fn excess(&self, of: &Position, over: &Position, owns: bool) -> Option<Excess> {
         self.ancestry(of).find_map(|ancestor| {
@@ -258,14 +258,14 @@ impl IdChain {
     }
 }
 
-/// A place on the way back.
+/// One step in a position's ancestry.
 #[derive(Debug, Clone, Copy)]
 struct Ancestor<'a> {
     id: &'a str,
-    /// Of that id in the line; `None` = it is not remembered.
+    /// The index of `id` in the chain; `None` if it is not recorded.
     index: Option<usize>,
     offset: u64,
-    /// Bytes between the position that the way began at and this place.
+    /// Bytes between this ancestor and the position at which the walk began.
     beyond: u64,
     is_exact: bool,
 }
@@ -293,7 +293,7 @@ mod tests {
         }
     }
 
-    /// `b` forked off `a` at 700, `c` off `b` at 900, `k` was entered for a kin that had `a` up to 500 and counts from 0.
+    /// `b` forked from `a` at 700, and `c` from `b` at 900. `k` is an inferred fork of `a` at 500 whose offset restarts at 0.
     fn line() -> IdChain {
         let mut line = IdChain::default();
         assert!(line.enter(Branch {
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn what_one_has_beyond_another_is_counted_from_the_last_place_that_both_have() {
+    fn excess_is_counted_from_the_last_common_position() {
         let line = line();
         let excess =
             |of: Position, over: Position| line.excess(&of, &over, false).map(|e| (e.bytes, e.is_exact));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_ends_somewhere() {
+    fn a_cyclic_chain_does_not_loop_forever() {
         let mut line = IdChain::default();
         line.enter(fork("a", at("b", 1), 1, false));
         line.enter(fork("b", at("a", 1), 1, false));

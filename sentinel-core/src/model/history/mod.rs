@@ -1,4 +1,4 @@
-//! What the Raft log stores about a replication group's data. [`crate::decide::data`] draws conclusions from it.
+//! Defines what the Raft log stores about a group's replication history. The rules in [`crate::decide::data`] read it.
 //!
 //! These types are stored field by field, so their layout cannot change. New state needs its own part in the store.
 
@@ -69,7 +69,7 @@ impl Lineage {
         self.line.knows(id)
     }
 
-    /// The master was replaced, so later failovers do not wait for it.
+    /// Records that this master was replaced, so that later failovers do not wait for it.
     pub fn depose(&mut self, address: &HostPort) {
         self.held_ms = 0;
         self.parked = None;
@@ -78,7 +78,7 @@ impl Lineage {
         }
     }
 
-    /// A promotion went unanswered and may still take effect.
+    /// Records that a promotion got no reply and may still take effect.
     pub fn may_be_master(&mut self, address: &HostPort) {
         if let Some(record) = self.servers.get_mut(address) {
             record.was_master = true;

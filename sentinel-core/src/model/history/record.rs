@@ -1,4 +1,4 @@
-//! What outlives a process and a sentinel: the in-sync set.
+//! Defines the committed record of a server, which survives restarts of both the server and the sentinels.
 
 use sentinel_proto::types::WallTime;
 use serde::{Deserialize, Serialize};
@@ -6,28 +6,28 @@ use smol_str::SmolStr;
 
 use super::id_chain::Position;
 
-/// What the log remembers of a server.
+/// A server's state when it was last seen in sync.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// It was in sync with the master, or the master, when last seen: one of those that a failover waits for.
+    /// It was the master or an in-sync replica when last seen, so a failover may wait for it.
     pub in_sync: bool,
-    /// The process that was.
+    /// The `run_id` of its process.
     pub run_id: SmolStr,
-    /// How far it was.
+    /// Its replication ID and offset.
     pub position: Option<Position>,
-    /// Its keys.
+    /// The number of its keys.
     pub keys: u64,
-    /// It would come back with them after a restart.
+    /// Its data would survive a restart.
     pub persists: bool,
     /// It has an append-only file.
     pub has_aof: bool,
-    /// It was the master, or was told to be and did not answer.
+    /// It was the master, or did not reply to a promotion.
     pub was_master: bool,
     /// `config_file`.
     pub config_file: SmolStr,
     /// `executable`.
     pub executable: SmolStr,
-    /// When it was last seen so, by the proposer's clock.
+    /// When this state was observed, by the proposer's clock.
     pub seen: WallTime,
 }
 

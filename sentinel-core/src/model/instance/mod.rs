@@ -1,4 +1,4 @@
-//! What is known of one Redis instance at this node: facts, not judgements.
+//! Holds the facts that this node's monitors have observed about each Redis server. Conclusions are drawn in `decide`.
 
 use std::sync::Arc;
 
@@ -29,35 +29,35 @@ pub enum ReplicationLink {
 /// The last report of an instance about itself, from ROLE and INFO together.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Role.
+    /// The reported role.
     pub role: ReportedRole,
     /// Since when this role has been reported without a break.
     pub role_since: MonoTime,
-    /// Replica: the master it follows; `None` for a master.
+    /// The address that it replicates from; `None` for a master.
     pub follows: Option<HostPort>,
     /// Replica: its link to that master; [`ReplicationLink::Down`] for a master.
     pub link: ReplicationLink,
-    /// Replica: milliseconds its link has been down, as last reported by INFO; `None` = it never was up since the process
-    /// started, which says nothing about the age of the data.
+    /// Replica: milliseconds its link has been down, as last reported by INFO. `None` if the link has not been up since the
+    /// process started, which says nothing about the age of the data.
     pub link_down_ms: Option<u64>,
-    /// Replica: seconds since the last data from its master, as last reported by INFO; `None` = unknown.
+    /// Replica: seconds since the last data from its master, as last reported by INFO; `None` if unknown.
     pub last_io_s: Option<u64>,
     /// When that INFO arrived.
     pub last_io_at: MonoTime,
     /// Offset: `slave_repl_offset` or `master_repl_offset`, in bytes.
     pub offset: u64,
-    /// When that offset was reported; 0 = not since the link to the master went down. ROLE does not tell the offset of
-    /// a replica whose link is down (it says -1), INFO does.
+    /// When that offset was reported; 0 if it has not been since the link to the master went down. Only INFO has the offset of a
+    /// replica whose link is down; ROLE returns -1.
     pub offset_at: MonoTime,
-    /// Replica: it certainly received data after this time, at which a report was asked for: a later one has a higher offset, its link
-    /// up in both; or that came up since.
+    /// Replica: a time after which it certainly received data. A report was requested at this time, and a later report showed
+    /// either that the link had come up, or a higher offset with the link up in both.
     pub received_after: Option<MonoTime>,
     /// When role and link were last reported.
     pub at: MonoTime,
 }
 
-/// All that a probe changes of an instance that goes on as it did. That is told by itself: copying and comparing all facts once a
-/// second took longer than the probes.
+/// The fields that a probe updates on an otherwise unchanged server. They are sent separately, because copying and comparing all
+/// facts once a second costs more than the probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
     round_trip_ms: u64,
@@ -69,19 +69,19 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// The last acceptable answer.
+    /// When the last valid reply arrived.
     #[must_use]
     pub fn last_ok(&self) -> MonoTime {
         self.last_ok
     }
 
-    /// How far its stream has come, in bytes.
+    /// The replication offset in bytes.
     #[must_use]
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// ROLE says what it said before, and this offset. `asked`: of a replica whose link is up, when the report before was asked for.
+    /// Applies a ROLE reply in which only the offset changed. For a linked replica, `asked` is when the previous one was requested.
     pub(crate) fn reported(&mut self, offset: u64, asked: Option<MonoTime>, now: MonoTime) {
         if offset > self.offset {
             self.received_after = asked.or(self.received_after);
@@ -90,22 +90,22 @@ impl Progress {
     }
 }
 
-/// Everything known of one instance.
+/// Everything that this node has observed about one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceFacts {
-    /// Address.
+    /// The server's address.
     pub address: HostPort,
     /// The probe link is up.
     pub connected: bool,
-    /// Subjectively down since; `None` = up.
+    /// When SDOWN began; `None` if the server is up.
     pub sdown_since: Option<MonoTime>,
-    /// Since when there is no acceptable answer; `None` = answering.
+    /// Since when a valid reply has been overdue; `None` if the server is replying.
     pub silent_since: Option<MonoTime>,
     /// Last acceptable reply (creation or role change counts as one, as in Sentinel).
     pub last_ok: MonoTime,
-    /// Last evidence.
+    /// The class of the last probe result.
     pub class: EvidenceClass,
-    /// First of the present row of that class.
+    /// Since when the class has been unchanged.
     pub class_since: MonoTime,
     /// Consecutive refused connects.
     pub refused_count: u32,
@@ -117,16 +117,16 @@ pub struct InstanceFacts {
     pub priority: u32,
     /// `run_id`; empty until known.
     pub run_id: SmolStr,
-    /// Master: restarted at this time and has not answered PONG since (flag `master_reboot`); only with
+    /// When a master restarted, if it has not replied PONG since (flag `master_reboot`). Set only with
     /// `master-reboot-down-after-period`.
     pub rebooting_since: Option<MonoTime>,
-    /// Was told to kill its script, and has not answered properly since (flag `script_kill_sent`).
+    /// It was sent `SCRIPT KILL`, and has given no valid reply since (flag `script_kill_sent`).
     pub script_kill_sent: bool,
-    /// It refused to kill its script, and has not answered properly since.
+    /// It refused `SCRIPT KILL`, and has given no valid reply since.
     pub is_unkillable: bool,
-    /// What it last showed of its data, maybe as an earlier process.
+    /// The last snapshot from INFO, which may describe an earlier process.
     pub snapshot: Option<Arc<ServerSnapshot>>,
-    /// ... and it did so on the present connection.
+    /// The snapshot was read on the current connection.
     pub has_current_snapshot: bool,
     /// The time that a probe takes; 0 on a local network.
     pub round_trip_ms: u64,
@@ -143,7 +143,7 @@ impl InstanceFacts {
                 .is_some_and(|snapshot| snapshot.memory.followed.is_some())
     }
 
-    /// An instance of which nothing is known.
+    /// The facts of a server that has not been probed yet.
     #[must_use]
     pub fn new(address: HostPort, now: MonoTime) -> Self {
         Self {
@@ -184,7 +184,7 @@ impl InstanceFacts {
         self.connected && self.class == EvidenceClass::PersistFail
     }
 
-    /// It says that it is a replica of itself: it takes no writes, and copies nobody.
+    /// Whether it is parked, which the core represents as replicating from itself: it takes no writes and copies no server.
     #[must_use]
     pub fn follows_itself(&self) -> bool {
         let report = self.report.as_ref();
@@ -192,7 +192,7 @@ impl InstanceFacts {
         replica.is_some_and(|report| report.follows.as_ref() == Some(&self.address))
     }
 
-    /// Whether this says what `before` said, but for when, and how far a stream and a count of keys have come.
+    /// Whether these facts equal `before`, apart from timestamps, offsets and key counts.
     #[must_use]
     pub fn repeats(&self, before: &Self) -> bool {
         fn evidence(f: &InstanceFacts) -> impl PartialEq + '_ {
@@ -227,7 +227,7 @@ impl InstanceFacts {
         same && (is_shared || snapshot(self) == snapshot(before))
     }
 
-    /// Whether an instance that is well goes on as `before`: nobody has to hear of each answer to a probe.
+    /// Whether the server is healthy and unchanged since `before`, so that the probe's reply need not be published.
     #[must_use]
     pub fn goes_on(&self, before: &Self) -> bool {
         fn rest(f: &InstanceFacts) -> impl PartialEq + '_ {
@@ -237,7 +237,7 @@ impl InstanceFacts {
         self.is_well() && self.repeats(before) && rest(self) == rest(before)
     }
 
-    /// How far it has come.
+    /// The fields that every probe updates.
     #[must_use]
     pub fn progress(&self) -> Progress {
         let report = self.report.as_ref();
@@ -251,7 +251,7 @@ impl InstanceFacts {
         }
     }
 
-    /// It has come so far, and nothing else is new.
+    /// Applies the progress of an otherwise unchanged server.
     pub fn go_on(&mut self, progress: Progress) {
         (self.last_ok, self.round_trip_ms) = (progress.last_ok, progress.round_trip_ms);
         if let Some(report) = &mut self.report {
@@ -260,14 +260,14 @@ impl InstanceFacts {
         }
     }
 
-    /// It answers, and nothing is suspected.
+    /// Whether it replies normally and no failure is suspected.
     #[must_use]
     pub fn is_well(&self) -> bool {
         let is_suspect = self.sdown_since.is_some() || self.silent_since.is_some();
         self.connected && self.class == EvidenceClass::Alive && !is_suspect
     }
 
-    /// All that an answer to PING, or its absence, changes, but for when the last one came.
+    /// The fields that a PING reply or timeout can change, apart from `last_ok`.
     pub(crate) fn evidence(&self) -> impl PartialEq + use<> {
         let failing = (self.sdown_since, self.silent_since);
         let class = (self.class, self.class_since, self.refused_count);
@@ -301,8 +301,8 @@ impl InstanceFacts {
         self.sdown_since.is_none() && self.may_answer(now, down_after_ms)
     }
 
-    /// Connected, and nothing pending for longer than `patience_ms`. A master that says that it is a replica is subjectively down
-    /// for that, and can be read and told.
+    /// Whether it is connected and no reply is overdue by more than `patience_ms`. This ignores SDOWN, because a master that
+    /// reports the replica role is SDOWN but still accepts commands.
     #[must_use]
     pub fn answers(&self, now: MonoTime, patience_ms: u64) -> bool {
         let pending = self.silent_since.map(|since| now.ms_since(since));
@@ -310,25 +310,25 @@ impl InstanceFacts {
     }
 }
 
-/// The instances of one group, in the order of their addresses. Whoever imagines what would be shares the facts.
+/// The servers of one group, sorted by address. The facts are copy-on-write, so a forecast can clone them cheaply.
 #[derive(Debug, Clone, Default)]
 pub struct Instances(LiteMap<HostPort, Arc<InstanceFacts>>);
 
 impl Instances {
-    /// `None` = no monitor has told of it.
+    /// The facts of a server; `None` if its monitor has not reported.
     #[must_use]
     pub fn get(&self, address: &HostPort) -> Option<&InstanceFacts> {
         crate::model::small_map::find(&self.0, address).map(Arc::as_ref)
     }
 
-    /// A copy of the holder's own from then on.
+    /// Clones the facts first if they are shared.
     pub(crate) fn get_mut(&mut self, address: &HostPort) -> Option<&mut InstanceFacts> {
-        // They are few: comparing costs less than ordering.
+        // With so few entries, a linear search is faster than a binary one.
         let found = self.0.iter_mut().find(|(other, _)| *other == address);
         found.map(|(_, facts)| Arc::make_mut(facts))
     }
 
-    /// Takes the newest facts; returns those of before.
+    /// Stores a server's new facts, and returns the previous ones.
     pub fn insert(&mut self, facts: Arc<InstanceFacts>) -> Option<Arc<InstanceFacts>> {
         self.0.insert(facts.address.clone(), facts)
     }
@@ -337,17 +337,17 @@ impl Instances {
         self.0.remove(address);
     }
 
-    /// All, with their addresses.
+    /// The address and facts of each server.
     pub fn iter(&self) -> impl Iterator<Item = (&HostPort, &InstanceFacts)> {
         self.0.iter().map(|(address, facts)| (address, facts.as_ref()))
     }
 
-    /// All.
+    /// The facts of each server.
     pub fn values(&self) -> impl Iterator<Item = &InstanceFacts> + Clone {
         self.0.iter().map(|(_, facts)| facts.as_ref())
     }
 
-    /// Copies of this node's own, to imagine what would be.
+    /// Clones any shared facts, so that a forecast can change them.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (&HostPort, &mut InstanceFacts)> {
         self.0
             .iter_mut()
@@ -392,7 +392,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_may_change_an_opinion_is_news() {
+    fn only_facts_that_can_affect_an_opinion_count_as_changes() {
         let at = Some(MonoTime(2));
         let news: [fn(&mut InstanceFacts); 7] = [
             |f| f.connected = false,

@@ -1,4 +1,4 @@
-//! What `INFO` says about a server's data, and what earlier replies said that later ones no longer show.
+//! Extracts the state of a server's data from `INFO`, and keeps the facts from earlier replies that later ones no longer show.
 
 use sentinel_proto::HostPort;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
@@ -35,7 +35,7 @@ pub struct ServerSnapshot {
     pub run_id: SmolStr,
     /// `role`.
     pub role: ReportedRole,
-    /// Its master, spelled as in the Raft log.
+    /// Its master's address, in the form that the Raft log uses.
     pub follows: Option<HostPort>,
     /// Its replication link is up and no sync is in progress.
     pub is_linked: bool,
@@ -55,7 +55,7 @@ pub struct ServerSnapshot {
     pub keys: Option<u64>,
     /// It has neither keys nor function libraries.
     pub is_empty: bool,
-    /// What speaks against promoting it.
+    /// Reasons to prefer another candidate for promotion.
     pub defects: crate::model::fitness::Defects,
     /// The write counter.
     pub change: Option<ChangeMark>,
@@ -117,7 +117,7 @@ pub struct Memory {
     pub(crate) overlapped: bool,
     /// The recent peak growth of its offset, in bytes a second.
     pub rate: u64,
-    /// The mean growth; 0 until it has been watched for long enough.
+    /// The mean growth; 0 until it has been monitored for long enough.
     pub mean_rate: u64,
     mean_since: Option<(u64, MonoTime)>,
 }
@@ -126,7 +126,7 @@ impl Memory {
     fn after(predecessor: &ServerSnapshot, info: &InstanceReport, now: MonoTime) -> Self {
         let seen = predecessor.at.max(predecessor.memory.answered_at);
         let uptime_ms = info.uptime_s.unwrap_or(0).saturating_mul(1_000);
-        // An unrelated server must not become ours by restarting.
+        // A restart must not make an unrelated server look like one of the group.
         let is_doubtful =
             predecessor.loaded_snapshot || predecessor.is_loading || predecessor.memory.overlapped;
         Self {
@@ -283,7 +283,7 @@ impl ServerSnapshot {
         Some(Branch::forked(&self.id, parent))
     }
 
-    /// Without a backlog, the offset of a master stands still whatever clients write.
+    /// Whether it is a master without a backlog, whose offset does not advance on writes.
     pub(crate) fn is_frozen(&self) -> bool {
         self.role == ReportedRole::Master && self.has_backlog == Some(false)
     }
