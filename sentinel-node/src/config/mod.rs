@@ -1,19 +1,17 @@
-//! `sentinel.conf`: input, and with `sentinel rewrite-config yes` also written (docs/reference/CONFIGURATION.md).
+//! Reads `sentinel.conf`, and rewrites it if `sentinel rewrite-config` allows (docs/reference/CONFIGURATION.md).
 //!
-//! ```text
-//! text --lines--> words per line --plain--> server directives at once, in file order (last one wins)
-//!                                \-sentinel--> queued, applied in three rounds: global, monitor, the rest
+//! Each submodule imports only those listed before it:
 //!
-//! present text + applied state --[wanted]--> wanted lines --[rewrite]--> new text --parse--> loads again, else not written
-//! ```
+//! * `values` defines the configuration types and validates single directives.
+//! * `reading` applies server directives in file order (the last one wins), then `sentinel` lines: global, `monitor`, the rest.
+//! * `seeding` turns the per-master lines into commands for the Raft log.
+//! * `rewriting` merges the applied state into the file's text, and writes the result only if it parses.
 //!
-//! Four floors, each of which imports only those before it: `values`, `reading`, `seeding`, `rewriting`.
+//! [`parse`] does no IO itself: it takes the text, and an [`Includes`] that resolves `include` lines. [`load`] and
+//! [`rewritten`] read files. `sentinel` lines may come in any order, as in sentinel.c `loadSentinelConfigFromQueue`.
 //!
-//! Parsing is pure: [`parse`] gets the text and an [`Includes`] for `include` lines. Only [`load`] and
-//! [`rewritten`] touch files. Order independence of `sentinel` lines is that of sentinel.c `loadSentinelConfigFromQueue`.
-//!
-//! Deviation from Sentinel: no `chdir` on `dir`; relative paths are resolved against it instead, so that several nodes
-//! can live in one process.
+//! Unlike in Redis Sentinel, `dir` does not call `chdir`. Relative paths are resolved against it instead, so that several
+//! nodes can run in one process.
 
 mod reading;
 mod rewriting;

@@ -1,4 +1,4 @@
-//! Parsing and seeding.
+//! Tests the parsing and loading of configuration files, and the commands that they produce at startup.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ fn users_are_declared() {
     );
     assert!(config.acl.declares_users && !config.acl.declares_default);
     assert_eq!((config.acl.log_max_len, config.acl.file), (5, Some("x".into())));
-    // What new users may listen to does not depend on the order of lines.
+    // `acl-pubsub-default` also applies to users declared before it.
     let config = ok("user a on\nacl-pubsub-default allchannels\naclfile \"\"");
     assert_eq!(users(&config), ["user a on &* -@all"]);
     assert_eq!(config.acl.file, None);
@@ -114,7 +114,7 @@ fn sentinel_lines_may_come_in_any_order() {
 }
 
 #[test]
-fn words_about_the_group_of_sentinels() {
+fn cluster_directives_are_parsed() {
     let config = ok("");
     assert!(!config.sentinel.alone && !config.sentinel.accept_moved_data);
     let config = ok(
@@ -144,7 +144,7 @@ fn words_about_the_group_of_sentinels() {
 }
 
 #[test]
-fn errors_have_sentinels_texts_and_the_line() {
+fn errors_have_redis_messages_and_line_numbers() {
     let bad = "Bad directive or wrong number of arguments";
     let unrecognized = "Unrecognized sentinel configuration statement.";
     let with = "sentinel monitor m 127.0.0.1 1 1\n";
@@ -221,7 +221,7 @@ fn one_pair_of_quotes_may_hold_several_values() {
 }
 
 #[test]
-fn includes_are_read_in_their_place_and_named_in_errors() {
+fn includes_are_expanded_inline_and_named_in_errors() {
     struct Files(BTreeMap<&'static str, &'static str>);
     impl Includes for Files {
         fn read(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
@@ -251,7 +251,7 @@ fn includes_are_read_in_their_place_and_named_in_errors() {
 }
 
 #[test]
-fn the_fatal_report_is_redis_s() {
+fn fatal_report_matches_redis() {
     let error = parse("f", "port x y", &mut NoIncludes).unwrap_err();
     assert_eq!(
         report(&error),
@@ -261,7 +261,7 @@ fn the_fatal_report_is_redis_s() {
 }
 
 #[test]
-fn files_are_loaded_with_options_after_them() {
+fn command_line_options_override_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("s.conf");
     std::fs::write(dir.path().join("more-1.conf"), "maxclients 77\n").unwrap();
@@ -350,7 +350,7 @@ const BASE: &str = "sentinel monitor m 127.0.0.1 6379 2\nsentinel down-after-mil
                     sentinel auth-pass m \"a \\\"b\\x01\"\nsentinel rename-command m info x\n";
 
 #[test]
-fn unknown_names_are_monitored_and_unchanged_lines_do_nothing() {
+fn new_masters_are_monitored_and_unchanged_lines_do_nothing() {
     let masters = ok(BASE).masters;
     let seeding = plan(&masters, None, &State::default());
     assert!(
@@ -386,7 +386,7 @@ fn plan(masters: &[MasterConfig], remembered: Option<&str>, state: &State) -> se
 }
 
 #[test]
-fn edited_lines_take_effect_and_only_they() {
+fn only_edited_lines_take_effect() {
     let before = ok(BASE).masters;
     let remembered = seed::to_lines(&before);
     let mut state = state_of(&before);
@@ -441,7 +441,7 @@ fn a_second_file_that_disagrees_only_warns() {
 }
 
 #[test]
-fn scripts_must_be_executable_files_of_the_disk() {
+fn scripts_must_exist_and_be_executable() {
     use std::os::unix::fs::PermissionsExt as _;
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path();
@@ -485,7 +485,7 @@ fn scripts_must_be_executable_files_of_the_disk() {
                 "{report}"
             );
         }
-        // What was remembered of an earlier start is read back whatever became of the script.
+        // Lines stored by an earlier start must parse even if the script no longer exists.
         let text = format!("sentinel monitor m 127.0.0.1 1 1\nsentinel {option} m /missing.sh\n");
         assert!(parse("f", &text, &mut NoIncludes).is_ok());
     }
@@ -512,7 +512,7 @@ fn a_torn_rewrite_is_repaired_at_the_next_start() {
 }
 
 #[test]
-fn what_tls_cannot_use_only_matters_where_there_is_tls() {
+fn invalid_tls_settings_are_fatal_only_if_tls_is_enabled() {
     let unused = ok("tls-protocols x\ntls-ciphers x");
     assert_eq!(unused.warnings.len(), 2, "{:?}", unused.warnings);
     let mended = ok("tls-protocols x\ntls-protocols TLSv1.2\ntls-replication yes");

@@ -6,7 +6,7 @@ use crate::config::values::types::Config;
 
 /// Directories that a reboot or a cleaner empties.
 const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/run"];
-/// Directives that only a server's file has.
+/// Directives that suggest a `redis.conf`.
 const OF_SERVERS: [&str; 5] = ["save", "appendonly", "dbfilename", "replicaof", "slaveof"];
 
 pub(crate) fn advice(config: &Config) -> Vec<String> {
@@ -33,7 +33,7 @@ fn no_master(config: &Config) -> Option<String> {
 }
 
 fn temporary_dir(config: &Config) -> Option<String> {
-    // A file that is temporary itself is a trial, unless it has Redis's sample value.
+    // A file in the same temporary directory is probably a test, unless `dir` is exactly that directory, as in Redis's sample.
     let is_temporary = |root: &&str| {
         config.dir == Path::new(root) || config.dir.starts_with(root) && !config.path.starts_with(root)
     };

@@ -1,4 +1,5 @@
-//! Where the data directory is. Redis Sentinel needs only its file to be writable, so its working directory may well be read-only.
+//! Chooses the location of the data directory.
+//! Redis Sentinel needs only its file to be writable, so a migrated sentinel's working directory may be read-only.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -8,8 +9,8 @@ use rustix::fs::{Access, access};
 use super::load::os_text;
 use crate::config::values::types::Config;
 
-/// Keeps the data in `dir` if it is there already, or else beside the file if it is there or the working directory cannot be written.
-/// Creates nothing.
+/// Prefers existing data, first in `dir` and then beside the configuration file. New data goes in `dir`, or beside the file
+/// if `dir` is just the inherited working directory and is not writable. Creates nothing.
 pub(super) fn choose(config: &mut Config) -> Result<(), String> {
     // Redis Sentinel writes its working directory into the file. Any other `dir` is the operator's choice.
     let is_inherited = std::env::current_dir().is_ok_and(|own| own == config.dir);

@@ -1,25 +1,27 @@
-//! A file that cannot be replaced (a bind mount of a single file, a folder that is not writable) is written in place, and
-//! must not be lost when that is cut short. So the new text is first put behind the old one, as comments with a checksum:
+//! Defines the journal that makes an in-place rewrite of the configuration file crash-safe.
+//!
+//! A file that is bind-mounted, or in a read-only directory, cannot be replaced by a rename. Before it is overwritten, the
+//! new text is appended as comments with a checksum. The file is synced in each of these states:
 //!
 //! ```text
-//! 1. old text, blank lines, journal of the new text     synced: the old text counts, the journal are comments
-//! 2. new text, blank lines, journal of the new text     synced: torn here, the journal counts
+//! 1. old text, blank lines, journal of the new text     if this write is torn, the old text is intact
+//! 2. new text, blank lines, journal of the new text     if this write is torn, the journal restores the new text
 //! 3. new text
 //! ```
 //!
-//! Whatever is found at the next start is the old text or the new one. The journal lies in the file itself: where another
-//! copy would be is only known once the file has been read. Pure.
+//! The next start therefore reads either the old text or the new one. The journal is in the file itself, because any other
+//! location would be known only after reading the file.
 
-/// Begins the journal's first line; length and checksum of the text follow.
+/// Starts the journal's first line. The text's length and checksum follow.
 const HEAD: &str = "#> sentinel-node is rewriting this file, which will be: ";
-/// In front of each line of the text.
+/// The prefix of each journaled line.
 const MARK: &str = "#>|";
 
-/// What is written behind the old text, and from which offset: beyond both texts.
+/// The two writes of an in-place rewrite. The journal starts after the end of the longer text.
 pub(crate) struct Journaled {
-    /// Step 1: to be written at the old text's end.
+    /// Step 1: padding and the journal, appended to the old text.
     pub(crate) tail: Vec<u8>,
-    /// Step 2: to be written at the beginning; ends where the journal begins.
+    /// Step 2: the new text, written at offset 0 and padded up to the journal.
     pub(crate) head: Vec<u8>,
 }
 
@@ -41,7 +43,7 @@ pub(crate) fn journaled(old_len: usize, new: &str) -> Journaled {
     Journaled { tail, head }
 }
 
-/// The text that a file with a journal stands for; `None` when there is none, and the file is what it says.
+/// Recovers the text after an interrupted rewrite. Returns `None` if the file has no journal.
 pub(crate) fn recover(bytes: &[u8]) -> Option<String> {
     let head = format!("\n{HEAD}");
     let at = bytes
@@ -49,14 +51,14 @@ pub(crate) fn recover(bytes: &[u8]) -> Option<String> {
         .rposition(|window| window == head.as_bytes())?;
     let (before, journal) = bytes.split_at_checked(at)?;
     Some(journal_text(journal, &head).unwrap_or_else(|| {
-        // Cut short before anything else was touched.
+        // The journal is incomplete, so the old text has not been overwritten yet.
         let mut text = String::from_utf8_lossy(before).trim_end().to_owned();
         text.push('\n');
         text
     }))
 }
 
-/// The text in a journal, if all of it is there.
+/// The journaled text, if its length and checksum match.
 fn journal_text(journal: &[u8], head: &str) -> Option<String> {
     let journal = std::str::from_utf8(journal).ok()?;
     let (first, rest) = journal.strip_prefix(head)?.split_once('\n')?;
@@ -71,7 +73,7 @@ fn journal_text(journal: &[u8], head: &str) -> Option<String> {
     (text.len() == length && checksum(text.as_bytes()) == sum).then_some(text)
 }
 
-/// FNV-1a: against torn writes, not against anybody.
+/// FNV-1a, which only has to detect torn writes, not tampering.
 fn checksum(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |sum, byte| {
         (sum ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
@@ -93,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn wherever_it_is_cut_one_of_the_two_texts_is_found() {
+    fn every_torn_write_recovers_the_old_or_new_text() {
         for new in texts() {
             let plan = journaled(OLD.len(), &new);
             let mut file = OLD.as_bytes().to_vec();
@@ -109,7 +111,7 @@ mod tests {
                     is_old || text.as_deref() == Some(&new)
                 });
                 if text.is_none() {
-                    // Only comments and blanks, or the beginning of them, were added.
+                    // Only blank lines and a partial comment were appended.
                     let added = String::from_utf8_lossy(&torn[OLD.len()..]).into_owned();
                     assert!(
                         added.trim().is_empty() || added.trim().starts_with("#"),
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_journal_does_not_count() {
+    fn damaged_journal_is_ignored() {
         let plan = journaled(OLD.len(), "port 2\n");
         let mut file = OLD.as_bytes().to_vec();
         file.extend_from_slice(&plan.tail);

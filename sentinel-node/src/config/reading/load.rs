@@ -1,4 +1,4 @@
-//! The file system's side: the file itself, its includes, and paths relative to `dir`.
+//! Loads the configuration from disk: reads the file and its includes, and resolves paths against `dir`.
 
 use std::path::{Path, PathBuf};
 
@@ -13,11 +13,10 @@ use crate::config::values::lines::{ConfigError, Includes};
 use crate::config::values::tls::TlsConfig;
 use crate::config::values::types::Config;
 
-/// The version that error reports and INFO show: clients compare it, so it is that of the Redis whose
-/// surface is reproduced.
+/// The Redis version whose interface this program reproduces. Error reports and `INFO` show it, because clients compare it.
 pub const REDIS_VERSION: &str = "7.0.15";
 
-/// Paths are relative to `dir` as last read.
+/// Reads includes from disk, relative to the most recent `dir` line.
 #[derive(Default)]
 pub(in crate::config) struct FileIncludes {
     dir: PathBuf,
@@ -25,7 +24,7 @@ pub(in crate::config) struct FileIncludes {
     bytes: usize,
 }
 
-/// `access(2)`, as Sentinel asks. A path that is not absolute is taken from `dir`, where scripts run.
+/// Checks with `access(2)`, as Redis Sentinel does. A relative path is resolved against `dir`, where scripts run.
 pub(crate) fn is_executable(dir: &Path, path: &str) -> bool {
     !path.is_empty() && rustix::fs::access(dir.join(path), rustix::fs::Access::EXEC_OK).is_ok()
 }
@@ -62,7 +61,7 @@ impl Includes for FileIncludes {
 
 const GLOB: [char; 3] = ['*', '?', '['];
 
-/// What matches a glob, sorted, part by part of the path as `glob(3)` does.
+/// Expands a glob one path component at a time, like `glob(3)`. The result is sorted.
 fn expand(dir: &Path, pattern: &Path) -> Vec<PathBuf> {
     let mut found = vec![dir.to_path_buf()];
     for part in pattern.components() {
@@ -80,7 +79,7 @@ fn expand(dir: &Path, pattern: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Entries of a folder whose names match.
+/// The entries of `folder` whose names match `pattern`.
 fn entries(folder: &Path, pattern: &str) -> Vec<PathBuf> {
     let here = Path::new(".");
     let open = if folder.as_os_str().is_empty() {
@@ -122,7 +121,7 @@ fn cannot_open(path: &Path, reason: &str) -> String {
     )
 }
 
-/// The text that the bytes of the file stand for: a rewrite in place may have been cut short.
+/// Decodes the file's bytes, recovering the text if an in-place rewrite was interrupted.
 pub(crate) fn present_text(bytes: &[u8]) -> Result<String, String> {
     match journal::recover(bytes) {
         Some(text) => Ok(text),
@@ -130,7 +129,7 @@ pub(crate) fn present_text(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
-/// The file itself, and a warning when it had to be repaired.
+/// Returns the main file's text, with a warning if it was recovered from an interrupted rewrite.
 fn read_main(path: &Path) -> Result<(String, Option<String>), String> {
     let bytes = read_bytes(path)?;
     if let Some(text) = journal::recover(&bytes) {
@@ -144,7 +143,7 @@ fn read_main(path: &Path) -> Result<(String, Option<String>), String> {
     Ok((text, None))
 }
 
-/// `No such file or directory`, without Rust's `(os error 2)`.
+/// Formats an OS error without Rust's suffix, such as `(os error 2)`.
 pub(crate) fn os_text(error: &std::io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error") {
@@ -153,13 +152,13 @@ pub(crate) fn os_text(error: &std::io::Error) -> String {
     }
 }
 
-/// Whether certificates and keys are of use; else the directive, and what is wrong.
+/// Validates the certificates and keys. An error holds the offending directive and the reason.
 type CheckTls = fn(&TlsConfig) -> Result<(), (&'static str, String)>;
 
 /// Reads and parses `path`; `extra` lines (command-line options) follow the file's text.
 ///
 /// # Errors
-/// The text that is to be shown on stderr before the process ends with status 1.
+/// Returns the message to print on stderr before exiting with status 1.
 pub fn load(path: &Path, extra: &str, check_tls: CheckTls) -> Result<Config, String> {
     load_with(path, extra, check_tls, resolve_paths)
 }
@@ -201,7 +200,7 @@ fn load_with(
     extra.clone_into(&mut config.extra);
     config.warnings.extend(repaired);
     let resolved = resolve(&mut config);
-    // Once here, so that what is wrong stops the start with the line that says it.
+    // Check TLS here, so that the error can cite the offending line.
     let usable = resolved.and_then(|()| check_tls(&config.tls));
     usable.map_err(|(directive, reason)| {
         let (line, raw) = locate(&text, directive);
@@ -245,7 +244,7 @@ fn can_append(path: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Number and text of the last line of a directive.
+/// The number and text of the last line that sets `directive`.
 fn locate(text: &str, directive: &str) -> (usize, String) {
     let mut found = (0, directive.to_owned());
     for (index, raw) in text.split('\n').enumerate() {
@@ -258,10 +257,10 @@ fn locate(text: &str, directive: &str) -> (usize, String) {
     found
 }
 
-/// The fatal error report of Redis.
+/// Formats a fatal configuration error as Redis does.
 #[must_use]
 pub fn report(error: &ConfigError) -> String {
-    // What Redis writes to its log at this point.
+    // Redis logs an unresolved host name before the report.
     let words = tokenize(&error.raw)
         .ok()
         .and_then(|lines| lines.into_iter().next());

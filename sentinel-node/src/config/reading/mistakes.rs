@@ -1,5 +1,5 @@
-//! Explanations for what editors and copying do to a file. The syntax stays that of Redis, so that Redis Sentinel reads
-//! the same values from the same file.
+//! Diagnoses common editing mistakes, such as pasted typographic characters, trailing comments and units after numbers.
+//! They are reported but not corrected, so that Redis Sentinel reads the same values from the same file.
 
 use sentinel_core::commit::options::{Takes, option_named};
 
@@ -16,7 +16,7 @@ pub(super) fn excerpt(text: &str) -> String {
     head + chars.next().map_or("", |_| "...")
 }
 
-/// A character that looks like syntax, or like nothing, but is part of a value.
+/// Describes the first character that is invisible or looks like syntax, but is parsed as part of a value.
 pub(super) fn lookalike(raw: &str) -> Option<String> {
     raw.chars().find_map(|c| {
         let (name, remedy) = match c {

@@ -1,4 +1,4 @@
-//! From a path, or a text, to what it says.
+//! Loads and parses configuration files.
 
 pub(super) mod advice;
 mod data_dir;

@@ -1,4 +1,4 @@
-//! The whole text to a [`Config`].
+//! Parses the text of a configuration file into a [`Config`].
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ pub(super) const MAX_WARNINGS: usize = 100;
 /// Parses a configuration. `file` is only used in errors.
 ///
 /// # Errors
-/// The first line that Sentinel would refuse, with its text; plain directives are judged before any
-/// `sentinel` line, as there.
+/// Returns the first line that Redis Sentinel would refuse, with the same message. As in Redis Sentinel, server directives
+/// are checked before any `sentinel` line.
 pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Config, ConfigError> {
     let mut config = Config::new();
     let mut queued = Vec::new();
@@ -43,7 +43,7 @@ pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Conf
             config
                 .misread_numbers
                 .extend(mistakes::misread_number(&line).map(located));
-            // Alone it only says what kind of server this is.
+            // A bare `sentinel` only selects sentinel mode.
             if !line.args().is_empty() {
                 queued.push(line);
             }
@@ -60,7 +60,7 @@ pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Conf
                 return Err(line.error(BAD_DIRECTIVE));
             }
             let value = known::value_deserves_warning(directive, line.args());
-            // One line for each, however often it is written.
+            // Warn once per directive, however often it appears.
             if (value || known::deserves_warning(directive)) && warned.insert(directive.to_owned()) {
                 config.warnings.push(format!(
                     "{}, line {}: '{directive}' has no effect in this version",

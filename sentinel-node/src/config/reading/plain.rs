@@ -1,4 +1,4 @@
-//! Server directives that have an effect in sentinel mode.
+//! Applies the server directives, those without the `sentinel` prefix, that have an effect on a sentinel.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,13 +10,13 @@ use crate::config::values::log;
 use crate::config::values::tls;
 use crate::config::values::types::{BindAddress, Config, LogLevel, Supervised};
 
-/// Redis: `CONFIG_MIN_RESERVED_FDS` and room for the log; only the type's range is checked here.
+/// Only the type's range is checked here, not the descriptors reserved for the log or by Redis's `CONFIG_MIN_RESERVED_FDS`.
 const MAX_CLIENTS_RANGE: (i64, i64) = (1, u32::MAX as i64);
 
 /// Redis: `CONFIG_BINDADDR_MAX`.
 const MAX_BIND_ADDRESSES: usize = 16;
 
-/// Applies one line; false when the directive is not one of ours.
+/// Applies one line. Returns false if the directive is unknown or has no effect on a sentinel.
 pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool, ConfigError> {
     let directive = line.words.first().map_or("", String::as_str);
     match directive {
@@ -28,7 +28,7 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
             config.unixsocket = (!path.is_empty()).then(|| PathBuf::from(path));
         }
         "unixsocketperm" => config.unixsocketperm = permissions(line)?,
-        // As if by `chdir`: from where the line before went.
+        // As with `chdir`, a relative `dir` is resolved against the previous one.
         "dir" if value(line)?.is_empty() => return Err(line.error("No such file or directory")),
         "dir" => config.dir.push(value(line)?),
         "logfile" => {
@@ -108,7 +108,7 @@ fn loglevel(line: &Line) -> Result<LogLevel, ConfigError> {
     })
 }
 
-/// `bind ""` and `bind` without a word mean: no TCP at all.
+/// `bind ""` and `bind` without arguments disable TCP.
 fn bind(line: &Line) -> Result<Vec<BindAddress>, ConfigError> {
     let words = match line.args() {
         [none] if none.is_empty() => return Ok(Vec::new()),
@@ -127,14 +127,14 @@ fn bind(line: &Line) -> Result<Vec<BindAddress>, ConfigError> {
     Ok(words.iter().map(address).collect())
 }
 
-/// Octal; 0 = not set, as in Redis.
+/// Parses an octal mode. As in Redis, 0 means unset.
 fn permissions(line: &Line) -> Result<Option<u32>, ConfigError> {
-    // Checked before, as an octal number up to 777.
+    // Already validated as an octal number up to 777.
     let mode = u32::from_str_radix(value(line)?, 8).unwrap_or(0);
     Ok((mode != 0).then_some(mode))
 }
 
-/// `bind-source-addr ""` means: the system chooses.
+/// `bind-source-addr ""` lets the OS choose.
 fn bind_source(line: &Line) -> Result<Option<IpAddr>, ConfigError> {
     let text = value(line)?;
     if text.is_empty() {

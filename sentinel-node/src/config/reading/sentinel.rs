@@ -1,4 +1,4 @@
-//! `sentinel` lines, applied in three rounds: global, `monitor`, the rest.
+//! Applies `sentinel` lines in three passes, so that they may come in any order: global settings, `monitor` lines, then the rest.
 //!
 //! References: sentinel.c `sentinelHandleConfiguration`, `queueSentinelConfig`, `loadSentinelConfigFromQueue`.
 
@@ -19,10 +19,9 @@ const NO_SUCH_MASTER: &str = "No such master with specified name.";
 
 const MAX_PEERS: usize = 256;
 
-/// The place of each master in [`Config::masters`].
+/// The index of each master in [`Config::masters`].
 type Places = BTreeMap<MasterName, usize>;
 
-/// Applies all queued lines.
 pub(in crate::config) fn apply_all(
     config: &mut Config,
     queued: &[Line],
@@ -94,7 +93,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         return peer(config, line);
     }
     if sub.starts_with("admin-") {
-        // The same directive without the word `sentinel` in front.
+        // `sentinel admin-*` is an alias of `admin-*`.
         let words = std::iter::once(sub).chain(rest(line).iter().cloned()).collect();
         let plain_line = Line {
             words,
@@ -120,7 +119,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         }
         "sentinel-user" => config.sentinel.sentinel_user = text(),
         "sentinel-pass" => config.sentinel.sentinel_pass = text(),
-        // The plural is Sentinel's.
+        // Redis Sentinel's error text has the plural "options".
         "deny-scripts-reconfig" => {
             config.sentinel.deny_scripts_reconfig = yes_no(line, value, "deny-scripts-reconfig options")?;
         }
@@ -150,7 +149,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         "current-epoch" => {
             config.sentinel.current_epoch = config.sentinel.current_epoch.max(parse_epoch(value));
         }
-        // `state-config-file`: state lives in the log and the data directory.
+        // `state-config-file` is ignored: the state is in the Raft log and the data directory.
         _ => {}
     }
     Ok(())
@@ -226,7 +225,7 @@ fn per_master(
     let Some(name) = args.first().filter(|_| expected.contains(&args.len())) else {
         return Err(line.error(UNRECOGNIZED));
     };
-    // The form without an id, of old versions: ignored before the name is looked at, as Sentinel does.
+    // Like Redis Sentinel, ignore the legacy form without an ID, even if the master is unknown.
     if sub == "known-sentinel" && args.len() == 3 {
         return Ok(());
     }
@@ -263,7 +262,7 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
     let text = || (!value.is_empty()).then(|| value.to_owned());
     let change = match option_named(sub).map(|row| row.takes) {
         Some(Takes::Ms(least, change)) => change(milliseconds(line, value, least)?),
-        // Sentinel takes any number here; below 1 no replica would ever be pointed at a new master.
+        // Redis Sentinel accepts any number here, but below 1 no replica would ever be reconfigured.
         Some(Takes::Count(change)) => change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX)),
         Some(Takes::SyncAsync(change)) => match value.to_ascii_lowercase().as_str() {
             "sync" => change(true),

@@ -1,4 +1,4 @@
-//! From bytes to text: size limits and encodings.
+//! Reads configuration files within a size limit, and decodes them to text.
 
 use std::io::Read;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Replacing a file by a new one under its name: a reader sees the old one or the new one, whatever happens. Blocks.
+//! Replaces a file atomically by renaming a temporary file over it, so a reader sees the old or the new contents even after
+//! a crash. The IO is blocking.
 
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -8,27 +9,27 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid, getegid, geteuid, getgroups};
 
-/// Appended to the name of the file for its successor.
+/// The suffix of the temporary file.
 const ASIDE: &str = ".new";
 
-/// What was being done when it failed.
+/// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Creating the new file.
+    /// Creating the temporary file.
     Open,
-    /// Writing it, with owner and mode of the old one.
+    /// Writing it, and copying the target's owner and mode.
     Write,
-    /// Giving it the name.
+    /// Renaming it over the target.
     Rename,
-    /// Making the name durable: the new file is there, and may be gone after a power failure.
+    /// Syncing the directory. The file has been replaced, but a power failure may undo that.
     Folder,
 }
 
-/// Replaces `target`; owner and mode stay, `new_mode` is for a file that was not there. `last_check` runs after the slow
-/// steps, just before the rename.
+/// Replaces `target`, keeping its owner and mode, or creates it with `new_mode`. `last_check` runs after the slow steps,
+/// just before the rename.
 ///
 /// # Errors
-/// The step and the error of the system. Before [`Step::Folder`] the old file is untouched and nothing else is left.
+/// Returns the step and the OS error. Before [`Step::Folder`], the target is untouched and the temporary file is removed.
 pub(crate) fn replace(
     target: &Path,
     text: &[u8],
@@ -39,9 +40,9 @@ pub(crate) fn replace(
     let mut name = target.as_os_str().to_owned();
     name.push(ASIDE);
     let aside = PathBuf::from(name);
-    // Left by a process that was killed here.
+    // A killed process may have left one behind.
     let _ = fs::remove_file(&aside);
-    // Passwords are in it: it is nobody else's before it has the mode of the old one.
+    // The text may contain passwords, so the file is private until it gets the target's mode.
     let mut options = OpenOptions::new();
     let options = options.write(true).create_new(true).mode(0o600);
     let file = options.open(&aside).map_err(at(Step::Open))?;
@@ -71,8 +72,8 @@ fn fill(mut file: File, target: &Path, text: &[u8], new_mode: u32) -> io::Result
     file.sync_all()
 }
 
-/// Where the kernel would refuse it the call is not made: in the sandbox of Debian's `redis-sentinel.service` a call of
-/// `fchown` ends the process, whatever it would have answered.
+/// Avoids calling `fchown` when the kernel would refuse it, because the sandbox of Debian's `redis-sentinel.service` kills
+/// a process that makes the call.
 fn keep_owner(file: &File, new: (u32, u32), old: (u32, u32)) -> io::Result<()> {
     if new == old {
         return Ok(());
@@ -85,7 +86,7 @@ fn keep_owner(file: &File, new: (u32, u32), old: (u32, u32)) -> io::Result<()> {
     fchown(file, Some(old.0), Some(old.1))
 }
 
-/// chown(2): root gives to anyone, others their own files to groups that they are in. Users and groups of the file.
+/// The rule of chown(2): root may set any owner, and other users only one of their own groups. The pairs are `(uid, gid)`.
 fn may_give(me: Uid, groups: &[Gid], from: (u32, u32), to: (u32, u32)) -> bool {
     me.is_root() || (from.0 == to.0 && groups.iter().any(|group| group.as_raw() == to.1))
 }
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn owners_are_given_as_the_kernel_allows_it() {
+    fn ownership_check_matches_chown_rules() {
         let groups = [101, 7].map(Gid::from_raw);
         let redis = Uid::from_raw(100);
         assert!(may_give(redis, &groups, (100, 101), (100, 7)));

@@ -1,4 +1,5 @@
-//! A whole rewrite of the file at hand: what other files bring, the new text, and the proof that it loads again.
+//! Produces the rewritten configuration file, taking includes and the command line into account, and checks that it parses.
+//! Also detects changes that other programs made to the file.
 
 use sentinel_core::commit::State;
 
@@ -10,30 +11,30 @@ use crate::config::seeding::seed;
 use crate::config::values::lines::{Line, read_lines};
 use crate::config::values::types::Config;
 
-/// A new text for the file.
+/// The result of a rewrite, not yet written to disk.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Rewritten {
-    /// The text.
+    /// The new contents of the file.
     pub text: String,
-    /// What [`crate::config::seed::to_lines`] will say of its masters.
+    /// The output of [`crate::config::seed::to_lines`] for the masters in `text`.
     pub seed_lines: String,
 }
 
 impl std::fmt::Debug for Rewritten {
-    /// Passwords never reach a log.
+    /// Omits the text, which may contain passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Rewritten").finish_non_exhaustive()
     }
 }
 
-/// Rewrites `present`, the text of `config.path` at this moment. Reads included files.
+/// Rewrites `present`, the current text of `config.path`. Reads included files.
 ///
 /// # Errors
-/// Why the result would not load at the next start: nothing must be written then.
+/// The result would not load at the next start, so the file must be left unchanged.
 pub fn rewritten(config: &Config, present: &str, own: &Own<'_>, state: &State) -> Result<Rewritten, String> {
     let present = &crate::config::values::lines::uncommented(present);
     let name = config.path.display().to_string();
-    // What cannot be read any more becomes a comment; an included file that is gone has nothing to say.
+    // Ignore errors here: `rewrite` comments out unparsable lines, and a missing include contributes none.
     let all = read_lines(&name, present, &mut FileIncludes::default()).unwrap_or_default();
     let included = all.into_iter().filter(|line| *line.file != *name).map(words);
     let elsewhere: Vec<Vec<String>> = included
@@ -84,7 +85,7 @@ pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_line
     })
 }
 
-/// Whether somebody else changed a line that this node writes.
+/// Whether the two texts differ in a line that this node maintains, which indicates an external edit.
 #[must_use]
 pub fn was_edited(known: &str, present: &str) -> bool {
     wanted::owned_lines(known) != wanted::owned_lines(present)

@@ -1,4 +1,4 @@
-//! The state as a `sentinel.conf` that any host can use, with this program or with Redis Sentinel.
+//! Exports the replicated state as a host-independent `sentinel.conf`, which Redis Sentinel can also load.
 
 use sentinel_core::commit::State;
 use sentinel_core::commit::options::OPTIONS;

@@ -1,4 +1,4 @@
-//! From the applied state back to the text of the file, and onto the disk.
+//! Writes the applied state back to the configuration file.
 
 pub(crate) mod atomic_replace;
 pub(super) mod compose;

@@ -1,4 +1,4 @@
-//! Replacing a text file so that at every moment the old or the new text is there. Blocks.
+//! Writes the configuration file so that a crash leaves either the old or the new text. The IO is blocking.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -11,23 +11,23 @@ use super::atomic_replace;
 use crate::config::reading::journal::journaled;
 use crate::config::reading::load::os_text;
 
-/// Mode of a file that was not there, as of Redis without a umask.
+/// The mode of a newly created file: the one that Redis uses, without a umask.
 const NEW_MODE: u32 = 0o644;
 
-/// Sentinel's check at start.
+/// Checks that `path` is writable, as Redis Sentinel does at startup.
 ///
 /// # Errors
-/// The reason of the system.
+/// Returns the OS error's text.
 pub fn check_writable(path: &Path) -> Result<(), String> {
     rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| os_text(&io::Error::from(error)))
 }
 
-/// Replaces the text: by a new file under the same name, or in place where that cannot be (a bind mount of the single
-/// file, a folder that is not writable, an owner that cannot be kept). Owner and mode stay.
+/// Replaces the file by a rename, keeping its owner and mode. Falls back to writing in place if the file is bind-mounted,
+/// its directory is not writable, or its owner cannot be preserved.
 ///
 /// Fails with [`io::ErrorKind::Interrupted`] if the file no longer contains `old`: a slow disk leaves an operator time to save it.
 pub(crate) fn replace(path: &Path, old: &[u8], text: &str) -> io::Result<()> {
-    // A symbolic link stays one.
+    // Replace a symbolic link's target, not the link.
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
     let is_unchanged = || match fs::read(&target) {
         Ok(now) if now != old => Err(io::Error::new(
@@ -51,7 +51,7 @@ fn in_place_may_do(error: &io::Error) -> bool {
     Errno::from_io_error(error).is_some_and(|error| errors.contains(&error))
 }
 
-/// See `reading::journal`.
+/// Overwrites the file in the steps that `reading::journal` describes.
 fn in_place(target: &Path, text: &str) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(target)?;
     let old_len = file.metadata()?.len();
@@ -60,7 +60,7 @@ fn in_place(target: &Path, text: &str) -> io::Result<()> {
         .write_all_at(&plan.tail, old_len)
         .and_then(|()| file.sync_all());
     if let Err(error) = written {
-        // Disk full, most likely: the old text is as it was.
+        // The disk is probably full. The old text is intact, so remove the partial journal.
         let _ = file.set_len(old_len);
         return Err(error);
     }
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_new_file_has_the_mode_of_the_old_one_and_nothing_is_left_aside() {
+    fn replace_keeps_the_mode_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sentinel.conf");
         replace(&path, b"", "a\n").unwrap();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn in_place_the_file_is_the_same_one_with_the_new_text() {
+    fn in_place_write_keeps_the_inode() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sentinel.conf");
         for (old, new) in [

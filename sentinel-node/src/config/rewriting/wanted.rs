@@ -1,4 +1,5 @@
-//! The lines that the file is to have: the applied state and this node's own settings, as Sentinel writes them. Pure.
+//! Generates the lines of a rewritten configuration file from the applied state and this node's settings, in Redis
+//! Sentinel's format and order.
 //!
 //! References: sentinel.c `rewriteConfigSentinelOption`; config.c `rewriteConfig`.
 
@@ -16,7 +17,7 @@ use crate::config::values::known;
 use crate::config::values::types::LogLevel;
 use sentinel_proto::conf::quoted;
 
-/// `sentinel` lines that are written here, besides those of [`OPTIONS`]: what is in the file and not wanted any more becomes blank.
+/// The `sentinel` directives that this node maintains, besides [`OPTIONS`]. A rewrite blanks their obsolete lines.
 const OWNED: &[&str] = &[
     "myid",
     "deny-scripts-reconfig",
@@ -34,31 +35,31 @@ const OWNED: &[&str] = &[
     "sentinel-user",
     "sentinel-pass",
 ];
-/// Lines that mean nothing to a sentinel, and that Sentinel takes out.
+/// Directives that have no effect on a sentinel, and that Redis Sentinel removes.
 const REMOVED: &[&str] = &["save", "loadmodule", "replicaof"];
 
-/// What this node is and has been told, apart from the group.
+/// This node's identity and its local, unreplicated settings.
 #[derive(Debug, Clone, Copy)]
 pub struct Own<'a> {
-    /// Its Raft identity.
+    /// The Raft node ID.
     pub node: NodeId,
     /// `myid`.
     pub myid: &'a SentinelId,
     /// `dir`, absolute.
     pub dir: &'a Path,
-    /// `port` in force.
+    /// The effective `port`.
     pub port: u16,
     /// `protected-mode`.
     pub protected_mode: bool,
-    /// `loglevel` in force.
+    /// The current `loglevel`.
     pub loglevel: LogLevel,
     /// `sentinel deny-scripts-reconfig`.
     pub deny_scripts_reconfig: bool,
-    /// What SENTINEL CONFIG GET shows: names and values.
+    /// The names and values that `SENTINEL CONFIG GET` returns.
     pub parameters: &'a [(&'static str, String)],
-    /// Which scripts are run here.
+    /// The scripts that this node runs.
     pub scripts: &'a ScriptPaths,
-    /// All users as lines `user NAME RULES...`; `None` = they are not this file's to write.
+    /// All users as `user NAME RULES...` lines, or `None` to leave the file's `user` lines unchanged.
     pub users: Option<&'a [String]>,
 }
 
@@ -70,7 +71,7 @@ struct Lines<'a> {
 }
 
 impl Lines<'_> {
-    /// A line that is not repeated here when another file has it just so.
+    /// Adds a line, unless an included file or the command line has an identical one.
     fn push(&mut self, line: String, needed: bool) {
         let Some(words) = words_of(&line) else {
             return;
@@ -88,8 +89,8 @@ impl Lines<'_> {
     }
 }
 
-/// What the file at hand is to say. `main` is its present text, `elsewhere` the words of all lines that included files and
-/// the command line bring.
+/// The desired contents of the main file, whose current text is `main`. `elsewhere` holds the tokenised lines of included
+/// files and the command line.
 pub(in crate::config) fn content(
     main: &str,
     elsewhere: &[Vec<String>],
@@ -137,7 +138,7 @@ pub(in crate::config) fn content(
     lines.content
 }
 
-/// The lines of a text that this node writes: when they are not as it last wrote them, somebody edited them.
+/// The lines of `text` that this node maintains. A difference from what it last wrote indicates an external edit.
 pub(in crate::config) fn owned_lines(text: &str) -> Vec<Vec<String>> {
     let is_ours = |words: &Vec<String>| {
         key_of(words).is_some_and(|key| {
@@ -166,8 +167,8 @@ fn in_file_order<'s>(present: &[Vec<String>], state: &'s State) -> Vec<&'s Group
     ordered
 }
 
-/// Directives with one value: the last line counts and is kept, in the form in which Redis writes it. What Sentinel
-/// always writes comes first.
+/// Adds the single-valued server directives, keeping the last occurrence of each in Redis's canonical form.
+/// Those that Redis Sentinel always writes come first.
 fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
     let mut last: BTreeMap<String, String> = BTreeMap::new();
     for words in present {
@@ -203,7 +204,7 @@ fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
         };
         lines.content.owned.insert(key.clone());
         if last.remove(&key).is_some() {
-            // It stands here, and stays here when the command line says the same: the next one may not.
+            // Keep an existing line even if the command line repeats it, because the next start may use other arguments.
             let needed = true;
             lines.content.wanted.push(Wanted { key, line, needed });
         } else {
@@ -211,7 +212,7 @@ fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
         }
     }
     for (key, line) in last {
-        // Written where it stands: this is no line that another file has.
+        // Bypass `push`: the line is already in this file, so it stays even if another file has it too.
         lines.content.owned.insert(key.clone());
         lines.content.wanted.push(Wanted {
             key,
@@ -302,7 +303,7 @@ pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptP
     lines
 }
 
-/// Options that are not at their default, in Sentinel's order: those of ours, or those that it knows.
+/// The non-default options, in Redis Sentinel's order: this program's extensions if `ours`, and otherwise the standard ones.
 fn given(group: &Group, state: &State, scripts: &ScriptPaths, ours: bool) -> Vec<(&'static str, String)> {
     let usual = GroupOptions::with_quorum(group.options.odown_quorum);
     let rows = OPTIONS.iter().filter(|row| row.is_ours == ours);
@@ -310,7 +311,7 @@ fn given(group: &Group, state: &State, scripts: &ScriptPaths, ours: bool) -> Vec
         let change = row.of(&group.options);
         let script = |kind| scripts.path(kind, &group.name, state);
         let value = match change {
-            // Which one is run here is for this node to say.
+            // This node's script may differ from the replicated one.
             OptionChange::NotificationScript(_) => script(ScriptKind::Notification),
             OptionChange::ClientReconfigScript(_) => script(ScriptKind::ClientReconfig),
             _ => (change != row.of(&usual)).then(|| change.value()),
@@ -320,7 +321,7 @@ fn given(group: &Group, state: &State, scripts: &ScriptPaths, ours: bool) -> Vec
     given.collect()
 }
 
-/// The epoch of the last plan for this master, which is what a vote was.
+/// The epoch of the master's latest failover, which stands in for the epoch of Redis Sentinel's last vote.
 fn leader_epoch(group: &Group) -> u64 {
     let open = group.plan.as_deref().map(|plan| plan.failover_epoch);
     let closed = group.history.iter().map(|plan| plan.plan.failover_epoch);

@@ -74,7 +74,7 @@ fn rewritten(
 }
 
 #[test]
-fn a_first_rewrite_has_what_sentinel_writes_in_its_order() {
+fn first_rewrite_matches_redis_sentinel_output() {
     let parameters = Parameters {
         announce_ip: Some("10.0.0.1".to_owned()),
         announce_port: Some(26379),
@@ -110,7 +110,7 @@ fn a_first_rewrite_has_what_sentinel_writes_in_its_order() {
 }
 
 #[test]
-fn defaults_are_taken_out_and_single_values_are_written_as_redis_does() {
+fn defaults_are_removed_and_values_normalised() {
     let main = "dir .\nLOGLEVEL notice\nlogfile a.log\nmaxmemory 1048576\ntimeout 1\ntimeout 2\nsave 1 1\n\
                 replicaof a 1\nsentinel down-after-milliseconds m 30000\nsentinel failover-timeout m 180000\n\
                 sentinel parallel-syncs m 1\nsentinel auth-pass m gone\nuser x on\nrequirepass \"a b\"\n\
@@ -147,7 +147,7 @@ fn masters_keep_the_order_of_the_file() {
 }
 
 #[test]
-fn nothing_of_an_included_file_is_repeated() {
+fn included_lines_are_not_duplicated() {
     let elsewhere = [
         "sentinel monitor inc 127.0.0.1 6379 2",
         "protected-mode no",
@@ -174,7 +174,7 @@ fn nothing_of_an_included_file_is_repeated() {
 }
 
 #[test]
-fn a_folder_that_the_command_line_names_takes_the_place_of_the_one_in_the_file() {
+fn command_line_dir_only_replaces_an_existing_line() {
     let elsewhere = ["dir \"/var/lib/my sentinel\""];
     let rewritten = |main| rewritten(main, &elsewhere, &Parameters::default(), None, &state(&["own"]));
     let text = rewritten("dir /tmp\nsentinel monitor own 127.0.0.1 1 2\n");
@@ -184,7 +184,7 @@ fn a_folder_that_the_command_line_names_takes_the_place_of_the_one_in_the_file()
 }
 
 #[test]
-fn an_edit_is_seen_in_the_lines_that_are_written_here_only() {
+fn only_changes_to_owned_lines_count_as_edits() {
     let text = "# c\nport 1\nsentinel monitor m 127.0.0.1 1 2\nsentinel peer 1.1.1.1 1\n";
     let commented = text.replace("# c", "# d\ntimeout 5");
     assert_eq!(owned_lines(text), owned_lines(&commented));

@@ -1,13 +1,14 @@
-//! Tells an operator's edits from this node's own rewriting.
+//! Distinguishes an operator's edits to the configuration file from this node's own rewrites.
 //!
-//! A rewritten file has two authors. An operator may edit it in place, or a template may replace it with the operator's lines alone.
-//! So the file is compared with the text that it resembles more. All texts here are those of [`super::seed::to_lines`].
+//! An operator may edit the rewritten file in place, or a template may replace it with only the operator's lines. The
+//! baseline for finding edits is therefore whichever the file resembles more: the last rewrite or the operator's last version.
+//! All texts here are in the canonical form of [`super::seed::to_lines`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::conf::tokenize;
 
-/// What a start compares the file with.
+/// The baseline against which the file is compared at startup.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Comparison {
     /// The lines before the operator's edits; `None` at the first start.
@@ -57,7 +58,7 @@ pub(crate) fn compare(
     }
 }
 
-/// Which of two texts `lines` was made from: the one that it shares more lines with.
+/// Returns the text from which `lines` was probably derived: the one that differs in fewer lines.
 pub(crate) fn nearer(lines: &str, last: String, next: String) -> String {
     if distance(lines, &last) <= distance(lines, &next) {
         last

@@ -1,7 +1,7 @@
-//! What a group would have to change to be as a text says: masters with their options, in the words of `sentinel.conf`.
+//! Computes the changes that `sentinel-node apply` needs to make the replicated state match a set of `sentinel.conf` lines.
 //!
-//! Only what the text says counts: an option without a line stays as it is, and so does a master that is not named. The address of a
-//! master is the group's matter; a text that names another one is told so.
+//! Masters and options that the lines do not mention stay unchanged. The cluster owns an existing master's address, so a
+//! different address only produces a remark.
 
 use sentinel_core::commit::{GroupOptions, OptionChange, State};
 use sentinel_proto::{HostPort, MasterName};
@@ -10,29 +10,27 @@ use super::seed::value_of;
 use crate::config::values::types::MasterConfig;
 use sentinel_proto::conf::quoted;
 
-/// One master that is not as declared.
+/// How one master differs from its declaration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
-    /// Its name.
     pub(crate) master: MasterName,
-    /// What changes, a line each. Passwords are not shown.
+    /// One line per change, with passwords masked.
     pub(crate) changes: Vec<String>,
-    /// Commands for `redis-cli` that would bring back what was before; passwords have to be filled in.
+    /// `redis-cli` commands that undo the changes, with placeholders for passwords.
     pub(crate) undo: Vec<String>,
-    /// What is asked for.
     pub(crate) wanted: Wanted,
 }
 
-/// What makes a master as declared.
+/// The change that makes a master match its declaration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Wanted {
-    /// To be monitored.
+    /// Start monitoring a new master.
     Monitor(HostPort, GroupOptions),
-    /// Other options.
+    /// Change the options of an existing master.
     Set(Vec<OptionChange>),
 }
 
-/// Compares what is declared with what is committed.
+/// Compares the declared masters with the committed state.
 #[must_use]
 pub(crate) fn differences(declared: &[MasterConfig], state: &State) -> Vec<Difference> {
     declared
@@ -41,7 +39,7 @@ pub(crate) fn differences(declared: &[MasterConfig], state: &State) -> Vec<Diffe
         .collect()
 }
 
-/// Addresses that the text has differently: they are left alone.
+/// Reports each declared address that is ignored because the master is elsewhere.
 #[must_use]
 pub(crate) fn remarks(declared: &[MasterConfig], state: &State) -> Vec<String> {
     let moved = |master: &MasterConfig| {
@@ -80,7 +78,7 @@ fn difference(master: &MasterConfig, state: &State) -> Option<Difference> {
 }
 
 impl Difference {
-    /// These options are as the first ones say, and are to be as the second ones do.
+    /// Builds a difference from `(current, desired)` pairs of option values.
     pub(crate) fn of_options(master: &MasterName, changed: Vec<(OptionChange, OptionChange)>) -> Self {
         let line = |(present, wanted): &(OptionChange, OptionChange)| {
             format!("{} -> {}", present.event_text(), shown(wanted))
@@ -96,7 +94,7 @@ impl Difference {
     }
 }
 
-/// The `monitor` line says the quorum.
+/// The explicitly declared options, including the quorum from the `monitor` line.
 fn said(master: &MasterConfig) -> impl Iterator<Item = OptionChange> + '_ {
     let odown_quorum = OptionChange::OdownQuorum(master.options.odown_quorum);
     std::iter::once(odown_quorum).chain(master.given.iter().cloned())
@@ -109,7 +107,7 @@ fn shown(option: &OptionChange) -> String {
     }
 }
 
-/// As words that redis-cli reads; what is unset is an empty one.
+/// Formats an option as `redis-cli` arguments. An unset value becomes an empty string.
 fn words(option: &OptionChange) -> String {
     let word = |text: &str| match !text.is_empty()
         && text
@@ -162,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_said_and_different_changes() {
+    fn only_declared_differences_are_applied() {
         let before = "sentinel monitor a 10.0.0.1 6379 2\nsentinel down-after-milliseconds a 5000\n\
                       sentinel auth-pass a old\nsentinel monitor b 10.0.0.2 6379 2\n";
         let state = state(before);
@@ -204,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_undoes_it_can_be_pasted() {
+    fn undo_commands_are_quoted_for_redis_cli() {
         let user = |text: &str| words(&OptionChange::AuthUser(Some(text.to_owned())));
         assert_eq!(user("plain"), "auth-user plain");
         assert_eq!(user("a \"b"), "auth-user \"a \\\"b\"");

@@ -1,4 +1,5 @@
-//! What the lines about masters mean to the log: at the start, to a lone node, and as a text that somebody applies.
+//! Turns per-master configuration lines into changes of the replicated state: at startup, for a node that has not joined a
+//! cluster, and for `sentinel-node apply`.
 
 pub(crate) mod authorship;
 pub(crate) mod declared;

@@ -1,18 +1,19 @@
-//! How the file's per-master lines reach the log (docs/reference/CONFIGURATION.md, "Edits").
+//! Decides which commands to propose at startup for the file's per-master lines, by comparing them with the lines that this
+//! node last applied (docs/reference/CONFIGURATION.md, "Edits").
 //!
-//! | The line is | and the group | then |
+//! | The line is | The master in the log is | Result |
 //! |---|---|---|
-//! | of a name unknown to the log | - | `Monitor` with all options of the file; `Import` when Sentinel rewrote it |
-//! | rewritten by Sentinel since it was last applied here | known | `Import` where that brings something: see `apply_import` |
-//! | as last applied here | gone (SENTINEL REMOVE) | nothing, a warning |
-//! | new or edited since it was last applied here | known | `SetOptions` / `SetAddress` for what differs |
-//! | as last applied here | any | nothing: what was set at run time or decided by a failover stays |
-//! | applied here for the first time | known (another node's file came first) | nothing, one warning per difference |
-//! | gone since it was last applied here | known | options go back to their default; a lost `monitor` line only warns |
+//! | new or edited | unknown | `Monitor` with the file's options, or `Import` if Redis Sentinel rewrote the file |
+//! | rewritten by Redis Sentinel | known | `Import`, if that changes anything: see `apply_import` |
+//! | unchanged | removed by `SENTINEL REMOVE` | A warning |
+//! | new or edited | known | `SetOptions` or `SetAddress` for the differences |
+//! | unchanged | known | Nothing, so runtime changes and failovers are kept |
+//! | applied for the first time | known from another node's file | One warning per difference |
+//! | deleted | known | An option returns to its default; a deleted `monitor` line only warns |
 //!
 //! Invariant: an unchanged file never produces a command, whatever the state.
-//! The caller remembers [`to_lines`] once all commands were answered; a `Monitor` that is rejected as a
-//! duplicate lost a race against another node: plan again to get the warnings.
+//! The caller stores [`to_lines`] once every command has been answered. If a `Monitor` is rejected as a duplicate, another
+//! node won the race, and the caller should call `plan_seeding` again to get the warnings.
 
 use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_change};
 use sentinel_core::commit::options::{OPTIONS, QUORUM, Takes};
@@ -25,12 +26,12 @@ use crate::config::values::lines::NoIncludes;
 use crate::config::values::types::MasterConfig;
 use sentinel_proto::conf::quoted;
 
-/// What start-up has to do about the file.
+/// The actions that the file requires at startup.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Seeding {
-    /// To be proposed in this order.
+    /// The commands to propose, in order.
     pub commands: Vec<Command>,
-    /// To be logged once, at level warning.
+    /// The warnings to log, once each.
     pub warnings: Vec<String>,
     /// Edited addresses of masters that have failed over since the line was written. The servers' roles decide.
     pub disputed: Vec<(sentinel_proto::MasterName, sentinel_proto::HostPort)>,
@@ -51,7 +52,7 @@ pub fn plan_seeding(
     for master in current {
         let before = remembered.iter().find(|before| before.name == master.name);
         match (state.groups.get(&master.name), before) {
-            // Last applied here just as it is, and gone since: SENTINEL REMOVE, which an unedited line must not undo.
+            // The master was removed with `SENTINEL REMOVE`, which an unedited line must not undo.
             (None, Some(before)) if before == master => seeding.warnings.push(format!(
                 "the file still has 'sentinel monitor {}', which was removed at run time: it is not monitored. Delete the \
                  line, edit it, or use SENTINEL MONITOR",
@@ -106,7 +107,7 @@ fn import_effect(master: &MasterConfig, group: &Group, state: &State) -> ImportE
     effect_of(state, group, &master.address, master.learned.config_epoch)
 }
 
-/// A line that was edited since it was last applied here.
+/// Adds commands for the edits made since this node last applied the master's lines.
 fn edited(
     master: &MasterConfig,
     before: &MasterConfig,
@@ -135,7 +136,7 @@ fn edited(
     }
     let changes: Vec<OptionChange> = differences(&before.options, &master.options)
         .into_iter()
-        // Another node's edit may have brought the same value already.
+        // The same edit on another node may have set the value already.
         .filter(|change| changes_something(&group.options, change))
         .collect();
     if !changes.is_empty() {
@@ -152,9 +153,9 @@ fn changes_something(options: &GroupOptions, change: &OptionChange) -> bool {
     changed != *options
 }
 
-/// First application here, but the name is committed already: the log wins.
+/// Warns where a file applied for the first time disagrees with an already committed master. The log's values win.
 fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), warnings: &mut Vec<String>) {
-    // After a failover the file of a new or wiped node still names the first address: no mistake.
+    // After a failover, the file of a new or wiped node is expected to have an outdated address.
     let older = group.config_epoch > master.learned.config_epoch;
     let moves = import_effect(master, group, state) == ImportEffect::Moves;
     if !older && !moves && group.address != master.address {
@@ -169,7 +170,7 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
         let committed = value_of(&group.options, said)?;
         (committed != *said).then_some((said, committed))
     }) {
-        // Not a matter of the group: each sentinel may have its own.
+        // Each sentinel may have its own scripts.
         let is_script = matches!(
             file,
             OptionChange::NotificationScript(_) | OptionChange::ClientReconfigScript(_)
@@ -187,7 +188,7 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
     }
 }
 
-/// The committed value of the option that `like` names; `None` for a renamed command that is renamed alike.
+/// The value in `options` of the option that `like` sets. `None` for a `rename-command` that already matches.
 pub(in crate::config) fn value_of(options: &GroupOptions, like: &OptionChange) -> Option<OptionChange> {
     let OptionChange::RenameCommand(old, new) = like else {
         return like.row().map(|row| row.of(options));
@@ -196,7 +197,7 @@ pub(in crate::config) fn value_of(options: &GroupOptions, like: &OptionChange) -
     (committed != new).then(|| OptionChange::RenameCommand(old.clone(), committed.clone()))
 }
 
-/// What turns `from` into `to`.
+/// The changes that turn `from` into `to`.
 fn differences(from: &GroupOptions, to: &GroupOptions) -> Vec<OptionChange> {
     let mut changes = Vec::new();
     for change in all_options(to) {
@@ -259,7 +260,7 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
     Some(format!("sentinel {} {name} {value}\n", row.name))
 }
 
-/// Reads [`to_lines`] back; `None` when it is not that.
+/// Parses the output of [`to_lines`]. Returns `None` if it is malformed.
 pub(crate) fn from_lines(text: &str) -> Option<Vec<MasterConfig>> {
     parse("", text, &mut NoIncludes).ok().map(|config| config.masters)
 }

@@ -1,4 +1,4 @@
-//! What a file says to a node that is in no group: its settings, until it is in one.
+//! Builds the local state that a node uses until it joins a cluster, from its configuration file.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use sentinel_proto::{HostPort, SentinelId, WallTime};
 use super::seed::plan_seeding;
 use crate::config::values::types::Config;
 
-/// The file's masters with everything that is known of them, and the sentinels that it names.
+/// A state with the file's masters, their options, epochs and replicas, and the sentinels that the file lists.
 #[must_use]
 pub fn unjoined_settings(config: &Config, now: WallTime) -> State {
     let mut state = State::default();
@@ -17,7 +17,7 @@ pub fn unjoined_settings(config: &Config, now: WallTime) -> State {
         sentinels: expected(config),
     };
     for (index, command) in (1..).zip(seeding.commands.iter().chain([&expected])) {
-        // The file was checked when it was read: nothing is refused.
+        // The file was validated when it was read. `check_limits` reports masters that exceed the log's limits.
         let _ = apply(&mut state, index, command);
     }
     state
@@ -26,7 +26,7 @@ pub fn unjoined_settings(config: &Config, now: WallTime) -> State {
 /// Finds a master that the log would refuse, so that a sentinel would start without it.
 ///
 /// # Errors
-/// The master and the limit.
+/// Names the master and the limit that it exceeds.
 pub fn check_limits(config: &Config, now: WallTime) -> Result<(), String> {
     let mut state = State::default();
     let commands = plan_seeding(&config.masters, None, &state, now).commands;
@@ -41,7 +41,7 @@ pub fn check_limits(config: &Config, now: WallTime) -> Result<(), String> {
     Ok(())
 }
 
-/// `sentinel peer` lines count for all names of the file, `known-sentinel` lines for theirs.
+/// The sentinels expected to join. A `sentinel peer` line applies to every master, and a `known-sentinel` line to its own.
 #[must_use]
 pub fn expected(config: &Config) -> Vec<Expected> {
     let peers: BTreeSet<&HostPort> = config.sentinel.peers.iter().collect();
@@ -61,7 +61,7 @@ pub fn expected(config: &Config) -> Vec<Expected> {
         });
         lines.collect()
     };
-    // By id first: a line by address for the same sentinel is left out then.
+    // Entries with an ID come first, so that an address-only entry for the same sentinel is dropped.
     let known = config.masters.iter().flat_map(of_known);
     known.chain(config.masters.iter().flat_map(of_peers)).collect()
 }
@@ -72,7 +72,7 @@ mod tests {
     use crate::config::{NoIncludes, parse};
 
     #[test]
-    fn the_files_masters_epochs_and_sentinels_are_the_settings() {
+    fn unjoined_state_has_the_files_masters_epochs_and_sentinels() {
         let text = "port 1\nsentinel monitor m 127.0.0.1 6379 2\nsentinel config-epoch m 7\nsentinel current-epoch 9\n\
                     sentinel known-replica m 127.0.0.1 6380\n\
                     sentinel known-sentinel m 127.0.0.1 26380 2222222222222222222222222222222222222222\n\

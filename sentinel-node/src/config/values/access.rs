@@ -1,7 +1,7 @@
-//! Who may do what through the admin port: `admin-access ROLE NAME HASH`, one line for each token.
+//! Defines the admin port's roles and tokens. Each token is configured with a line `admin-access ROLE NAME HASH`.
 //!
-//! The file holds the SHA-256 of a token, not the token: whoever reads the file cannot use it. A plain digest is enough for what
-//! `sentinel-node token` makes (256 random bits); for a password that somebody thought of it would not be.
+//! The file holds only the token's SHA-256, so reading it grants no access. An unsalted digest is sufficient for the 256
+//! random bits that `sentinel-node token` generates, but would not be for a human-chosen password.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,19 +10,19 @@ use sha2::{Digest as _, Sha256};
 
 use super::secret::same;
 
-/// What a token is good for. Each role may do what those before it may.
+/// The permissions of a token. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Looks.
+    /// May only read.
     Reader,
-    /// Also changes what happens to masters: failover, reset, resume.
+    /// May also operate on masters, for example to fail over, reset or resume them.
     Operator,
-    /// Also changes the group of sentinels.
+    /// May also change the cluster's membership and apply configuration files.
     Admin,
 }
 
 impl Role {
-    /// As in the file.
+    /// The role's name in the configuration file.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -50,18 +50,18 @@ impl FromStr for Role {
     }
 }
 
-/// A token that is accepted, without the token.
+/// An accepted token, stored as its hash.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AdminToken {
-    /// Whose it is, for the log.
+    /// The holder's name, for the logs.
     pub name: String,
-    /// What it is good for.
+    /// The role that the token grants.
     pub role: Role,
     hash: [u8; 32],
 }
 
 impl AdminToken {
-    /// Of a token in plain text, as `admin-token` has it.
+    /// Hashes a plain-text token, such as the value of `admin-token`.
     #[must_use]
     pub fn of(name: &str, role: Role, token: &str) -> Self {
         Self {
@@ -71,10 +71,10 @@ impl AdminToken {
         }
     }
 
-    /// The words after `admin-access`.
+    /// Parses the arguments of `admin-access`.
     ///
     /// # Errors
-    /// What is wrong, and what to do.
+    /// The role, the hash or the number of arguments is invalid. The message includes a remedy.
     pub fn parse(words: &[String]) -> Result<Self, String> {
         let [role, name, hash] = words else {
             return Err(format!("a role, a name and a hash are needed: {MAKE_ONE}"));
@@ -87,7 +87,7 @@ impl AdminToken {
         })
     }
 
-    /// The line for the file.
+    /// The `admin-access` line that accepts this token.
     #[must_use]
     pub fn line(&self) -> String {
         let hash: String = self.hash.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -98,7 +98,7 @@ impl AdminToken {
         )
     }
 
-    /// Whether it is this one.
+    /// Whether `token` matches. The hashes are compared in constant time.
     #[must_use]
     pub fn is(&self, token: &str) -> bool {
         let given: [u8; 32] = Sha256::digest(token.as_bytes()).into();
@@ -121,7 +121,7 @@ fn from_hex(text: &str) -> Option<[u8; 32]> {
 }
 
 impl fmt::Debug for AdminToken {
-    /// Not even the hash reaches a log.
+    /// Omits the hash, to keep it out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.name, self.role)
     }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_read_as_it_was_written() {
+    fn admin_access_line_round_trips() {
         let token = AdminToken::of("grafana", Role::Reader, "abc");
         let line = token.line();
         // The digest of "abc" that FIPS 180 gives.
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_line_says_what_to_do() {
+    fn invalid_line_reports_a_remedy() {
         let hash = "a".repeat(64);
         for (text, reason) in [
             ("reader grafana", "sentinel-node token"),

@@ -1,4 +1,4 @@
-//! `user`, `aclfile`, `acllog-max-len` and `acl-pubsub-default`.
+//! Holds the ACL directives: `user`, `aclfile`, `acllog-max-len` and `acl-pubsub-default`.
 
 use std::path::PathBuf;
 
@@ -8,14 +8,14 @@ use sha2::{Digest as _, Sha256};
 use super::lines::{ConfigError, Line};
 use super::types::Config;
 
-/// Who may do what, as the file says it.
+/// The ACL settings in the configuration file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AclConfig {
-    /// `user` lines; `default` as it is without any.
+    /// The users from `user` lines, and the built-in `default` user unless a line replaces it.
     pub users: Users,
-    /// There is a `user` line.
+    /// Whether the file has a `user` line.
     pub declares_users: bool,
-    /// One of them is about `default`, so that `requirepass` does not count for clients.
+    /// Whether a `user` line declares `default`, which overrides `requirepass` for clients.
     pub declares_default: bool,
     /// `aclfile`, relative to `dir`.
     pub file: Option<PathBuf>,
@@ -38,13 +38,13 @@ impl Default for AclConfig {
     }
 }
 
-/// SHA-256, in which passwords are kept.
+/// Hashes an ACL password for storage.
 #[must_use]
 pub fn sha256(password: &[u8]) -> Digest {
     Sha256::digest(password).into()
 }
 
-/// How rules are read in this process.
+/// The password hash and the channel default with which ACL rules are parsed.
 #[must_use]
 pub fn policy(all_channels: bool) -> Policy {
     Policy {
@@ -53,7 +53,7 @@ pub fn policy(all_channels: bool) -> Policy {
     }
 }
 
-/// Makes the users of all `user` lines, when everything that they depend on is known.
+/// Creates the users from the `user` lines. Call it after the other directives, because they depend on `acl-pubsub-default`.
 pub(in crate::config) fn declare(config: &mut Config, lines: &[Line]) -> Result<(), ConfigError> {
     use sentinel_core::clients::acl::SetError;
     let acl = &mut config.acl;

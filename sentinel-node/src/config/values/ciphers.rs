@@ -1,14 +1,14 @@
-//! `tls-protocols`, `tls-ciphers` and `tls-ciphersuites`: OpenSSL's language over what rustls has.
+//! Maps the OpenSSL syntax of `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` to rustls.
 //!
-//! rustls has TLS 1.2 and 1.3 with nine cipher suites, all of them strong. A list of OpenSSL is applied to these nine;
-//! names that match none of them are told to the operator, since many lists name ciphers that nobody needs any more.
+//! rustls supports TLS 1.2 and 1.3 with nine cipher suites, all of them strong, and a cipher list selects from those.
+//! A name that matches none is only a warning, because many existing lists include obsolete ciphers.
 
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{CipherSuite, SupportedProtocolVersion};
 
-/// A cipher suite of TLS 1.2: OpenSSL's name, and the words of OpenSSL's language that match it.
+/// A TLS 1.2 cipher suite, with its OpenSSL name and the OpenSSL keywords that match it.
 struct Cipher {
     suite: CipherSuite,
     name: &'static str,
@@ -79,11 +79,11 @@ const TLS12_CIPHERS: [Cipher; 6] = [
     ),
 ];
 
-/// Words of OpenSSL's language that match all of them.
+/// OpenSSL keywords that match every entry of `TLS12_CIPHERS`.
 const EVERY: [&str; 9] = [
     "DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "kECDHE", "kEECDH", "TLSv1.2", "FIPS",
 ];
-/// Words that rightly match none: usually behind a `!`.
+/// Valid OpenSSL keywords that match no supported cipher. They usually follow a `!`.
 const NONE: [&str; 44] = [
     "LOW",
     "MEDIUM",
@@ -139,14 +139,14 @@ const TLS13_SUITES: [(&str, CipherSuite); 3] = [
     ),
 ];
 
-/// Versions and cipher suites that are left, in order of preference.
+/// The enabled TLS versions and cipher suites, in order of preference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Choice {
     tls12: bool,
     tls13: bool,
-    /// `None` = all of TLS 1.2.
+    /// The TLS 1.2 suites. `None` enables all.
     ciphers: Option<Vec<CipherSuite>>,
-    /// `None` = all of TLS 1.3.
+    /// The TLS 1.3 suites. `None` enables all.
     suites: Option<Vec<CipherSuite>>,
 }
 
@@ -173,7 +173,7 @@ impl Choice {
             .collect()
     }
 
-    /// ring with the suites that are left.
+    /// The `ring` provider, restricted to the enabled suites.
     #[must_use]
     pub fn provider(&self) -> CryptoProvider {
         let mut provider = default_provider();
@@ -195,7 +195,7 @@ impl Choice {
     }
 }
 
-/// `tls-protocols`. `Ok(Some)`: what is left out.
+/// Applies `tls-protocols`. `Ok(Some)` is a warning about ignored versions.
 pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
         (choice.tls12, choice.tls13) = (true, true);
@@ -229,7 +229,7 @@ pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<S
     }))
 }
 
-/// `tls-ciphersuites`: names of TLS 1.3 with colons between them.
+/// Applies `tls-ciphersuites`, a colon-separated list of TLS 1.3 suites. `Ok(Some)` is a warning about ignored names.
 pub(crate) fn set_suites(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
         choice.suites = None;
@@ -253,7 +253,7 @@ pub(crate) fn set_suites(choice: &mut Choice, value: &str) -> Result<Option<Stri
     Ok(left_out(&unknown))
 }
 
-/// `tls-ciphers`: OpenSSL's cipher list, for TLS 1.2.
+/// Applies `tls-ciphers`, an OpenSSL cipher list for TLS 1.2. `Ok(Some)` is a warning about ignored names.
 pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
         choice.ciphers = None;
@@ -262,7 +262,7 @@ pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<Str
     let (mut list, mut killed): (Vec<&Cipher>, Vec<&Cipher>) = (Vec::new(), Vec::new());
     let mut unknown = Vec::new();
     for word in words(value) {
-        // `@STRENGTH`: they are in that order anyway. `@SECLEVEL`: all of them have 112 bits and more.
+        // Ignore `@STRENGTH`, since the suites are already in that order, and `@SECLEVEL`, since all have at least 112 bits.
         let word = word.split('@').next().unwrap_or_default();
         let (operator, term) = match word.chars().next() {
             Some(sign @ ('!' | '-' | '+')) => (sign, word.get(1..).unwrap_or_default()),
@@ -306,7 +306,7 @@ fn has(list: &[&Cipher], cipher: &Cipher) -> bool {
     list.iter().any(|listed| listed.suite == cipher.suite)
 }
 
-/// A name, or words joined by `+`, all of which must match.
+/// `term` is a cipher's name, or keywords joined by `+` that must all match.
 fn matches(cipher: &Cipher, term: &str) -> bool {
     cipher.name == term
         || term
@@ -314,7 +314,7 @@ fn matches(cipher: &Cipher, term: &str) -> bool {
             .all(|word| EVERY.contains(&word) || cipher.words.contains(&word))
 }
 
-/// A word of the language, even if it matches nothing here.
+/// Whether `word` is a known OpenSSL keyword, even one that matches no supported cipher.
 fn is_word(word: &str) -> bool {
     EVERY.contains(&word) || NONE.contains(&word) || TLS12_CIPHERS.iter().any(|c| c.words.contains(&word))
 }
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_of_openssl_choose_and_order() {
+    fn openssl_lists_select_and_order_ciphers() {
         assert_eq!(names("DEFAULT:!MEDIUM").len(), 6, "the example of the stock file");
         assert_eq!(
             names("ECDHE-RSA-AES128-GCM-SHA256:ECDHE-RSA-AES256-GCM-SHA384"),
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_names_are_told_and_nothing_left_is_an_error() {
+    fn unknown_names_warn_and_an_empty_selection_fails() {
         let mut choice = Choice::default();
         let told = set_ciphers(
             &mut choice,

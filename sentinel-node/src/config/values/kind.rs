@@ -1,4 +1,4 @@
-//! The forms that values of plain directives have: Redis's checks with its texts, and how it writes them again.
+//! Defines the value types of server directives, validates them with Redis's error messages, and formats them as Redis does.
 //!
 //! References: config.c `numericConfigSet`, `boolConfigSet`, `enumConfigSet`, `setConfig*Option`, `rewriteConfig*Option`.
 
@@ -6,28 +6,28 @@ use sentinel_proto::resp::parse_integer;
 
 use sentinel_proto::conf::quoted;
 
-/// Form of the value(s) of a directive.
+/// The type of a directive's arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::config) enum Kind {
     /// `yes` or `no`.
     Flag,
-    /// A decimal number from, to.
+    /// A decimal number in this inclusive range.
     Number(i64, i64),
     /// An octal number up to 0777.
     Octal,
-    /// Bytes with an optional unit, at least so many.
+    /// A size with an optional unit, of at least this many bytes.
     Memory(i64),
-    /// The same, or a percentage.
+    /// A size or a percentage.
     MemoryOrPercent,
     /// Any one word.
     Text,
-    /// One word that is no path: the directive, and what it names.
+    /// A name without a slash. Holds the directive and the noun for the error message.
     FileName(&'static str, &'static str),
     /// One word of letters, digits, `-` and `.`.
     HostName,
     /// One word with known `{variables}`.
     Template,
-    /// One of these, without case.
+    /// One of these words, case-insensitive.
     OneOf(&'static [&'static str]),
     /// One or more of these.
     AnyOf(&'static [&'static str]),
@@ -43,16 +43,16 @@ pub(in crate::config) enum Kind {
     ReplicaOf,
     /// `latency-tracking-info-percentiles`.
     Percentiles,
-    /// At least so many words.
+    /// At least this many words.
     Words(usize),
-    /// Exactly so many words; else it is not that directive.
+    /// Exactly this many words. Any other number is reported as a bad directive.
     Exactly(usize),
-    /// Another spelling of this one.
+    /// An alias of the given directive.
     Alias(&'static str),
 }
 
 const WRONG_NUMBER: &str = "wrong number of arguments";
-/// Redis's text where a directive is unknown.
+/// Redis's error for an unknown directive.
 pub(in crate::config) const BAD_DIRECTIVE: &str = "Bad directive or wrong number of arguments";
 const TEMPLATE_VARIABLES: &[&str] = &[
     "title",
@@ -139,7 +139,7 @@ impl Kind {
         )
     }
 
-    /// Whether a file has at most one line of this kind that counts: the last.
+    /// Whether a later line overrides earlier ones, so that a rewrite keeps only the last.
     pub(in crate::config) fn is_single(self) -> bool {
         !matches!(
             self,
@@ -147,7 +147,7 @@ impl Kind {
         )
     }
 
-    /// The words as Redis writes them; `directive` is the canonical name.
+    /// Formats the line as Redis writes it. `directive` is the canonical name.
     pub(in crate::config) fn line(self, directive: &str, args: &[String]) -> String {
         let written = |value: &String| match self {
             Self::Flag | Self::OneOf(_) | Self::AnyOf(_) => value.to_ascii_lowercase(),
@@ -326,7 +326,7 @@ fn percentiles(args: &[String]) -> Result<(), String> {
 mod tests {
     use super::super::known;
 
-    /// Reasons as Redis 7.0.15 gave them.
+    /// Invalid lines, with the errors that Redis 7.0.15 reports for them.
     const REFUSED: &[(&str, &str)] = &[
         (
             "loglevel foo",
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_refused_with_the_reasons_of_redis() {
+    fn invalid_values_get_redis_error_messages() {
         for (line, reason) in REFUSED {
             assert_eq!(check(line), Err((*reason).to_owned()), "{line}");
         }

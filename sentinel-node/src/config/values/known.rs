@@ -1,7 +1,7 @@
-//! Every plain directive of Redis 7 and 8 and Valkey 8, with the form of its value.
+//! Lists every server directive of Redis 7, Redis 8 and Valkey 8, with its value type.
 //!
-//! Most act on a data server only; all are accepted and checked as Sentinel does, so that a file written for it loads
-//! unchanged, and a mistake in it is found here as there.
+//! Most have no effect on a sentinel. All are accepted and validated as in Redis Sentinel, so an existing file loads
+//! unchanged and an invalid one fails in the same way.
 
 use super::kind::Kind;
 use super::kind::Kind::{
@@ -11,7 +11,7 @@ use super::kind::Kind::{
 
 const INT: i64 = i32::MAX as i64;
 
-/// The form of a directive's value; `None` for a name (lower case) that neither Redis nor Valkey knows.
+/// The value type of the lower-case directive `name`, or `None` if neither Redis nor Valkey has it.
 pub(in crate::config) fn kind(name: &str) -> Option<&'static Kind> {
     let at = KNOWN.binary_search_by(|(known, _)| (*known).cmp(name)).ok()?;
     match KNOWN.get(at).map(|(_, kind)| kind)? {
@@ -25,7 +25,7 @@ pub(in crate::config) fn takes_several(directive: &str) -> bool {
     directive == "bind" || kind(directive).is_some_and(|kind| kind.takes_several())
 }
 
-/// The name under which a known directive is written; another one for old spellings.
+/// Resolves an alias to the directive's canonical name.
 pub(in crate::config) fn canonical(name: &str) -> &str {
     let at = KNOWN.binary_search_by(|(known, _)| (*known).cmp(name));
     match at.ok().and_then(|at| KNOWN.get(at)) {
@@ -34,12 +34,12 @@ pub(in crate::config) fn canonical(name: &str) -> &str {
     }
 }
 
-/// Accepted, but an operator who wrote it expects something: one warning each.
+/// Whether this ignored directive needs a warning, because an operator would expect it to have an effect.
 pub(in crate::config) fn deserves_warning(name: &str) -> bool {
     matches!(name, "loadmodule" | "tls-auth-clients-user")
 }
 
-/// The same for a value that asks for something; the default asks for nothing.
+/// Like `deserves_warning`, for directives that need a warning only with a non-default value.
 pub(in crate::config) fn value_deserves_warning(name: &str, values: &[String]) -> bool {
     let default = match name {
         "oom-score-adj" => "no",
@@ -49,8 +49,8 @@ pub(in crate::config) fn value_deserves_warning(name: &str, values: &[String]) -
     values.iter().any(|value| !value.eq_ignore_ascii_case(default))
 }
 
-// Sorted: searched by bisection. Kinds and bounds are those of Redis 7.0 where it has the directive (config.c
-// `static_configs`); of what is newer no more is asked than the form.
+// Sorted for binary search. Types and bounds are those of Redis 7.0 (config.c `static_configs`).
+// For newer directives, only the syntax is checked.
 const KNOWN: &[(&str, Kind)] = &[
     ("acl-pubsub-default", OneOf(&["allchannels", "resetchannels"])),
     ("aclfile", Text),
@@ -362,7 +362,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_is_sorted_and_every_alias_leads_somewhere() {
+    fn list_is_sorted_and_aliases_resolve() {
         assert!(KNOWN.is_sorted_by(|a, b| a.0 < b.0));
         assert!(kind("appendonly").is_some() && kind("appendonlyy").is_none());
         for (name, kind) in KNOWN {

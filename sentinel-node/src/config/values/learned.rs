@@ -1,4 +1,4 @@
-//! Lines that Sentinel itself writes at run time: what was learned about a master.
+//! Parses the runtime state that a sentinel saves in its file: each master's epochs, replicas and sentinels.
 //!
 //! References: sentinel.c `sentinelHandleConfiguration` (`config-epoch`, `leader-epoch`, `known-replica`,
 //! `known-sentinel`), `sentinelCheckCreateInstanceErrors`.
@@ -10,33 +10,32 @@ use super::lines::{ConfigError, Line, lenient_number};
 use super::types::Config;
 use sentinel_proto::conf::quoted;
 
-/// A name where names are not accepted, or no host at all.
+/// The error for an empty host, or for a host name without `resolve-hostnames yes`.
 pub(in crate::config) const UNRESOLVED: &str = "Can't resolve instance hostname.";
 
-/// What a file that was rewritten at run time says about one master.
+/// The runtime state of one master in a rewritten file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Learned {
     /// `config-epoch`: epoch of the address in the `monitor` line.
     pub config_epoch: u64,
     /// `leader-epoch`: epoch of the last vote.
     pub leader_epoch: u64,
-    /// The highest epoch that any line of the whole file names (`current-epoch` among them): none up to it may be
-    /// used again.
+    /// The highest epoch anywhere in the file, including `current-epoch`. No epoch up to this one may be reused.
     pub current_epoch: u64,
     /// `known-replica` and `known-slave`, in file order.
     pub replicas: Vec<HostPort>,
-    /// `known-sentinel` with their ids, in file order: expected in the group, and sought there.
+    /// The ID and address of each `known-sentinel`, in file order. They are contacted and expected to join the cluster.
     pub sentinels: Vec<(String, HostPort)>,
 }
 
 impl Learned {
-    /// Whether Sentinel ever wrote anything of value here.
+    /// Whether the file has no runtime state for this master.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// The lines again; `name` is quoted already.
+    /// Formats the state as configuration lines. `name` is already quoted.
     #[must_use]
     pub(in crate::config) fn to_lines(&self, name: &str) -> String {
         let mut text = format!(
@@ -54,7 +53,7 @@ impl Learned {
         text
     }
 
-    /// Takes one line; `args` begins with the name of the master.
+    /// Applies one line. `args` begins with the master's name.
     pub(in crate::config) fn take(
         &mut self,
         line: &Line,
@@ -64,7 +63,7 @@ impl Learned {
     ) -> Result<(), ConfigError> {
         let arg = |at: usize| args.get(at).map_or("", String::as_str);
         match sub {
-            // sentinel.c `sentinelHandleConfiguration`: both only ever rise.
+            // Both epochs only increase (sentinel.c `sentinelHandleConfiguration`).
             "config-epoch" => self.config_epoch = self.config_epoch.max(parse_epoch(arg(1))),
             "leader-epoch" => self.leader_epoch = self.leader_epoch.max(parse_epoch(arg(1))),
             "known-sentinel" if self.sentinels.len() > MAX_REPLICAS => {}
@@ -89,7 +88,7 @@ impl Learned {
     }
 }
 
-/// Once all lines were read: what concerns the whole file.
+/// Runs after the last line: gives each master the file's highest epoch, and drops oversized replica lists.
 pub(in crate::config) fn conclude(config: &mut Config) {
     let learned = config.masters.iter().map(|master| &master.learned);
     let highest = learned
@@ -108,12 +107,12 @@ pub(in crate::config) fn conclude(config: &mut Config) {
     }
 }
 
-/// An epoch as Sentinel reads it. Never so high that no failover could follow it.
+/// Parses an epoch leniently, as Redis Sentinel does. It saturates at `i64::MAX`, which leaves room for later failovers.
 pub(in crate::config) fn parse_epoch(text: &str) -> u64 {
     u64::try_from(lenient_number(text)).unwrap_or(0)
 }
 
-/// An address as Sentinel reads it: the port is judged first.
+/// Parses an address, checking the port first as Redis Sentinel does.
 pub(in crate::config) fn address(
     line: &Line,
     host: &str,

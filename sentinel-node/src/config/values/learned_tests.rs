@@ -1,4 +1,4 @@
-//! Files that Redis and Valkey rewrote, and what is taken over from them.
+//! Tests importing the runtime state from files that Redis and Valkey rewrote.
 
 use sentinel_core::commit::{Command, Outcome, State, apply};
 use sentinel_proto::{HostPort, WallTime};
@@ -44,7 +44,7 @@ fn a_file_that_redis_rewrote_loads_unchanged() {
             &HostPort::new("10.1.0.22", 26379)
         ]
     );
-    // They are expected and sought: no `sentinel peer` line has to repeat them.
+    // Known sentinels are contacted without a matching `sentinel peer` line.
     assert!(!config.warnings.concat().contains("known-sentinel"));
 }
 
@@ -65,7 +65,7 @@ fn a_file_that_valkey_rewrote_loads_unchanged() {
         1,
         "the form without an id is ignored"
     );
-    // A vote of epoch 14 was given: that epoch may have been used.
+    // The file records a vote in epoch 14, so that epoch may have been used.
     assert_eq!(
         (cache.learned.current_epoch, queue.learned.current_epoch),
         (14, 14)
@@ -73,7 +73,7 @@ fn a_file_that_valkey_rewrote_loads_unchanged() {
 }
 
 #[test]
-fn lines_that_sentinel_writes_have_its_error_texts() {
+fn invalid_state_lines_get_redis_error_messages() {
     let with = "sentinel monitor m 127.0.0.1 1 1\n";
     let unrecognized = "Unrecognized sentinel configuration statement.";
     let unknown = "No such master with specified name.";
@@ -118,7 +118,7 @@ fn lines_that_sentinel_writes_have_its_error_texts() {
         refused(&format!("{with}{twice}")),
         (3, "Duplicate runid for sentinel.".to_owned())
     );
-    // Accepted as Sentinel accepts them.
+    // Redis Sentinel accepts these malformed lines too.
     let odd = ok(&format!(
         "{with}sentinel known-sentinel n host 1\nsentinel config-epoch m x\nsentinel current-epoch -5\n\
          sentinel leader-epoch m 99999999999999999999999\n"
@@ -131,7 +131,7 @@ fn plan(config: &Config, remembered: Option<&str>, state: &State) -> seed::Seedi
     seed::plan_seeding(&config.masters, remembered, state, WallTime(1))
 }
 
-/// Plans as a node does at its start, and applies what it proposes.
+/// Computes a node's startup commands and applies them to `state`.
 fn start_node(config: &Config, remembered: Option<&str>, state: &mut State) -> seed::Seeding {
     let seeding = plan(config, remembered, state);
     for command in &seeding.commands {
@@ -152,17 +152,17 @@ fn seen(state: &State) -> (String, u64, u64, usize) {
 }
 
 #[test]
-fn what_was_learned_is_taken_over_once() {
+fn runtime_state_is_imported_once() {
     let config = ok(REDIS);
     let mut state = State::default();
     let seeding = start_node(&config, None, &mut state);
     assert!(matches!(&seeding.commands[..], [Command::Import { .. }]));
     assert_eq!(seen(&state), ("10.1.0.12:6379".into(), 1, 1, 2));
-    // The other nodes have the same file; this one starts again later.
+    // Neither another node with the same file nor a restart of this one imports it again.
     assert_eq!(start_node(&config, None, &mut state), seed::Seeding::default());
     let remembered = seed::to_lines(&config.masters);
     assert_eq!(plan(&config, Some(&remembered), &state), seed::Seeding::default());
-    // REMOVE and MONITOR at run time made another group of the same name: an unchanged file does not touch it.
+    // An unchanged file does not affect a master that was removed and re-added under the same name.
     let mut other = State::default();
     start_node(&ok("sentinel monitor mymaster 10.9.9.9 6379 2"), None, &mut other);
     assert_eq!(plan(&config, Some(&remembered), &other), seed::Seeding::default());
@@ -171,7 +171,7 @@ fn what_was_learned_is_taken_over_once() {
 }
 
 #[test]
-fn of_different_files_the_highest_config_epoch_wins_whichever_comes_first() {
+fn highest_config_epoch_wins_in_any_import_order() {
     let file = |host: &str, config_epoch: u64, current_epoch: u64| {
         ok(&format!(
             "sentinel monitor m {host} 6379 2\nsentinel config-epoch m {config_epoch}\n\
@@ -196,7 +196,7 @@ fn of_different_files_the_highest_config_epoch_wins_whichever_comes_first() {
 }
 
 #[test]
-fn two_addresses_of_one_config_epoch_are_pointed_out() {
+fn conflicting_addresses_in_one_config_epoch_warn() {
     let mut state = State::default();
     start_node(&ok(REDIS), None, &mut state);
     let other = ok(&REDIS.replace("10.1.0.12", "10.1.0.99"));
@@ -210,9 +210,9 @@ fn two_addresses_of_one_config_epoch_are_pointed_out() {
     assert_eq!(seen(&state).0, "10.1.0.12:6379");
 }
 
-/// Back to Redis Sentinel for a while, which failed over, and then here again.
+/// The operator goes back to Redis Sentinel, which performs a failover, and then migrates again.
 #[test]
-fn a_file_rewritten_since_is_taken_over_again_unless_the_group_went_on() {
+fn file_with_a_newer_config_epoch_is_imported_again() {
     let before = ok(REDIS);
     let remembered = seed::to_lines(&before.masters);
     let rewritten = ok(&REDIS

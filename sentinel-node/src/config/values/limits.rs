@@ -1,22 +1,22 @@
-//! `client-output-buffer-limit`, `client-query-buffer-limit` and `proto-max-bulk-len`.
+//! Parses the per-client buffer limits: `client-output-buffer-limit`, `client-query-buffer-limit` and `proto-max-bulk-len`.
 
 use super::kind::memory;
 use super::lines::Line;
 
 const MIB: u64 = 1024 * 1024;
 
-/// How much output may wait for one client; 0 = no limit.
+/// The limits on one client's pending output. 0 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct OutputLimit {
-    /// Bytes at which it is closed at once.
+    /// The size in bytes at which the client is disconnected immediately.
     pub hard: u64,
-    /// Bytes above which it may not stay for longer than [`Self::soft_s`].
+    /// The size in bytes that may be exceeded for at most [`Self::soft_s`].
     pub soft: u64,
-    /// Seconds.
+    /// The grace period of the soft limit, in seconds.
     pub soft_s: u32,
 }
 
-/// What one client may make this process hold.
+/// The limits on the memory that one client can use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BufferLimits {
     /// Clients without subscriptions.
@@ -25,13 +25,13 @@ pub struct BufferLimits {
     pub pubsub: OutputLimit,
     /// `client-query-buffer-limit`: bytes of one request.
     pub query: u64,
-    /// `proto-max-bulk-len`: bytes of one word.
+    /// `proto-max-bulk-len`: bytes of one argument.
     pub bulk: u64,
 }
 
 impl Default for BufferLimits {
-    /// Output as in Redis. Requests of a sentinel's clients are short: less input than Redis allows (1 GiB), so that many
-    /// clients cannot hold much.
+    /// The output limits match Redis. The input limits are far below Redis's 1 GiB, because requests to a sentinel are short
+    /// and many clients together must not exhaust its memory.
     fn default() -> Self {
         Self {
             normal: OutputLimit::default(),
@@ -46,7 +46,7 @@ impl Default for BufferLimits {
     }
 }
 
-/// Applies one line, whose form was checked; false when the directive is none of these.
+/// Applies an already validated line. Returns false if it is not a buffer limit.
 pub(in crate::config) fn apply(limits: &mut BufferLimits, line: &Line) -> bool {
     let bytes = |word: &String| memory(word).ok().and_then(|bytes| u64::try_from(bytes).ok());
     let directive = line.words.first().map_or("", String::as_str);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_are_those_of_redis() {
+    fn errors_match_redis() {
         let class = "Invalid client class specified in buffer limit configuration.";
         let number = "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
         let count = "Wrong number of arguments in buffer limit configuration.";

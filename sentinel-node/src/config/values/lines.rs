@@ -1,4 +1,4 @@
-//! From text to located words, with `include`.
+//! Splits configuration text into directives with their source locations, expands `include` lines, and parses simple values.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -10,44 +10,44 @@ use sentinel_proto::resp::parse_integer;
 use super::kind::BAD_DIRECTIVE;
 use super::known;
 
-/// Files can include files; a cycle would never end. Redis has no limit and overflows its stack.
+/// Stops include cycles. Redis has no limit and overflows its stack.
 const MAX_INCLUDE_DEPTH: usize = 16;
 
-/// Of a file with its includes, which bounds the memory for reading it. 2,000 masters need about a fifth.
+/// Bounds the memory needed to parse a file with its includes. 2,000 masters need about a fifth of this.
 const MAX_WORDS: usize = 1_000_000;
 
-/// A line that stops the start, reported as Redis does.
+/// An invalid line that prevents startup.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file}, line {line}: {reason}")]
 pub struct ConfigError {
-    /// The file, as it was named.
+    /// The file's path, as it was given.
     pub file: String,
-    /// Number of the line, from 1.
+    /// The line number, starting at 1.
     pub line: usize,
     /// The line as written, trimmed.
     pub raw: String,
-    /// Redis's text.
+    /// The error message, in Redis's wording.
     pub reason: String,
 }
 
-/// What the lines of a file refer to on disk. `pattern` is a path or a glob; a glob without a match yields no file.
+/// The parser's access to the file system.
 pub trait Includes {
-    /// Name and text of every file that matches, in order.
+    /// Returns the name and text of each file that matches a path or glob, in order. A glob may match nothing.
     ///
     /// # Errors
-    /// The whole reason, as it is to be shown.
+    /// Returns the complete message for the user.
     fn read(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String>;
 
-    /// Whether a script can be executed; `path` may be relative to `dir`. Remembered texts are not checked.
+    /// Whether a script is executable; `path` may be relative to `dir`. The default skips the check, as stored lines require.
     fn is_executable(&self, _dir: &Path, _path: &str) -> bool {
         true
     }
 
-    /// A `dir` line was read: relative paths of later `include` lines are taken from there.
+    /// Reports a `dir` line, against which later relative `include` paths are resolved.
     fn enter(&mut self, _dir: &str) {}
 }
 
-/// For texts that must not include anything.
+/// Refuses every `include` line.
 #[derive(Debug, Clone, Copy)]
 pub struct NoIncludes;
 
@@ -59,13 +59,13 @@ impl Includes for NoIncludes {
     }
 }
 
-/// One directive with its place.
+/// One directive with its source location.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::config) struct Line {
     pub(in crate::config) file: Rc<str>,
     pub(in crate::config) number: usize,
     pub(in crate::config) raw: String,
-    /// The first one in lower case; never empty.
+    /// Never empty. The first word is in lower case.
     pub(in crate::config) words: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ impl Line {
         }
     }
 
-    /// `bind "a b"` is `bind a b`: of a directive with several values, one that has them all in it is split.
+    /// Splits the single quoted argument of a multi-valued directive, so that `bind "a b"` equals `bind a b`.
     pub(in crate::config) fn split_only_value(&mut self) {
         let [directive, value] = &self.words[..] else {
             return;
@@ -106,7 +106,7 @@ pub(in crate::config) fn uncommented(text: &str) -> String {
         .collect()
 }
 
-/// All directives of `text`, those of included files in their place.
+/// Returns the directives of `text`, with includes expanded inline.
 pub(in crate::config) fn read_lines(
     file: &str,
     text: &str,
@@ -117,7 +117,7 @@ pub(in crate::config) fn read_lines(
     Ok(lines)
 }
 
-/// Adds the words of `text` to `words`, without storing them.
+/// Adds the word count of `text` to `words`, and enforces `MAX_WORDS` before any word is allocated.
 fn count_words(file: &str, text: &str, words: &mut usize) -> Result<(), ConfigError> {
     for (line, raw) in (1..)
         .zip(text.split('\n'))

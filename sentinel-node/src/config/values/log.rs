@@ -1,4 +1,4 @@
-//! How log lines look, and whether they go to syslog, too.
+//! Parses the directives for the log format and syslog.
 
 /// `log-format`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -8,7 +8,7 @@ pub enum LogFormat {
     Legacy,
     /// `logfmt`: `pid=1 role=sentinel timestamp="..." level=notice message="..."`.
     Logfmt,
-    /// `json`, our own: an object with the same fields.
+    /// `json`, an extension: an object with the same fields as `logfmt`.
     Json,
 }
 
@@ -24,7 +24,7 @@ pub enum LogTimestamps {
     Milliseconds,
 }
 
-/// The form of a line.
+/// The format of a log line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogStyle {
     /// `log-format`.
@@ -40,7 +40,7 @@ pub struct SyslogConfig {
     pub enabled: bool,
     /// `syslog-ident`.
     pub ident: String,
-    /// `syslog-facility` by its number.
+    /// The numeric code of `syslog-facility`.
     pub facility: u8,
 }
 
@@ -54,11 +54,11 @@ impl Default for SyslogConfig {
     }
 }
 
-/// `LOG_USER` and `LOG_LOCAL0` of syslog.h, as numbers of facilities.
+/// The facility codes of `LOG_USER` and `LOG_LOCAL0` in syslog.h.
 const USER: u8 = 1;
 const LOCAL0: u8 = 16;
 
-/// Takes a directive of this subject; false for any other. Its value was checked.
+/// Applies an already validated line. Returns false if it is not a log format or syslog directive.
 pub(in crate::config) fn apply(style: &mut LogStyle, syslog: &mut SyslogConfig, words: &[String]) -> bool {
     let [directive, value] = words else {
         return false;

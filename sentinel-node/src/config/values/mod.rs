@@ -1,4 +1,4 @@
-//! What a file can say: the words of a line, the values of each subject with their checks, and all of them as one [`types::Config`].
+//! Defines [`types::Config`] and its parts, with the tokenising and validation of individual directives.
 
 pub(super) mod access;
 pub(super) mod acl;

@@ -1,5 +1,5 @@
-//! `SENTINEL CONFIG GET` and `SET`: seven parameters of this node that change while it runs. Only the login
-//! survives a restart, unless the file is rewritten.
+//! Holds the seven node-local parameters of `SENTINEL CONFIG GET` and `SET`. Only `sentinel-user` and `sentinel-pass`
+//! survive a restart, unless the file is rewritten.
 
 use sentinel_proto::command::CONFIG_PARAMETERS;
 use sentinel_proto::reply::ErrorReply;
@@ -7,10 +7,10 @@ use sentinel_proto::resp::parse_integer;
 
 use super::types::{Config, LogLevel};
 
-/// The parameters as they are at this moment, without `loglevel`, which the log itself holds.
+/// The current parameters, except `loglevel`, which the logger holds.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Parameters {
-    /// `resolve-hostnames`: whether MONITOR takes host names.
+    /// `resolve-hostnames`: whether `SENTINEL MONITOR` accepts host names.
     pub resolve_hostnames: bool,
     /// `announce-hostnames`.
     pub announce_hostnames: bool,
@@ -25,7 +25,7 @@ pub struct Parameters {
 }
 
 impl std::fmt::Debug for Parameters {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Parameters")
             .field("resolve_hostnames", &self.resolve_hostnames)
@@ -37,7 +37,7 @@ impl std::fmt::Debug for Parameters {
     }
 }
 
-/// One checked pair of CONFIG SET.
+/// One validated name and value from `SENTINEL CONFIG SET`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change<'a> {
     ResolveHostnames(bool),
@@ -50,7 +50,7 @@ pub(crate) enum Change<'a> {
 }
 
 impl Parameters {
-    /// Taken from the file.
+    /// The initial values from the configuration file.
     #[must_use]
     pub fn from_config(config: &Config) -> Self {
         let sentinel = &config.sentinel;
@@ -64,7 +64,7 @@ impl Parameters {
         }
     }
 
-    /// CONFIG GET *, in its order. As in Sentinel the password is shown in clear.
+    /// The reply to `SENTINEL CONFIG GET *`, in order. As in Redis Sentinel, the password is in plain text.
     #[must_use]
     pub fn shown(&self, level: LogLevel) -> [(&'static str, String); CONFIG_PARAMETERS.len()] {
         let yes_no = |flag: bool| if flag { "yes" } else { "no" }.to_owned();
@@ -80,7 +80,7 @@ impl Parameters {
         ]
     }
 
-    /// Takes over a checked pair.
+    /// Applies a change. The caller must apply `loglevel` itself.
     pub(crate) fn apply(&mut self, change: &Change<'_>) {
         let set = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         match *change {
@@ -95,7 +95,7 @@ impl Parameters {
     }
 }
 
-/// Checks all pairs; the names are known and in lower case. Nothing is applied when one is bad.
+/// Validates all pairs up front, so that one bad value rejects them all. The names must be known and in lower case.
 pub(crate) fn changes(pairs: &[(String, String)]) -> Result<Vec<Change<'_>>, ErrorReply> {
     pairs.iter().map(|(name, value)| change(name, value)).collect()
 }
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_taken_over_and_unset() {
+    fn values_can_be_set_and_unset() {
         let mut parameters = Parameters::default();
         let set = [
             ("resolve-hostnames", "YES"),

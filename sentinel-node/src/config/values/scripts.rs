@@ -1,4 +1,5 @@
-//! Which script of a master may be run here. Pure.
+//! Decides which script this node runs for a master: the one in its own file or, with `sentinel deny-scripts-reconfig no`,
+//! the one in the replicated state.
 
 use std::collections::BTreeMap;
 
@@ -22,16 +23,16 @@ struct OwnPaths {
     client_reconfig: Option<String>,
 }
 
-/// Where script paths are taken from.
+/// The script paths in this node's file, and whether replicated paths override them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScriptPaths {
     own: BTreeMap<MasterName, OwnPaths>,
-    /// `sentinel deny-scripts-reconfig no`: the replicated ones are taken.
+    /// Use the replicated paths (`sentinel deny-scripts-reconfig no`).
     replicated: bool,
 }
 
 impl Default for ScriptPaths {
-    /// No file: whatever is replicated is shown.
+    /// Uses only the replicated paths, for callers without a configuration file.
     fn default() -> Self {
         Self {
             own: BTreeMap::new(),
@@ -41,7 +42,7 @@ impl Default for ScriptPaths {
 }
 
 impl ScriptPaths {
-    /// What the file names, and what it allows.
+    /// Reads the paths and `deny-scripts-reconfig` from the configuration.
     #[must_use]
     pub fn from_config(config: &Config) -> Self {
         let own = config.masters.iter().map(|master| {
@@ -57,8 +58,8 @@ impl ScriptPaths {
         }
     }
 
-    /// The path in force; `None` = no such script. A master that is not in the state any more (its `-monitor` is being
-    /// published) has what the file names.
+    /// The effective path, if there is a script. A master that has just been removed uses the file's path, so that the script
+    /// still receives its `-monitor` event.
     #[must_use]
     pub fn path(&self, kind: ScriptKind, master: &MasterName, state: &State) -> Option<String> {
         let group = state.groups.get(master).filter(|_| self.replicated);

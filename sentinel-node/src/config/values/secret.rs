@@ -1,6 +1,6 @@
-//! Comparing secrets.
+//! Compares secrets in constant time.
 
-/// Equality in a time that depends on the lengths only.
+/// The running time depends only on the lengths.
 pub(in crate::config) fn same(expected: &[u8], given: &[u8]) -> bool {
     subtle::ConstantTimeEq::ct_eq(expected, given).into()
 }

@@ -1,4 +1,4 @@
-//! `tls-*` lines. The files they name are read by [`crate::tls`].
+//! Parses the `tls-*` directives. [`crate::tls`] reads the files that they name.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,12 +10,12 @@ use super::types::Config;
 /// `tls-auth-clients`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum AuthClients {
-    /// `yes`: a client must show a certificate.
+    /// `yes`: a client must present a certificate.
     #[default]
     Required,
-    /// `optional`: a certificate is verified if the client shows one.
+    /// `optional`: a certificate is verified if the client presents one.
     Optional,
-    /// `no`: none is asked for.
+    /// `no`: no certificate is requested.
     No,
 }
 
@@ -49,17 +49,17 @@ pub struct TlsConfig {
     pub ca_dir: Option<PathBuf>,
     /// `tls-auth-clients`.
     pub auth_clients: AuthClients,
-    /// What `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` leave.
+    /// The versions and suites that `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` enable.
     pub choice: Choice,
     /// `tls-prefer-server-ciphers`.
     pub prefer_server_ciphers: bool,
     /// `tls-session-caching`.
     pub session_caching: bool,
-    /// `tls-session-cache-size`; 0 = the largest that this program keeps.
+    /// `tls-session-cache-size`; 0 selects the built-in maximum.
     pub session_cache_size: u32,
     /// `tls-session-cache-timeout`, in seconds.
     pub session_cache_timeout_s: u32,
-    /// Lines that leave nothing to offer, by directive: they stop the start if TLS is used, as in Redis.
+    /// Errors of directives that leave no usable version or suite. As in Redis, they are fatal only if TLS is used.
     pub unusable: BTreeMap<String, ConfigError>,
 }
 
@@ -86,13 +86,13 @@ impl Default for TlsConfig {
 }
 
 impl TlsConfig {
-    /// The files are only looked at when there is TLS at all, as in Redis.
+    /// Whether any port or link uses TLS. As in Redis, the certificate files are read only then.
     #[must_use]
     pub fn is_used(&self) -> bool {
         self.port != 0 || self.replication || self.admin
     }
 
-    /// Paths are relative to `dir`.
+    /// Resolves relative paths against `dir`.
     pub(in crate::config) fn resolve(&mut self, dir: &Path) {
         let paths = [
             &mut self.server.cert_file,
@@ -108,14 +108,14 @@ impl TlsConfig {
     }
 }
 
-/// Applies one line; false when it is not about TLS.
+/// Applies one line. Returns false if it is not a TLS directive.
 pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool, ConfigError> {
     let directive = line.words.first().map_or("", String::as_str);
     let tls = &mut config.tls;
     match directive {
         "tls-port" => tls.port = port(line)?,
         "tls-replication" => tls.replication = is_yes(line)?,
-        // There is no cluster here, nor in Sentinel.
+        // Validated but ignored: it applies only to Redis Cluster.
         "tls-cluster" => drop(is_yes(line)?),
         "tls-cert-file" => tls.server.cert_file = path(line)?,
         "tls-key-file" => tls.server.key_file = path(line)?,
@@ -153,10 +153,10 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
     Ok(true)
 }
 
-/// What of the value is left out becomes a warning; what cannot be used at all is kept for [`finish`].
+/// Records a warning for a partly supported value, or defers the error for an unusable one to [`finish`].
 fn note(config: &mut Config, line: &Line, outcome: Result<Option<String>, String>) {
     let directive = line.words.first().cloned().unwrap_or_default();
-    // The last line of a directive counts.
+    // A later line overrides an earlier one's error.
     config.tls.unusable.remove(&directive);
     match outcome {
         Ok(None) => {}
@@ -170,7 +170,7 @@ fn note(config: &mut Config, line: &Line, outcome: Result<Option<String>, String
     }
 }
 
-/// To be called after the last line: what cannot be used stops the start where TLS is used, and is a warning elsewhere.
+/// Runs after the last line. Deferred errors are fatal if TLS is used, and otherwise become warnings.
 pub(in crate::config) fn finish(config: &mut Config) -> Result<(), ConfigError> {
     let unusable = std::mem::take(&mut config.tls.unusable);
     let first = unusable.values().min_by_key(|error| error.line);
@@ -207,7 +207,7 @@ fn auth_clients(line: &Line) -> Result<AuthClients, ConfigError> {
 }
 
 impl std::fmt::Debug for KeyPair {
-    /// Passwords never reach a log.
+    /// Masks the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("KeyPair")
             .field("cert_file", &self.cert_file)

@@ -1,4 +1,4 @@
-//! The configuration as the rest of the process sees it.
+//! Defines `Config`, the parsed configuration that the rest of the process uses.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ impl LogLevel {
         }
     }
 
-    /// Parses the value of `loglevel`, without case.
+    /// Parses the value of `loglevel`, ignoring case.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
@@ -58,7 +58,7 @@ impl LogLevel {
     }
 }
 
-/// What `ps` shows.
+/// The settings for the process title that `ps` shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProcTitle {
     /// `set-proc-title`.
@@ -86,12 +86,12 @@ pub enum Supervised {
     Upstart,
     /// `systemd`.
     Systemd,
-    /// `auto`: whichever the environment shows.
+    /// `auto`: detected from the environment.
     Auto,
 }
 
 impl Supervised {
-    /// Parses the value, without case.
+    /// Parses the value, ignoring case.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
@@ -125,18 +125,18 @@ impl BindAddress {
 /// `admin-*` directives.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AdminConfig {
-    /// `admin-port`; `None` = not set: `port` (or `tls-port`) + 1000 where that is a port. `Some(0)` = off.
+    /// `admin-port`. `Some(0)` disables it. The default is `port` (or `tls-port`) + 1000, if that is a valid port.
     pub port: Option<u16>,
     /// `admin-bind`.
     pub bind: IpAddr,
-    /// `admin-token`: one that may do everything.
+    /// `admin-token`: a plain-text token with the admin role.
     pub token: Option<String>,
     /// `admin-access` lines.
     pub tokens: Vec<AdminToken>,
 }
 
 impl std::fmt::Debug for AdminConfig {
-    /// The token never reaches a log.
+    /// Masks the token.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("AdminConfig")
             .field("port", &self.port)
@@ -170,11 +170,11 @@ pub struct SentinelConfig {
     pub is_drop_in: bool,
     /// `auto-recover no`.
     pub forbids_auto_recover: bool,
-    /// `replay-switch`: who subscribes to `+switch-master` gets the last one of each master first.
+    /// `replay-switch`: a new `+switch-master` subscriber first receives each master's last switch.
     pub replay_switch: bool,
-    /// `alone`: no other sentinel will come, so a group is founded, and acts, without waiting for one.
+    /// `alone`: bootstrap a cluster and enable failover without waiting for other sentinels.
     pub alone: bool,
-    /// `accept-moved-data`: the data directory of another host, or of another address, is this node's.
+    /// `accept-moved-data`: accept a data directory that was created on another host or under another address.
     pub accept_moved_data: bool,
     /// `deny-scripts-reconfig`, default yes.
     pub deny_scripts_reconfig: bool,
@@ -187,7 +187,7 @@ pub struct SentinelConfig {
 }
 
 impl std::fmt::Debug for SentinelConfig {
-    /// Passwords never reach a log.
+    /// Masks the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SentinelConfig")
             .field("myid", &self.myid)
@@ -204,26 +204,26 @@ impl std::fmt::Debug for SentinelConfig {
 /// A `sentinel monitor` line with all per-master lines of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MasterConfig {
-    /// Name.
+    /// The master's name.
     pub name: MasterName,
     /// Address in the `monitor` line.
     pub address: HostPort,
-    /// Options, `odown_quorum` from the `monitor` line, Sentinel's defaults where no line says otherwise.
+    /// All options, with defaults for those that the file omits. `odown_quorum` comes from the `monitor` line.
     pub options: GroupOptions,
-    /// Options that a line of the file names, in file order, with their values.
+    /// The options that the file sets explicitly, in file order.
     pub given: Vec<OptionChange>,
-    /// What Sentinel wrote at run time.
+    /// The runtime state that an earlier rewrite saved in the file.
     pub learned: Learned,
 }
 
 /// A whole `sentinel.conf`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Config {
-    /// The file, absolute; empty for a configuration built in a test.
+    /// The file's absolute path; empty for a configuration built in a test.
     pub path: PathBuf,
     /// The data directory, if it is not in `dir`.
     pub data_beside_file: Option<PathBuf>,
-    /// Its text as read, without included files.
+    /// The main file's text as read, without included files.
     pub main_text: String,
     /// Further lines, from standard input and the command line.
     pub extra: String,
@@ -231,11 +231,11 @@ pub struct Config {
     pub port: u16,
     /// `bind`; empty = no TCP.
     pub bind: Vec<BindAddress>,
-    /// `bind-source-addr`: of all outgoing connections.
+    /// `bind-source-addr`: the source address of all outgoing connections.
     pub bind_source: Option<IpAddr>,
     /// `unixsocket`, absolute after [`crate::config::load`].
     pub unixsocket: Option<PathBuf>,
-    /// `unixsocketperm`; `None` = as the umask leaves it.
+    /// `unixsocketperm`; with `None`, the umask decides.
     pub unixsocketperm: Option<u32>,
     /// `tls-*` lines.
     pub tls: TlsConfig,
@@ -265,7 +265,7 @@ pub struct Config {
     pub tcp_keepalive_s: u32,
     /// `tcp-backlog`.
     pub tcp_backlog: u32,
-    /// `client-output-buffer-limit` and its like.
+    /// The per-client buffer limits.
     pub limits: BufferLimits,
     /// `rename-command`.
     pub renames: Renames,
@@ -283,14 +283,14 @@ pub struct Config {
     pub open_metrics: Option<bool>,
     /// Monitored masters in file order.
     pub masters: Vec<MasterConfig>,
-    /// What was accepted but has no effect; one line each, to be logged at start.
+    /// Warnings to log at startup, such as for directives that have no effect.
     pub warnings: Vec<String>,
     /// The warnings about numbers such as `5s`, which `apply` treats as errors.
     pub misread_numbers: Vec<String>,
 }
 
 impl Config {
-    /// Sentinel's defaults, no master.
+    /// Redis Sentinel's defaults, without any master.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -346,19 +346,19 @@ impl Config {
             Some(0) => None,
             Some(port) => Some(port),
             None if self.main_port() == 0 => None,
-            // Not higher: from 32768 on the system gives ports to outgoing connections, and one of them may have it.
+            // A much larger offset would reach the ephemeral ports, from 32768, which outgoing connections may hold.
             None => self.main_port().checked_add(1_000),
         }
     }
 
-    /// `port`, or `tls-port` where that is 0: the number by which this node is known, on disk and in INFO.
+    /// `port`, or `tls-port` if `port` is 0. It identifies this node on disk and in `INFO`.
     #[must_use]
     pub fn main_port(&self) -> u16 {
         if self.port == 0 { self.tls.port } else { self.port }
     }
 
-    /// What other sentinels and clients are told unless `announce-port` says otherwise: with `tls-replication` the
-    /// port of TLS, since that is how sentinels then connect.
+    /// The port announced to sentinels and clients unless `announce-port` overrides it. With `tls-replication` this is
+    /// `tls-port`, because sentinels then connect with TLS.
     #[must_use]
     pub fn announced_port(&self) -> u16 {
         if self.tls.replication && self.tls.port != 0 {
@@ -383,7 +383,7 @@ impl Default for Config {
 }
 
 impl std::fmt::Debug for Config {
-    /// Passwords never reach a log.
+    /// Masks passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Config")
             .field("path", &self.path)
