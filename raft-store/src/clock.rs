@@ -1,10 +1,9 @@
-//! The crate's only look at a clock: monotonic, and moved by tokio's paused time in tests.
+//! The only clock that this crate reads. It is monotonic, and follows tokio's paused time in tests.
 
 use std::time::Duration;
 
 pub(crate) use tokio::time::Instant;
 
-/// Now, on the runtime's monotonic clock.
 #[expect(
     clippy::disallowed_methods,
     reason = "the one place of this crate that reads the monotonic clock"

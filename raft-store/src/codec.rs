@@ -1,16 +1,16 @@
-//! The one place that knows how values become bytes, on disk and between peers.
+//! Encodes and decodes the values that are stored on disk or sent between peers.
 //!
 //! ```text
 //! [version: 1 byte] [bincode 2, standard configuration]
 //! ```
 //!
-//! * The version is checked before anything else; another one is [`CodecError::Version`], never a guess.
+//! * The version is checked first. Any other version fails with [`CodecError::Version`].
 //! * Decoding is bounded: by the length of the input, and by [`MAX_FRAME_BYTES`] for what it may allocate.
 //! * Bytes left over after the value are an error: they mean that the two sides disagree on the layout.
 //!
-//! bincode is no longer developed. Replacing it means another version byte here, and nothing elsewhere.
-//! Its format is positional: fields of encoded types are only ever appended together with a new version. The replicated state has
-//! room for more, see [`crate::layout`].
+//! bincode is no longer developed. Replacing it would need a new version byte here, and no change elsewhere.
+//! Its format is positional, so fields may only be appended, and only together with a new version. The replicated state can
+//! be extended without one: see [`crate::layout`].
 
 use sentinel_proto::peer::{MAX_FRAME_BYTES, PeerFrame};
 use serde::Serialize;
@@ -18,13 +18,13 @@ use serde::de::DeserializeOwned;
 
 /// Layout written by this build.
 pub const CODEC_VERSION: u8 = 3;
-/// Layout of the builds before members had keys. Only [`crate::legacy`] reads it.
+/// The layout of release 1247ca4, whose members had no keys. Only [`crate::legacy`] reads it.
 pub(crate) const OLD_VERSION: u8 = 2;
 
-/// Why bytes are not a value, or a value cannot become bytes.
+/// Why encoding or decoding failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// No bytes at all.
+    /// The input is empty.
     #[error("empty input")]
     Empty,
     /// Written by a build that uses another layout.
@@ -47,7 +47,7 @@ pub enum CodecError {
         /// Number of bytes not consumed.
         left: usize,
     },
-    /// Not a value of the type asked for.
+    /// The bytes are not a valid value of the requested type.
     #[error("malformed: {0}")]
     Malformed(String),
 }
@@ -69,12 +69,12 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, CodecError> {
 /// Decodes exactly one value.
 ///
 /// # Errors
-/// Each variant of [`CodecError`]; never panics, never allocates more than the limit.
+/// Any [`CodecError`]. Decoding never panics, and never allocates more than the limit.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     decode_version(CODEC_VERSION, bytes)
 }
 
-/// As [`decode`], of the layout `expected`.
+/// Like [`decode`], for the layout version `expected`.
 pub(crate) fn decode_version<T: DeserializeOwned>(expected: u8, bytes: &[u8]) -> Result<T, CodecError> {
     match decode_first(expected, bytes)? {
         (value, []) => Ok(value),
@@ -98,8 +98,8 @@ pub(crate) fn decode_first<T: DeserializeOwned>(
     Ok((value, body.get(used..).unwrap_or_default()))
 }
 
-/// What a text announces as its length is reserved before it is read, so a short input gets a small limit. bincode counts
-/// what numbers take in memory: at most sixteen bytes for each byte of the input.
+/// bincode allocates a string's declared length before reading it, so a short input gets a small limit. The limit counts
+/// integers at their size in memory, which is at most sixteen bytes per input byte.
 fn decode_within<T: DeserializeOwned>(body: &[u8]) -> Result<(T, usize), bincode::error::DecodeError> {
     use bincode::{config::standard, serde::decode_from_slice};
     const KIB: usize = 1024;
@@ -164,9 +164,9 @@ mod tests {
         ));
     }
 
-    /// Found by fuzzing: an identity of less than eight characters ended the process when it was logged.
+    /// An unvalidated ID shorter than eight characters would cause a panic when it is logged.
     #[test]
-    fn names_and_identities_of_peers_are_checked() {
+    fn decoding_validates_master_names_and_sentinel_ids() {
         use sentinel_proto::{MasterName, SentinelId};
         for id in [
             "",
@@ -197,7 +197,7 @@ mod tests {
         let mut bytes = vec![CODEC_VERSION, 253];
         bytes.extend_from_slice(&(1u64 << 60).to_le_bytes());
         assert!(matches!(decode::<Vec<u8>>(&bytes), Err(CodecError::Malformed(_))));
-        // Found by fuzzing: sixteen megabytes for eleven bytes. Refused by the limit, not by the end of the input.
+        // A few bytes declare a 16 MB string. The limit must reject it before the decoder allocates and runs out of input.
         let bytes = [CODEC_VERSION, 252, 5, 4, 1, 1];
         let refused = decode::<String>(&bytes);
         let limit = bincode::error::DecodeError::LimitExceeded.to_string();
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_take_no_more_memory_than_a_short_input_may() {
+    fn the_allocation_limit_admits_densely_encoded_integers() {
         for count in [1usize, 500, 1020, 1030, 20_000, 40_000] {
             let many = vec![0u64; count];
             assert_eq!(decode::<Vec<u64>>(&encode(&many).unwrap()), Ok(many), "{count}");

@@ -1,12 +1,12 @@
-//! The committed index, remembered across a crash of the process but not synced to the disk.
+//! Stores the commit index in a file that survives a process crash. Writes to it are not synced.
 //!
 //! ```text
 //! term: u64 LE | node: u64 LE | index: u64 LE | crc32: u32 LE      (one write at offset 0)
 //! ```
 //!
-//! It is written before the entries are applied, so after `kill -9` every entry whose changes may have been
-//! published is known (`Applied::replayed`). Losing it (power loss) costs no committed entry: the log decides
-//! what is committed; then all entries present at boot count as replayed. Applying does not wait long for a disk that blocks the write.
+//! The index is written before the entries are applied. After `kill -9`, the node therefore knows which entries may already
+//! have been published (`Applied::replayed`). Losing the file in a power failure loses no committed entry, because the log is
+//! authoritative: all entries present at startup then count as replayed. A blocked write delays applying only briefly.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -22,7 +22,6 @@ use crate::types::LogId;
 
 const RECORD_BYTES: usize = 28;
 
-/// The open file.
 #[derive(Debug)]
 pub(crate) struct CommittedFile {
     pub(crate) file: Arc<File>,
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_last_record_is_read_back_and_a_torn_one_is_none() {
+    async fn the_last_record_is_read_back_and_a_torn_one_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("committed");
         let (file, found) = CommittedFile::open(&path).unwrap();

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-/// A request to a connected peer, or a commit, that takes this long has met something broken, such as a hung disk.
+/// The timeout of a commit, or of a request to a connected peer. Only a fault, such as a hung disk, takes this long.
 pub(crate) const BROKEN: Duration = Duration::from_secs(10);
 
 /// A Raft leader that no majority has acknowledged for this long pauses its sending for as long. Otherwise the followers that
@@ -23,8 +23,8 @@ pub(crate) const COMMIT_INDEX: Duration = Duration::from_millis(20);
 /// After a failed write, the disk is tried again this often.
 pub(crate) const RESTART: Duration = Duration::from_secs(1);
 
-/// Until the node has received what was applied, before its engine is stopped.
+/// How long a stopping engine waits for the node to receive the remaining applied entries.
 pub(crate) const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Until openraft's metrics show what it has committed.
+/// How long to wait for a committed entry to appear in openraft's metrics.
 pub(crate) const COMMIT_VISIBLE: Duration = Duration::from_secs(1);

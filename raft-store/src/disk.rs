@@ -1,4 +1,4 @@
-//! How long the disk takes to sync, and whether it has stalled.
+//! Measures `fsync` times, and detects a stalled or failing disk.
 
 use std::fs::File;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
 //! The election timer. It replaces openraft's, whose fixed timeout cannot suit both loopback and a slow disk.
 //!
-//! A node starts a Pre-Vote one lease after it last heard a Raft leader, and repeats it often, because a Pre-Vote disturbs nobody
-//! and late answers to it count. A real election must not be interrupted. So the timer stands still while this node saves a vote,
-//! for itself or another node, and afterwards runs twice as long as after the previous vote, until a Raft leader is heard.
+//! A node starts a Pre-Vote one lease after it last heard a Raft leader. It retries often, because a Pre-Vote is not disruptive
+//! and late replies still count. A real election must not be interrupted, so the timer pauses while this node saves a vote for
+//! any candidate. The timeout then doubles with each vote, until a Raft leader is heard.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
-//! The engines that a `RaftHandle` exchanges, and how that of a group starts and stops.
+//! Defines the engines that can run behind a `RaftHandle`, and starts and stops the one that runs openraft.
+//! Each engine belongs to one generation: a Raft ID and its log (see `crate::generation`).
 //!
-//! After a restart a node neither votes nor campaigns for one lease. Before the restart it may have confirmed a
-//! Raft leader that still relies on that confirmation; openraft forgets the time of it. A new generation never voted.
+//! After a restart, a node neither votes nor campaigns for one lease. A Raft leader may still rely on an acknowledgement from
+//! before the restart, and openraft does not store its time. A new generation has never voted, so it need not wait.
 //!
-//! A stopped engine is silent: its state machine has ended, its files are closed, its status is published no more.
+//! Once an engine has stopped, its state machine has ended, its files are closed, and it publishes no status.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -32,7 +33,7 @@ use crate::transport::Transport;
 use crate::types::{Raft, index_of};
 use crate::unjoined::UnjoinedEngine;
 
-/// What engines of all generations share.
+/// The settings and channels that the engines of all generations share.
 pub(crate) struct Context {
     pub(crate) settings: RaftSettings,
     pub(crate) transport: Arc<dyn Transport>,
@@ -40,19 +41,18 @@ pub(crate) struct Context {
     pub(crate) status: Arc<watch::Sender<RaftStatus>>,
 }
 
-/// A generation and what runs in it.
+/// The active generation and its engine.
 pub(crate) struct Running {
     pub(crate) generation: Generation,
     pub(crate) engine: Engine,
 }
 
-/// What runs in a generation.
 pub(crate) enum Engine {
-    /// No Raft.
+    /// The node has not joined a cluster, and stores its settings without Raft.
     Unjoined(UnjoinedEngine),
-    /// openraft.
+    /// The node is in a cluster, and runs openraft.
     Cluster(Box<ClusterEngine>),
-    /// Nothing, and why.
+    /// No engine runs. Holds the last state and the error.
     Stopped(Arc<State>, String),
 }
 
@@ -74,7 +74,7 @@ impl Running {
     }
 }
 
-/// openraft and what it works with, in one generation.
+/// The openraft instance of one generation, with its storage and network.
 pub(crate) struct ClusterEngine {
     pub(crate) me: NodeId,
     pub(crate) cluster_id: u64,
@@ -82,12 +82,12 @@ pub(crate) struct ClusterEngine {
     pub(crate) peers: Arc<Peers>,
     pub(crate) observer: Observer,
     pub(crate) view: watch::Receiver<View>,
-    /// Ends when the engine does.
+    /// This channel closes when the engine stops.
     pub(crate) status: watch::Receiver<RaftStatus>,
-    /// Until when this node does not vote.
+    /// The node refuses to vote until this time, because it has just restarted.
     pub(crate) no_votes_until: Option<Instant>,
     pub(crate) heard_leader: watch::Sender<Option<(u64, Instant)>>,
-    /// The term in which this node gave its role away; 0 = none.
+    /// The term in which this node last began a leadership transfer, or 0.
     pub(crate) transferred_term: AtomicU64,
     pub(crate) log: LogStore,
     snapshots: SnapshotStore,
@@ -95,19 +95,19 @@ pub(crate) struct ClusterEngine {
     observing: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What a starting engine sends before anything that it applies.
+/// Whether a starting engine sends its initial state on the `applied` channel, before any entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Announce {
-    /// Nothing: the state it begins with is shown otherwise, or there is none.
+    /// It does not: the caller obtains the state in another way, or there is none.
     Nothing,
-    /// The state it begins with, as news.
+    /// It sends the state as a new change.
     Changes,
-    /// The state it begins with, as known.
+    /// It sends the state marked as replayed.
     Replayed,
 }
 
 impl ClusterEngine {
-    /// Recovers the state and starts openraft. `shown` is the state to show until something is applied.
+    /// Recovers the state and starts openraft. Readers see `published` until the first entry is applied.
     pub(crate) async fn start(
         context: &Context,
         generation: &Generation,
@@ -190,7 +190,7 @@ impl ClusterEngine {
         Ok(engine)
     }
 
-    /// Sends the state it begins with, and lets it run.
+    /// Announces the initial state, then starts openraft and the background tasks.
     async fn run(
         &self,
         context: &Context,
@@ -204,7 +204,7 @@ impl ClusterEngine {
         }
         self.raft.run();
         if let Err(e) = engine_started(&self.raft).await {
-            // Nothing was asked of it yet.
+            // No request has been submitted yet, so a shutdown error does not matter.
             let _ = self.raft.shutdown().await;
             return Err(e);
         }
@@ -227,12 +227,12 @@ impl ClusterEngine {
         Ok(())
     }
 
-    /// The newest applied state; before that, what the generation before showed.
+    /// The latest applied state or, before the first entry, the previous engine's state.
     pub(crate) fn state(&self) -> Arc<State> {
         Arc::clone(&self.view.borrow().state)
     }
 
-    /// Becomes the Raft leader of a group of one, and waits until its first entry is applied; whether it was in time.
+    /// Elects this node in a single-node cluster. Returns whether its first entry was applied in time.
     pub(crate) async fn lead_alone(&self) -> bool {
         if let Err(e) = self.raft.trigger().elect(false).await {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
@@ -249,7 +249,7 @@ impl ClusterEngine {
         applied.await.is_ok()
     }
 
-    /// Hands the role of Raft leader to another voter, if this node has it.
+    /// Transfers leadership to another voter. Fails unless this node is the Raft leader.
     pub(crate) async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         let status = self.observer.status();
         if status.raft_leader != Some(self.me) {
@@ -258,7 +258,7 @@ impl ClusterEngine {
         if !status.voters.contains(&to) || to == self.me {
             return Err(format!("{to} is not another voter"));
         }
-        // Before anything is sent: the other side may be elected within this node's lease.
+        // Record this before sending, because the target may be elected within this node's lease.
         self.transferred_term.store(status.raft_term, Ordering::SeqCst);
         self.raft
             .trigger()
@@ -278,15 +278,15 @@ impl ClusterEngine {
         }
     }
 
-    /// Stops everything; when this returns nothing is sent or written any more.
+    /// Stops the engine. Nothing is sent or written after this returns.
     pub(crate) async fn stop(&self) {
-        // From here on it relies on no lease, and takes no proposal.
+        // From here on, the engine neither relies on its lease nor accepts proposals.
         self.observer.stopping.store(true, Ordering::Release);
         let ended = async {
             if let Err(e) = self.raft.shutdown().await {
                 tracing::warn!(error = %e, "raft: shutdown");
             }
-            // The state machine goes on until it has applied what it was given, and takes the view with it.
+            // The state machine applies its queued entries and then drops the view's sender.
             let mut view = self.view.clone();
             while view.changed().await.is_ok() {}
         };
@@ -302,13 +302,13 @@ impl ClusterEngine {
         self.snapshots.close().await;
         self.log.close().await;
         if let Some(observing) = self.observing.lock().await.take() {
-            // It ends with openraft.
+            // The task ends when openraft does.
             let _ = observing.await;
         }
     }
 }
 
-/// The files that an engine of a group works on.
+/// The open log and snapshot files of a cluster member.
 pub(crate) struct Stores {
     pub(crate) log: LogStore,
     pub(crate) found: Recovered,
@@ -317,7 +317,7 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
-    /// Opens the files of a generation that is in force. Blocks on the disk.
+    /// Opens the files of the active generation. Blocks on the disk.
     pub(crate) fn open(dir: &std::path::Path, generation: &Generation) -> Result<Self, OpenError> {
         let path = generation::path(dir, generation.number);
         let (snapshots, snapshot) = SnapshotStore::open(path.join(identity::SNAPSHOT))?;
@@ -347,7 +347,7 @@ impl Stores {
     }
 }
 
-/// The engine reports what it recovered first of all; before that its metrics are those of an empty node.
+/// Waits for openraft's first metrics, which describe the recovered log. Until then they describe an empty node.
 async fn engine_started(raft: &Raft) -> Result<(), OpenError> {
     let mut metrics = raft.metrics();
     match tokio::time::timeout(BROKEN, metrics.changed()).await {

@@ -1,4 +1,4 @@
-//! Errors of the public API: each says what is wrong, where, and what the operator can do.
+//! The errors of the public API. Each message says what failed, where, and what the operator can do.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -52,7 +52,7 @@ pub enum OpenError {
         /// The decoder's error.
         reason: String,
     },
-    /// A whole file, of a layout that this build does not read.
+    /// An intact file has a layout version that this build cannot read.
     #[error(
         "{path}: written by another version of Sentinel on Raft (layout {found}, this one reads layout \
          {}); nothing was changed. Start the version that wrote it. To start from scratch instead, stop \
@@ -79,7 +79,7 @@ pub enum OpenError {
         /// What differs from the original.
         reason: String,
     },
-    /// A setting that cannot work.
+    /// A setting is invalid.
     #[error("raft settings: {0}")]
     Settings(String),
     /// Any other IO error.
@@ -119,7 +119,7 @@ impl OpenError {
         }
     }
 
-    /// Sorts an IO error into the causes that an operator can act on.
+    /// Classifies an IO error by the causes that an operator can act on.
     pub(crate) fn from_io(path: &Path, source: io::Error) -> Self {
         let path = path.to_path_buf();
         match source.kind() {
@@ -131,25 +131,25 @@ impl OpenError {
     }
 }
 
-/// Why a node did not found, enter or leave a group. Unless it says otherwise, everything is as it was.
+/// Why a node could not bootstrap, join, leave or rebuild a cluster. Nothing has changed unless the variant says so.
 #[derive(Debug, thiserror::Error)]
 pub enum ExchangeError {
-    /// Only a lone node founds or enters a group.
+    /// Only an unjoined node can bootstrap or join a cluster.
     #[error("this sentinel already belongs to a cluster ({0:016x})")]
     InCluster(u64),
-    /// Only a member leaves, or makes its group anew.
+    /// Only a member can leave or rebuild its cluster.
     #[error("this sentinel has not joined a cluster")]
     NotInCluster,
-    /// It cannot be done, or the caller's own check said no.
+    /// The request is invalid, or the caller's check rejected it.
     #[error("{0}")]
     Refused(String),
-    /// The disk failed before anything was in force; the node goes on as it was.
+    /// A write failed before the new generation became active. The node continues in the old one.
     #[error("cannot store the new generation: {0}")]
     Store(#[from] OpenError),
-    /// The node has no engine any more: see `RaftStatus::failed`. The next start finds the old generation or the new one.
+    /// The engine has stopped: see `RaftStatus::failed`. After a restart, either the old or the new generation is active.
     #[error("this sentinel has stopped: {0}")]
     Stopped(String),
-    /// The generation is in force, but nothing was committed in it in time.
+    /// The new generation is active, but its first entry was not committed in time.
     #[error("the cluster is bootstrapped, but its first entry is not committed yet")]
     NotCommitted,
     /// The node is shutting down.

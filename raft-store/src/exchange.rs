@@ -1,17 +1,20 @@
-//! The exchange of generations while the process runs.
+//! Bootstraps, joins, leaves and rebuilds a cluster while the process runs.
+//!
+//! Each of these operations is an *exchange*: it replaces the running engine and the active generation, which is the node's
+//! Raft ID and log (see `crate::generation`). Writing the file `CURRENT` is the commit point.
 //!
 //! ```text
-//! lone ── found ──> group of one          stop the lone engine │ snapshot, log │ CURRENT │ openraft, elect, first entry
-//! lone ── enter ──> group, empty log      stop the lone engine │ log           │ CURRENT │ openraft, waits
-//! group ─ leave ──> lone                  directory │ stop openraft            │ CURRENT │ lone settings
-//! group ─ refound ─> group of one         stop openraft │ all entries applied │ snapshot, log │ CURRENT │ as found
+//! bootstrap  unjoined -> sole member  stop the engine, write snapshot and log     │ CURRENT │ elect, commit the first entry
+//! enter      unjoined -> member       stop the engine, create an empty log        │ CURRENT │ wait for the Raft leader
+//! leave      member   -> unjoined     create the directory, stop openraft         │ CURRENT │ load the local settings
+//! rebuild    member   -> sole member  stop openraft, snapshot all of its entries  │ CURRENT │ as for bootstrap
 //! ```
 //!
 //! Invariants:
-//! * one exchange at a time, and it runs to its end though its caller goes away;
-//! * the old engine has stopped before anything of the new one is sent or served;
-//! * until CURRENT is written nothing of the old generation is touched; when that fails nobody knows which one is in force,
-//!   so the node has no engine until the `restart` module has read it again.
+//! * Only one exchange runs at a time, and it completes even if its caller is cancelled.
+//! * The old engine stops before the new one sends or serves anything.
+//! * The old generation is not modified until `CURRENT` is written. If that write fails, either generation may be active,
+//!   so the node has no engine until the `restart` module has read the file again.
 
 use std::io;
 use std::sync::Arc;
@@ -32,14 +35,14 @@ use crate::status::{Config, RaftStatus};
 use crate::types::{Entry, LogId, Membership, SnapshotMeta, StoredMembership};
 use sentinel_core::commit::bootstrap::{carried_over, departed};
 
-/// All that a node holds of its group, committed or not.
+/// Everything that a node has stored of its cluster's state, committed or not.
 #[derive(Debug, Clone)]
 pub struct Held {
-    /// The applied state, and everything in the log behind it applied in order.
+    /// The state that results from applying every entry in the log.
     pub state: State,
-    /// Up to this index it is known to be committed.
+    /// The last applied index. Entries up to it are known to be committed.
     pub applied: u64,
-    /// Commands behind that, as they are in the log.
+    /// The commands after `applied`, with their indexes.
     pub unapplied: Vec<(u64, Command)>,
     /// The membership in use.
     pub config: Config,
@@ -57,12 +60,12 @@ impl Held {
 }
 
 impl RaftHandle {
-    /// Founds a group of which this lone node is the only member. `base` makes the group's first state from the new raft
-    /// id and the lone settings; this node must be a member in it. Returns once the first entry is committed and applied,
-    /// so that members can be added at once.
+    /// Bootstraps a cluster with this unjoined node as its only member. `base` builds the initial state from the node's Raft ID
+    /// and local settings, and must include this node as a member. Returns once the first entry is committed and applied, so
+    /// that members can be added immediately.
     ///
-    /// The group's first state is sent as news of the new generation, before anything else of it.
-    /// Not to be awaited by the task that drains the `applied` channel.
+    /// The initial state is the new generation's first message on the `applied` channel, and is not marked as replayed.
+    /// The task that drains that channel must not await this call.
     ///
     /// # Errors
     /// [`ExchangeError`].
@@ -74,11 +77,11 @@ impl RaftHandle {
             .await
     }
 
-    /// Makes this node's group anew, with itself as the only member, under a new raft id and the same rank. `base` makes
-    /// the first state from the new raft id and everything that the node holds, and may still refuse: the engine has
-    /// stopped by then, and nothing changes any more. After a refusal the node goes on as if it had been restarted, and its
-    /// state is sent once more, as replayed.
-    /// `others`: where the other members were.
+    /// Replaces this node's cluster with a new one of the same rank, in which it is the only member and has a new Raft ID.
+    /// `others` lists the addresses of the former members.
+    ///
+    /// `base` builds the initial state from the new Raft ID and everything that the node has stored. It runs after the engine
+    /// has stopped, so its input is final. If it refuses, the old engine restarts and sends its state again, marked as replayed.
     ///
     /// # Errors
     /// [`ExchangeError`].
@@ -113,18 +116,18 @@ impl RaftHandle {
             .await
     }
 
-    /// Joins a group: durable when this returns, and its requests are served from then on. Entries come when its
-    /// Raft leader adds this node; until then nothing is sent over `applied`. Repeating it for the same group is fine.
+    /// Joins a cluster. On return, the change is durable and the node serves that cluster's requests. Nothing is sent on
+    /// `applied` until the Raft leader adds this node and replicates to it. Repeating the call for the same cluster has no effect.
     ///
     /// # Errors
-    /// [`ExchangeError`]; a member of another group has to leave that first.
+    /// [`ExchangeError`]. A member of another cluster must leave it first.
     pub async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
         self.perform(move |shared| async move { shared.enter(cluster_id, rank).await })
             .await
     }
 
-    /// Leaves the group without its consent: a new, lone generation over the lone settings, whose state is sent as news.
-    /// `others`: where the other members are.
+    /// Leaves the cluster without asking it. A new, unjoined generation starts from the local settings, and sends them on
+    /// `applied` as a change. `others` lists the addresses of the other members.
     ///
     /// # Errors
     /// [`ExchangeError`].
@@ -132,8 +135,8 @@ impl RaftHandle {
         self.leave_if(why, others, |_| Ok(())).await
     }
 
-    /// As [`RaftHandle::leave`], if `guard` agrees once the engine has stopped and nothing changes any more. After a
-    /// refusal the node goes on as if it had been restarted, and its state is sent once more, as replayed.
+    /// Like [`RaftHandle::leave`], but only if `guard` agrees. It runs after the engine has stopped, so its input is final.
+    /// If it refuses, the old engine restarts and sends its state again, marked as replayed.
     ///
     /// # Errors
     /// [`ExchangeError`].
@@ -150,7 +153,7 @@ impl RaftHandle {
             .await
     }
 
-    /// Runs an exchange to its end, on the runtime of the engines, even if the caller does not wait for it.
+    /// Runs an exchange to completion on the engines' runtime, even if the caller is cancelled.
     async fn perform<W, R>(&self, work: W) -> Result<Generation, ExchangeError>
     where
         W: FnOnce(Arc<Shared>) -> R,
@@ -234,7 +237,7 @@ impl Shared {
         };
         let left = left(&member.generation, why, others);
         let next = member.generation.followed(0, 0, left);
-        // While the engine still runs: a disk that fails here changes nothing.
+        // Prepare while the engine still runs, so that a disk error here changes nothing.
         let next = with_dir(&mut slot, move |dir| {
             dir.prepare(&next, &Content::Nothing).map(|()| next)
         })
@@ -331,7 +334,7 @@ impl Shared {
         self.first_entry(&cluster).await
     }
 
-    /// The present generation, which must be lone, to go on as a member of `gid`.
+    /// Returns the active generation, if it is unjoined and `cluster_id` is valid.
     fn unjoined(&self, slot: &Option<DataDir>, cluster_id: u64) -> Result<Arc<Running>, ExchangeError> {
         let present = self.present(slot)?;
         if cluster_id == 0 {
@@ -364,7 +367,7 @@ impl Shared {
         }
     }
 
-    /// Puts a prepared generation of a group in force and starts its engine.
+    /// Activates a prepared generation and starts openraft in it.
     async fn switch_to_cluster(
         &self,
         slot: &mut Option<DataDir>,
@@ -388,7 +391,7 @@ impl Shared {
         }
     }
 
-    /// Waits for the first entry of a group of one.
+    /// Waits for the first entry of a single-node cluster.
     async fn first_entry(&self, cluster: &Running) -> Result<Generation, ExchangeError> {
         match &cluster.engine {
             Engine::Cluster(engine) if engine.lead_alone().await => Ok(cluster.generation.clone()),
@@ -396,7 +399,7 @@ impl Shared {
         }
     }
 
-    /// After a failure before anything was in force: the lone engine goes on.
+    /// Restarts the unjoined engine after an exchange has failed before its commit point.
     async fn resume_unjoined(
         &self,
         slot: &Option<DataDir>,
@@ -411,7 +414,7 @@ impl Shared {
         error
     }
 
-    /// After a refusal: the generation of `before` goes on, with a new engine.
+    /// Restarts openraft in the generation of `before` after an exchange was refused.
     async fn resume_cluster(
         &self,
         slot: &mut Option<DataDir>,
@@ -434,11 +437,11 @@ impl Shared {
         }
     }
 
-    /// The node has no engine until its disk works again.
+    /// Leaves the node without an engine until its disk works again.
     fn stopped(&self, slot: &Option<DataDir>, before: &Arc<Running>, error: &ExchangeError) -> ExchangeError {
         let why = error.to_string();
         tracing::error!(error = %why, "raft: the engine has stopped");
-        // The directory may have been told of the new generation already.
+        // The directory may already have switched to the new generation.
         let generation = slot
             .as_ref()
             .map_or(&before.generation, DataDir::generation)
@@ -456,12 +459,12 @@ impl Shared {
     }
 }
 
-/// Everything that an engine holds, also a stopped one.
+/// Collects an engine's applied state and unapplied entries. Also works after it has stopped.
 pub(crate) async fn held(engine: &ClusterEngine) -> io::Result<Held> {
     let view = engine.view.borrow().clone();
     let mut state = match view.index {
         Some(_) => State::clone(&view.state),
-        // What is shown is not the group's.
+        // The view still holds the previous engine's state, which is not this cluster's.
         None => State::default(),
     };
     let entries = engine.log.entries_after(view.index).await?;
@@ -502,8 +505,8 @@ fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Lef
     }
 }
 
-/// What the log of a group of one begins with: a snapshot of term 0, which no Raft leader wrote, with this node as the only
-/// voter. So a single rename makes the whole group.
+/// Builds the initial snapshot of a single-node cluster, with this node as the only voter. Its term is 0, because no Raft
+/// leader wrote it. Starting from a snapshot lets one rename create the whole cluster atomically.
 fn bootstrapping(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
     let me = next.raft_id;
     if !state.members.contains_key(&me) {
@@ -530,7 +533,7 @@ fn bootstrapping(next: &Generation, mut state: State) -> Result<Content, Exchang
     Ok(Content::Bootstrapped(meta, Arc::new(state)))
 }
 
-/// Works on the data directory, on a thread that may block.
+/// Runs `work` on the data directory, on a blocking thread.
 pub(crate) async fn with_dir<T, W>(slot: &mut Option<DataDir>, work: W) -> Result<T, ExchangeError>
 where
     T: Send + 'static,

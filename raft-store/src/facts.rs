@@ -1,4 +1,4 @@
-//! Small named facts of one node, durable and atomic: what it did, not what the group decided.
+//! Stores *facts*: small named values that belong to one node and are not replicated. Writes are durable and atomic.
 //!
 //! Example: the lines of `sentinel.conf` as this node last applied them.
 
@@ -35,7 +35,7 @@ impl LocalFacts {
     /// Stores a fact; survives a power loss when this returns `Ok`, and is unchanged otherwise.
     ///
     /// # Errors
-    /// IO errors, sorted as in [`OpenError`].
+    /// IO errors, classified as in [`OpenError`].
     pub fn put(&self, name: &str, value: &[u8]) -> Result<(), OpenError> {
         sealed::write(&self.path(name)?, Kind::Fact, value)
     }

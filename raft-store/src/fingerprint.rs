@@ -1,7 +1,7 @@
-//! What makes a data directory this one and not a copy of it.
+//! Detects a copied data directory by comparing inode numbers and the lock file's creation time.
 //!
-//! Caveats: a clone of the whole block device keeps inodes and birth times, and on FUSE file systems inodes mean
-//! nothing, so a copy is not noticed here. It is noticed by peers, which see one key twice.
+//! A clone of the whole block device keeps both, and FUSE file systems have no stable inodes. Such copies are detected only
+//! by peers, which see the same key twice.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt as _;
@@ -15,17 +15,17 @@ use crate::error::OpenError;
 /// Magic number of FUSE file systems (`FUSE_SUPER_MAGIC` in `linux/magic.h`).
 const FUSE: u64 = 0x6573_5546;
 
-/// What makes a directory this one and not a copy of it.
+/// The properties of a directory that change when it is copied.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DirFingerprint {
-    /// 0 = unknown: inodes of this file system do not outlive a mount.
+    /// 0 if this file system's inode numbers do not survive a remount.
     dir_inode: u64,
     lock_inode: u64,
     /// Birth time of the lock file in nanoseconds; `None` where the file system does not record it.
     lock_birth_ns: Option<u128>,
 }
 
-/// Where `path` and its open lock file are.
+/// Takes the fingerprint of `path` and its open lock file.
 pub(crate) fn of(path: &Path, lock_path: &Path, lock: &File) -> Result<DirFingerprint, OpenError> {
     let kind = rustix::fs::fstatfs(lock).map_err(|e| OpenError::from_io(lock_path, e.into()))?;
     if u64::try_from(kind.f_type) == Ok(FUSE) {
@@ -56,7 +56,7 @@ fn birth_ns(file: &File) -> Option<u128> {
     Some(seconds * 1_000_000_000 + u128::from(stat.stx_btime.tv_nsec))
 }
 
-/// Says how `here` differs from where the identity was made.
+/// Describes how the current fingerprint differs from the stored one, `made`.
 pub(crate) fn moved(made: &DirFingerprint, here: &DirFingerprint) -> Option<String> {
     if made.dir_inode == 0 || here.dir_inode == 0 {
         return None;

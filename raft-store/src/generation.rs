@@ -1,21 +1,22 @@
-//! Generations: what this node is to Raft, one after the other.
+//! Tracks a node's *generations*. A generation is one Raft ID, with the cluster and the log that belong to it.
+//! The node starts a new one whenever it leaves or rebuilds a cluster.
 //!
 //! ```text
 //! <data directory>/
-//!   CURRENT          the generation in force (sealed); renaming it is the one step that makes another one
-//!   gen-<number>/    its log; those before it are kept aside
+//!   CURRENT          the active generation (checksummed); replacing this file is the commit point of a change
+//!   gen-<number>/    a generation's log; a few older ones are kept
 //!
-//!   lone (gid 0) ── enter: the same number and raft id, the log is empty ──────────┐
-//!        │       └─ found: the same number and raft id, the log begins as a snapshot ──> member (gid)
-//!        └──────────────── leave: next number, a new raft id ────────────────────────────┘   │
-//!                                                     refound: next number, a new raft id ───┘
+//! enter      unjoined -> member    same number and Raft ID; the log is empty
+//! bootstrap  unjoined -> member    same number and Raft ID; the log starts from a snapshot
+//! leave      member   -> unjoined  next number, new Raft ID
+//! rebuild    member   -> member    next number, new Raft ID
 //! ```
 //!
 //! Invariants:
-//! * a raft id never has two logs: only a generation that never ran an engine (gid 0) passes its raft id on;
-//! * a generation is whole before CURRENT names it: its directory and files are synced first;
-//! * a directory with a number above CURRENT's, and that of a lone generation, was never in use: it may be removed;
-//! * `left` grows by the same rename.
+//! * A Raft ID never has two logs. Only an unjoined generation, which has never run Raft, passes its ID on.
+//! * A generation's directory and files are synced before `CURRENT` names it.
+//! * The directory of an unjoined generation, or with a number above the active one, was never used and may be removed.
+//! * `left` is stored in `CURRENT`, so it changes atomically with the generation.
 
 use std::fs;
 use std::io;
@@ -30,23 +31,23 @@ use crate::sealed::{self, Kind};
 
 const CURRENT: &str = "CURRENT";
 const PREFIX: &str = "gen-";
-/// Generations left that are remembered.
+/// How many former generations `Generation::left` records.
 const LEFT_KEPT: usize = 64;
-/// Logs of generations left that are kept on the disk.
+/// How many former generations keep their files on disk.
 const OLD_KEPT: usize = 3;
 
-/// What a node is to Raft.
+/// A node's Raft ID and the cluster in which it uses that ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generation {
     /// Counts up with each generation of this directory, from 1.
     pub number: u64,
     /// Raft identity: random, never 0, never used by another log.
     pub raft_id: NodeId,
-    /// The group; 0 = none, the node is lone.
+    /// The cluster ID, or 0 if the node has not joined one.
     pub cluster_id: u64,
-    /// The group's place in the order of groups, smaller first; 0 while lone.
+    /// The cluster's precedence when two clusters meet: the smaller rank wins. 0 if not joined.
     pub rank: u64,
-    /// Generations of this directory that took part in a group and were left, oldest first, the last 64.
+    /// The last 64 generations that were in a cluster and left it, oldest first.
     pub left: Vec<Left>,
 }
 
@@ -62,13 +63,13 @@ impl Generation {
         }
     }
 
-    /// Whether the node is in no group.
+    /// Whether the node has not joined a cluster.
     #[must_use]
     pub fn is_unjoined(&self) -> bool {
         self.cluster_id == 0
     }
 
-    /// This lone generation as a member of a group.
+    /// Returns this unjoined generation as a member of the given cluster.
     pub(crate) fn joined(&self, cluster_id: u64, rank: u64) -> Self {
         Self {
             cluster_id,
@@ -92,13 +93,12 @@ impl Generation {
         }
     }
 
-    /// Its directory.
     pub(crate) fn path(&self, dir: &Path) -> PathBuf {
         path(dir, self.number)
     }
 }
 
-/// 0 is kept free as "no node".
+/// Never returns 0, which means "no node".
 fn new_raft_id(left: &[Left]) -> NodeId {
     loop {
         let id = NodeId(rand::random());
@@ -108,12 +108,11 @@ fn new_raft_id(left: &[Left]) -> NodeId {
     }
 }
 
-/// Directory of a generation.
 pub(crate) fn path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{PREFIX}{number}"))
 }
 
-/// File that names the generation in force.
+/// The file that names the active generation.
 pub(crate) fn current_file(dir: &Path) -> PathBuf {
     dir.join(CURRENT)
 }
@@ -133,12 +132,12 @@ pub(crate) fn read(dir: &Path) -> Result<Option<Generation>, OpenError> {
     Ok(Some(generation))
 }
 
-/// Puts a generation in force.
+/// Makes a generation the active one.
 pub(crate) fn write(dir: &Path, generation: &Generation) -> Result<(), OpenError> {
     sealed::write_value(&current_file(dir), Kind::Current, generation)
 }
 
-/// Numbers of the directories that are there, ascending.
+/// The numbers of the existing generation directories, in ascending order.
 pub(crate) fn listed(dir: &Path) -> Result<Vec<u64>, OpenError> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
@@ -159,7 +158,7 @@ pub(crate) fn make_empty(dir: &Path, number: u64) -> Result<PathBuf, OpenError> 
     Ok(path)
 }
 
-/// Removes what an interrupted exchange left: it was never in force.
+/// Removes the directories of generations that were prepared but never activated.
 pub(crate) fn remove_unfinished(dir: &Path, current: &Generation) -> Result<(), OpenError> {
     for number in listed(dir)?.into_iter().filter(|n| *n > current.number) {
         remove(&path(dir, number))?;
@@ -167,7 +166,7 @@ pub(crate) fn remove_unfinished(dir: &Path, current: &Generation) -> Result<(), 
     Ok(())
 }
 
-/// Removes old generations but the newest. Number 0 is what an earlier build left: never removed.
+/// Removes all but the newest former generations. `gen-0` holds the files of a converted release, and is never removed.
 pub(crate) fn remove_old(dir: &Path, current: &Generation) -> Result<(), OpenError> {
     let mut old = listed(dir)?;
     old.retain(|number| *number > 0 && *number < current.number);
@@ -201,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_is_remembered_for_long_but_not_for_ever() {
+    fn the_list_of_former_generations_is_bounded() {
         let mut generation = Generation::first(Vec::new());
         let mut ids = vec![generation.raft_id];
         for cluster_id in 1..=70 {
@@ -215,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_few_old_directories_are_kept_and_that_of_an_earlier_build_always() {
+    fn cleanup_keeps_recent_generations_and_the_legacy_directory() {
         let dir = tempfile::tempdir().unwrap();
         for number in 0..8 {
             make_empty(dir.path(), number).unwrap();

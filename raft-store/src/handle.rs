@@ -1,13 +1,13 @@
-//! `RaftHandle`: the only door to the log, and to the settings of a lone node.
+//! `RaftHandle` is the node's interface to the Raft log or, until it joins a cluster, to its local settings.
 //!
 //! ```text
-//! RaftHandle ──> Running { generation, engine } ── exchanged as one by crate::exchange
-//!                             ├─ Lone:  crate::unjoined
-//!                             └─ Group: crate::engine (openraft), crate::propose, crate::serve, crate::members
+//! RaftHandle ──> Running { generation, engine } ── replaced atomically by crate::exchange
+//!                             ├─ Unjoined: crate::unjoined
+//!                             └─ Cluster:  crate::engine (openraft), crate::propose, crate::serve, crate::members
 //! ```
 //!
-//! Whatever is under way while the engine is exchanged ends with the old engine: a proposal is answered "not accepted"
-//! when that is certain, else "unknown".
+//! Joining or leaving a cluster replaces the engine and the generation (the node's Raft ID and log). Pending requests end with
+//! the old engine: a proposal returns `NoMajority` if it was certainly not accepted, and `Unknown` otherwise.
 
 use std::fmt;
 use std::sync::Arc;
@@ -36,32 +36,32 @@ use crate::unjoined::{self, NOT_IN_A_CLUSTER, UnjoinedEngine};
 /// The answer to a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposal {
-    /// Committed and applied with `Outcome::Done`; on a lone node: stored.
+    /// Committed and applied with `Outcome::Done`, or stored locally on an unjoined node.
     Yes {
         /// Index of the entry.
         index: u64,
     },
     /// Committed, and refused by `apply`: nothing changed.
     No(Rejection),
-    /// Certainly not accepted: what is missing. Trying again is safe.
+    /// Certainly not accepted, for the given reason. A retry is safe.
     NoMajority(String),
     /// It may have been committed, or may still be.
     Unknown(String),
 }
 
-/// Whether this node may act in the name of the group.
+/// Whether this node may act on behalf of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Authority {
-    /// A majority stood behind the Raft leader a moment ago, and everything committed until then is applied here.
+    /// A majority has just confirmed the Raft leader, and this node has applied everything committed until then.
     Granted {
         /// Applied index at that moment, or later.
         applied_index: u64,
     },
-    /// Not now, and why.
+    /// Authority could not be confirmed, for the given reason.
     Denied(String),
 }
 
-/// The only door to the log. Cheap to clone.
+/// The node's interface to the Raft log. Cheap to clone.
 #[derive(Clone)]
 pub struct RaftHandle {
     pub(crate) shared: Arc<Shared>,
@@ -81,22 +81,23 @@ impl fmt::Debug for RaftHandle {
 pub(crate) struct Shared {
     pub(crate) running: ArcSwap<Running>,
     pub(crate) context: Context,
-    /// What the configuration file says: the settings of a lone node that nobody changed. Encoded, for most nodes never are lone again.
+    /// An unjoined node's initial settings, from the configuration file. Kept encoded, because most nodes never need them again.
     pub(crate) unjoined_base: Arc<[u8]>,
     /// Held while the engine is exchanged; `None` once shut down.
     pub(crate) dir: Mutex<Option<DataDir>>,
-    /// Where engines run, whoever asks for them.
+    /// Engines always run on this runtime, regardless of the caller's.
     pub(crate) runtime: runtime::Handle,
 }
 
 impl RaftHandle {
-    /// Opens the present generation in `dir`, recovers the state and starts the engine. Call it on the runtime that is
-    /// to run the engines.
+    /// Opens the active generation in `dir`, recovers the state and starts the engine. Call it on the runtime that should
+    /// run the engines.
     ///
-    /// The returned state contains everything known to be committed when the process ended (of a lone node: its stored
-    /// settings, else `unjoined_base`; also of a node that entered a group and has no entry yet); nothing of that is sent over
-    /// `applied`. What comes after is, in order; the engine waits when the channel is full. Entries that were possibly
-    /// applied before are marked [`Applied::replayed`].
+    /// The returned state contains everything that was known to be committed when the process ended. A node that has not
+    /// joined, or has received no entry yet, returns its stored settings, or `unjoined_base` if it has none.
+    ///
+    /// Only later entries are sent on `applied`, in order. The engine waits while the channel is full. Entries that may have
+    /// been applied before are marked [`Applied::replayed`].
     ///
     /// # Errors
     /// Each cause has its variant of [`OpenError`]; nothing is overwritten.
@@ -135,7 +136,7 @@ impl RaftHandle {
         ))
     }
 
-    /// A handle over an engine that runs already, and the state that it recovered.
+    /// Wraps a running engine. Also returns the state that it recovered.
     pub(crate) fn running(
         dir: DataDir,
         context: Context,
@@ -157,25 +158,25 @@ impl RaftHandle {
         (Self { shared }, state)
     }
 
-    /// What this node is to Raft at present.
+    /// The active generation: this node's Raft ID and cluster.
     #[must_use]
     pub fn identity(&self) -> Generation {
         self.shared.running.load().generation.clone()
     }
 
-    /// The group this node belongs to; 0 = none.
+    /// The ID of this node's cluster, or 0 if it has not joined one.
     #[must_use]
     pub fn cluster_id(&self) -> u64 {
         self.shared.running.load().generation.cluster_id
     }
 
-    /// The same, once an exchange that is under way has ended.
+    /// Returns the cluster ID after any change of cluster in progress has finished.
     pub async fn cluster_id_after_exchange(&self) -> u64 {
         drop(self.shared.dir.lock().await);
         self.cluster_id()
     }
 
-    /// Whether this node holds a group's log: it founded one, or a Raft leader sent it entries.
+    /// Whether this node has a cluster's log, because it bootstrapped the cluster or received entries from a Raft leader.
     #[must_use]
     pub fn is_initialised(&self) -> bool {
         match &self.shared.running.load().engine {
@@ -184,21 +185,20 @@ impl RaftHandle {
         }
     }
 
-    /// Answers a request that the transport delivered from the peer that proved to be `from`. Never fails: errors are
-    /// part of the answer.
+    /// Answers a request from the authenticated peer `from`. Errors are encoded in the reply.
     pub async fn serve(&self, from: NodeId, request: Vec<u8>) -> Vec<u8> {
         let running = self.shared.running.load_full();
         serve::serve(&running.engine, from, &request).await
     }
 
-    /// Proposes a command; forwarded to the Raft leader when that is another node. A lone node takes changes of settings
-    /// only, and stores them.
+    /// Proposes a command, forwarding it to the Raft leader if necessary. An unjoined node accepts only changes of settings,
+    /// and stores them locally.
     ///
-    /// Not to be awaited by the task that drains the `applied` channel: applying waits when that is full.
+    /// The task that drains the `applied` channel must not await this call, because applying blocks while the channel is full.
     ///
     /// Like the confirmations below, it waits until `deadline`, and beyond that while a majority is heard but slow.
     ///
-    /// It is tried again only while it is certain that nobody accepted it. After [`Proposal::Yes`] and
+    /// The proposal is retried only if it was certainly not accepted. After [`Proposal::Yes`] and
     /// [`Proposal::No`] the entry is applied on this node as well, if that happens before the deadline.
     pub async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         let running = self.shared.running.load_full();
@@ -209,8 +209,8 @@ impl RaftHandle {
         }
     }
 
-    /// Asks whether a majority stands behind what this node has applied: the Raft leader is asked, and asks a majority. No
-    /// clock is relied on, so it holds for machines that were suspended, too.
+    /// Confirms with a majority, through the Raft leader (ReadIndex), that this node's applied state is current. This relies
+    /// on no clock, so it is also safe on a machine that was suspended.
     pub async fn confirm_authority(&self, deadline: Duration) -> Authority {
         let running = self.shared.running.load_full();
         match &running.engine {
@@ -220,11 +220,11 @@ impl RaftHandle {
         }
     }
 
-    /// The index up to which everything was committed when this was called, or later, once it is applied here; as
-    /// [`Self::confirm_authority`], but by messages that are sent anyway: to be called all the time, for reads.
+    /// Like [`Self::confirm_authority`], but uses the regular heartbeats, so it is cheap enough to call continuously for reads.
+    /// Returns an index that covers everything committed before the call, once this node has applied it.
     ///
     /// # Errors
-    /// Text that says what is missing.
+    /// The reason why no majority confirmed the index in time.
     pub async fn confirm_reads(&self, deadline: Duration) -> Result<u64, String> {
         let running = self.shared.running.load_full();
         match &running.engine {
@@ -234,7 +234,7 @@ impl RaftHandle {
         }
     }
 
-    /// How long after it was asked for a confirmation may count: nobody else is elected before.
+    /// How long a confirmation stays valid, counted from its request. No other Raft leader can be elected in that time.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.shared.context.settings.read_lease()
@@ -250,14 +250,13 @@ impl RaftHandle {
         }
     }
 
-    /// The newest applied state. The same as in [`Applied`], but possibly ahead of what was received there.
+    /// The latest applied state. It may be ahead of the last [`Applied`] that the node has received.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.shared.running.load().state()
     }
 
-    /// The applied state with everything applied that the log holds behind it, committed or not: what a group that is
-    /// made anew begins with.
+    /// The result of applying every entry in the log, committed or not. A rebuilt cluster starts from this state.
     ///
     /// # Errors
     /// When an entry cannot be decoded.
@@ -271,22 +270,22 @@ impl RaftHandle {
         }
     }
 
-    /// The present status, with ages as of now.
+    /// Computes the current status.
     #[must_use]
     pub fn status(&self) -> RaftStatus {
         self.shared.running.load().status()
     }
 
-    /// Every change of the status (ages alone are no change), across generations.
+    /// Subscribes to status changes, across generations. A change in the ages alone sends no notification.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<RaftStatus> {
         self.shared.context.status.subscribe()
     }
 
-    /// Hands the role of Raft leader to `to` (a voter), if this node has it.
+    /// Transfers Raft leadership from this node to the voter `to`.
     ///
     /// # Errors
-    /// Text that says why it did not happen.
+    /// The reason why the transfer failed.
     pub async fn transfer_leadership(&self, to: NodeId) -> Result<(), String> {
         match &self.shared.running.load_full().engine {
             Engine::Cluster(cluster) => cluster.transfer_leadership(to).await,
@@ -295,7 +294,7 @@ impl RaftHandle {
         }
     }
 
-    /// Stops the engine; what is durable stays so. Returns once the files are closed and the directory is free.
+    /// Stops the engine. Returns once the files are closed and the directory is released.
     pub async fn shutdown(&self) {
         let mut dir = self.shared.dir.lock().await;
         stop(&self.shared.running.load_full().engine).await;
@@ -303,7 +302,7 @@ impl RaftHandle {
     }
 }
 
-/// The state of the lone time, and the files of the group if there is one. Blocks on the disk.
+/// Reads the local settings and, on a cluster member, opens the log and snapshot. Blocks on the disk.
 pub(crate) fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Option<Stores>), OpenError> {
     let generation = dir.generation();
     let unjoined = unjoined::settings(&dir.unjoined_file(), base, generation.raft_id, dir.myid())?;

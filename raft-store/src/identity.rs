@@ -1,24 +1,25 @@
-//! The data directory: who this node is, and the proof that nobody else is.
+//! Opens and locks the data directory, which holds the node's identity and its Raft files.
+//! "Sealed" files are checksummed and replaced atomically: see `crate::sealed`.
 //!
 //! ```text
 //! <dir>/raft-<port>/        0700, files 0600
 //!   LOCK                    flock while the node runs; holds its pid
-//!   identity                myid, secret key, and where the directory was made (sealed)
-//!   boot                    counter of starts (sealed); written at each start: proves that writing works
-//!   facts/<name>            small facts of the node (sealed)
-//!   lone                    settings of the node's lone time (sealed); absent until something is set
-//!   CURRENT                 the generation in force (sealed): see [`crate::generation`]
+//!   identity                myid, secret key and the directory's fingerprint (sealed)
+//!   boot                    start counter (sealed); updating it at each start tests that the disk is writable
+//!   facts/<name>            small values that are not replicated (sealed)
+//!   lone                    settings used while not joined (sealed); absent until something is set
+//!   CURRENT                 the active generation, with its Raft ID and cluster (sealed): see crate::generation
 //!   gen-<number>/
-//!     log.redb              log entries and vote; absent while the node is lone
+//!     log.redb              log entries and vote; absent until the node joins a cluster
 //!     committed             highest committed index (checksum, not synced)
 //!     snapshot              last snapshot (sealed)
 //! ```
 //!
 //! Invariants:
-//! * an identity is durable before it is used, and is never changed or used by two nodes;
-//! * nothing is overwritten when something is wrong: every error leaves the files as they are;
-//! * a copy of the directory is refused: see `place.rs`;
-//! * a directory of an earlier build is taken over: see `legacy.rs`.
+//! * An identity is durable before it is used, and is never changed or shared by two nodes.
+//! * An error leaves the files as they are.
+//! * A copy of the directory is refused: see `fingerprint.rs`.
+//! * A directory of release 1247ca4 is converted: see `legacy.rs`.
 //!
 //! All functions block on the disk; call them before the runtime is busy or from a blocking thread.
 
@@ -50,23 +51,20 @@ pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const BOOT: &str = "boot";
 const FACTS: &str = "facts";
 const UNJOINED: &str = "lone";
-/// File of the log.
 pub(crate) const LOG: &str = "log.redb";
-/// File of the committed index.
 pub(crate) const COMMITTED: &str = "committed";
-/// File of the last snapshot.
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 /// How to open a data directory.
 #[derive(Debug, Clone, Default)]
 pub struct DirOptions {
-    /// `sentinel myid` of the configuration: used at first start, and only warned of later. `None` = random at first start.
+    /// The configured `sentinel myid`, or `None` for a random one. After the first start, a mismatch only logs a warning.
     pub myid: Option<SentinelId>,
-    /// Accept a directory that was moved to another file system. Only right when the original is gone for good.
+    /// Accept a directory that was moved to another file system. This is safe only if the original will never run again.
     pub accept_moved: bool,
 }
 
-/// Who the node is, for as long as its data directory exists.
+/// The node's identity, which lasts as long as its data directory.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Identity {
     pub(crate) myid: SentinelId,
@@ -86,7 +84,7 @@ impl Identity {
 }
 
 impl fmt::Debug for Identity {
-    /// The key never reaches a log.
+    /// Omits the secret key, so that it is never logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity")
             .field("myid", &self.myid)
@@ -95,12 +93,12 @@ impl fmt::Debug for Identity {
     }
 }
 
-/// What the directory of a generation holds when it comes in force.
+/// The initial contents of a generation's directory.
 #[derive(Debug)]
 pub(crate) enum Content {
-    /// Nothing: the node is lone.
+    /// No files, for an unjoined node.
     Nothing,
-    /// An empty log: entries will come.
+    /// An empty log, for a node that joins an existing cluster.
     EmptyLog,
     /// A log that begins with this snapshot.
     Bootstrapped(SnapshotMeta, Arc<State>),
@@ -115,7 +113,7 @@ pub struct DataDir {
     boot: u64,
     first_start: bool,
     lock: Arc<File>,
-    /// Called after each durable step of an exchange.
+    /// Called after each durable step of a generation change.
     #[cfg(test)]
     pub(crate) after_step: StepHook,
 }
@@ -149,7 +147,7 @@ impl DataDir {
         };
         let boot = boot.wrapping_add(1);
         match sealed::write_value(&boot_file, Kind::Boot, &boot) {
-            // The log has its reserve.
+            // A member can start on a full disk, because its log has reserved space.
             Err(OpenError::Full { .. }) if !generation.is_unjoined() => {}
             written => written?,
         }
@@ -178,25 +176,25 @@ impl DataDir {
         &self.identity.myid
     }
 
-    /// Seed of the node's Ed25519 key pair. Never to be shown.
+    /// The seed of the node's Ed25519 key pair. It must never be logged or displayed.
     #[must_use]
     pub fn secret_key(&self) -> &[u8; 32] {
         &self.identity.secret_key
     }
 
-    /// What the node is to Raft at present.
+    /// The active generation.
     #[must_use]
     pub fn generation(&self) -> &Generation {
         &self.generation
     }
 
-    /// Raft identity of the present generation; never 0.
+    /// The active generation's Raft ID, which is never 0.
     #[must_use]
     pub fn raft_id(&self) -> NodeId {
         self.generation.raft_id
     }
 
-    /// The group of the present generation; 0 = none.
+    /// The active generation's cluster ID, or 0 if the node has not joined.
     #[must_use]
     pub fn cluster_id(&self) -> u64 {
         self.generation.cluster_id
@@ -208,13 +206,13 @@ impl DataDir {
         self.boot
     }
 
-    /// Whether the identity was made just now.
+    /// Whether this start created the identity.
     #[must_use]
     pub fn is_first_start(&self) -> bool {
         self.first_start
     }
 
-    /// What was set while this node was in no group, else `base` (what its configuration file says). Blocks on the disk.
+    /// The settings stored while the node was not joined, or else `base`, from its configuration file. Blocks on the disk.
     ///
     /// # Errors
     /// As [`DataDir::open`].
@@ -222,20 +220,19 @@ impl DataDir {
         crate::unjoined::settings(&self.path.join(UNJOINED), base, self.raft_id(), self.myid())
     }
 
-    /// Small durable facts of the node; may be used while the Raft engine runs.
+    /// The store of this node's unreplicated values. It may be used while the Raft engine runs.
     #[must_use]
     pub fn facts(&self) -> LocalFacts {
         LocalFacts::new(self.path.join(FACTS), Arc::clone(&self.lock))
     }
 
-    /// File of the lone settings.
     pub(crate) fn unjoined_file(&self) -> PathBuf {
         unjoined_file(&self.path)
     }
 
-    /// Makes the directory of a generation that is to come: whole and synced when this returns.
+    /// Creates and syncs the files of the next generation, without activating it.
     pub(crate) fn prepare(&self, next: &Generation, content: &Content) -> Result<(), OpenError> {
-        // The present one is never touched once an engine may have run in it.
+        // Never overwrite a generation in which Raft may have run.
         if next.number <= self.generation.number && !self.generation.is_unjoined() {
             return Err(OpenError::Raft(format!(
                 "generation {} has already been used",
@@ -255,7 +252,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Puts a prepared generation in force. After an error it is unknown which one is: the next start finds out.
+    /// Activates a prepared generation. After an error, either generation may be active until `CURRENT` is read again.
     pub(crate) fn put_in_force(&mut self, next: Generation) -> Result<(), OpenError> {
         generation::write(&self.path, &next)?;
         self.step("CURRENT")?;
@@ -270,7 +267,7 @@ impl DataDir {
         Ok(())
     }
 
-    /// Finds out which generation is in force after a failed write. Storing that again shows whether the disk works.
+    /// Reads the active generation after a failed write, and writes it back to test the disk.
     ///
     /// After a failed `fsync`, the kernel may show pages that it will never write. A synced copy of the log has them on the disk.
     pub(crate) fn reopen(&mut self, has_failed_sync: bool) -> Result<(), OpenError> {
@@ -301,7 +298,7 @@ impl DataDir {
     }
 }
 
-/// What the tests do after each durable step of an exchange: copy the directory, or fail.
+/// Lets tests copy the directory, or inject an error, after each durable step of a generation change.
 #[cfg(test)]
 pub(crate) struct StepHook(pub(crate) Step);
 
@@ -322,7 +319,7 @@ impl fmt::Debug for StepHook {
     }
 }
 
-/// File of the lone settings.
+/// The file that holds an unjoined node's settings.
 pub(crate) fn unjoined_file(dir: &Path) -> PathBuf {
     dir.join(UNJOINED)
 }
@@ -353,7 +350,7 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, OpenError> {
         return Err(io_error(e.into()));
     }
     let pid = format!("{}\n", std::process::id());
-    // In place: on a full disk, a block that is freed may not come back.
+    // Overwrite in place: on a full disk, a block freed by truncation may not be available again.
     lock.rewind()
         .and_then(|()| lock.write_all(pid.as_bytes()))
         .and_then(|()| lock.set_len(pid.len() as u64))
@@ -362,7 +359,7 @@ pub(crate) fn take_lock(path: &Path) -> Result<File, OpenError> {
     Ok(lock)
 }
 
-/// Removes files that a crash left half written; they were never renamed, so nobody relied on them.
+/// Removes temporary files left by a crash. They were never renamed, so nothing depends on them.
 fn remove_leftovers(dirs: &[PathBuf]) -> Result<(), OpenError> {
     for dir in dirs {
         let entries = match fs::read_dir(dir) {
@@ -380,7 +377,7 @@ fn remove_leftovers(dirs: &[PathBuf]) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Compares an identity with the configuration and the place; whether the directory was moved, and that is accepted.
+/// Checks the stored `myid` and fingerprint. Returns `true` if the directory was moved and `options` accepts that.
 pub(crate) fn check_fingerprint(
     path: &Path,
     myid: &SentinelId,
@@ -448,7 +445,7 @@ pub(crate) fn new_identity(
     Ok(identity)
 }
 
-/// The generation in force, the first one if there is none yet.
+/// Returns the active generation, creating the first one if there is none.
 fn open_generation(path: &Path) -> Result<Generation, OpenError> {
     let generation = match generation::read(path)? {
         Some(generation) => generation,

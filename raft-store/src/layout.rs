@@ -1,14 +1,14 @@
-//! How a replicated state is stored and sent: in the layout of the first builds, and what came later in parts behind it.
+//! Encodes the replicated state for storage and transfer, in a format that later releases can extend.
+//! A fixed set of base fields comes first. Every field added since then follows as a numbered part.
 //!
 //! ```text
-//! [version 3] [the first fields, positional, for ever as they are] { [number: u32 LE] [length: u32 LE] [part] }*
+//! [version 3] [base fields: positional, never changed] { [number: u32 LE] [length: u32 LE] [part] }*
 //! ```
 //!
-//! * A new field of [`State`] takes the next number. A part's own layout never changes: what is to be said differently takes a
-//!   new number, too.
-//! * A part is written only if there is something in it. So a build that knows no parts reads the state of a group in which nobody
-//!   has used anything newer, and nobody does before all members understand it (`sentinel_proto::peer::LOG_VERSION`).
-//! * A part whose number this build does not know is kept, and written as it came.
+//! * A new field of [`State`] takes the next number. A part's layout never changes: a new layout also needs a new number.
+//! * Empty parts are omitted, so a build that knows no parts can read the state until a newer feature is used. No feature is
+//!   used before all members support it (`sentinel_proto::peer::LOG_VERSION`).
+//! * A part with an unknown number is kept and written back unchanged.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,13 +32,13 @@ const UNDERSTOOD: u32 = 1;
 const AUDIT: u32 = 2;
 /// [`Group::downtimes`] of all groups.
 const DOWNTIMES: u32 = 3;
-/// The protected servers of all groups.
+/// `Lineage::protected` of all groups.
 const PROTECTED: u32 = 4;
 /// [`Group::ledger`] of all groups.
 const LEDGERS: u32 = 5;
 /// [`State::recovery`].
 const RECOVERY: u32 = 6;
-/// The strays of all ledgers.
+/// `Ledger::strays` of all groups.
 const STRAYS: u32 = 7;
 /// [`Group::draining`] of all groups.
 const DRAINING: u32 = 8;
@@ -51,10 +51,10 @@ type Groups = MasterMap<Arc<Group>>;
 
 type Parts = BTreeMap<u32, Vec<u8>>;
 
-/// Of the number and the length of a part.
+/// The size of a part's number, and of its length.
 const NUMBER_BYTES: usize = 4;
 
-/// The fields of the first builds. None may be added, moved or left out.
+/// The base fields. None may be added, moved or removed.
 #[derive(Serialize, Deserialize)]
 struct First {
     last_applied: u64,
@@ -69,7 +69,7 @@ struct First {
 /// # Errors
 /// As [`codec::encode`].
 pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
-    // Every field is named: a new one is to be thought about.
+    // Destructure exhaustively, so that a new field does not compile until it is encoded.
     let State {
         last_applied,
         current_epoch,
@@ -119,7 +119,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     }
 }
 
-/// The fields of the groups that the first builds did not have.
+/// Encodes the fields of `Group` that are not in the base layout.
 fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
     fn filled<K, V>(map: &BTreeMap<K, V>) -> Option<&BTreeMap<K, V>> {
         (!map.is_empty()).then_some(map)
@@ -151,7 +151,7 @@ fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecErro
     take_each(parts, STAMPS, groups, |group, found| group.stamps = found)
 }
 
-/// A part that maps the names of masters to one field of their groups.
+/// Adds a part that maps each master's name to one field of its group.
 fn put_each<T: Serialize>(
     parts: &mut Parts,
     number: u32,
@@ -182,7 +182,7 @@ fn take_each<T: DeserializeOwned>(
     Ok(())
 }
 
-/// Decodes exactly one state, of this build, an earlier or a later one.
+/// Decodes exactly one state, which an earlier or later build may have written.
 ///
 /// # Errors
 /// As [`codec::decode`].
@@ -191,7 +191,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     let mut unknown = BTreeMap::new();
     while !rest.is_empty() {
         let (number, part, after) = next_part(rest).ok_or(CodecError::Trailing { left: rest.len() })?;
-        // In the order of their numbers, each once: one state has one encoding.
+        // Part numbers must strictly increase, so that each state has only one encoding.
         if unknown.last_key_value().is_some_and(|(last, _)| *last >= number) {
             return Err(CodecError::Malformed(format!("part {number} is out of order")));
         }
@@ -224,7 +224,7 @@ fn next_part(bytes: &[u8]) -> Option<(u32, &[u8], &[u8])> {
     Some((u32::from_le_bytes(*number), part, rest))
 }
 
-/// A part that this build knows; without it, what a state has that never had any.
+/// Removes and decodes a known part. A missing part yields the default value.
 fn take<T: DeserializeOwned + Default>(
     parts: &mut BTreeMap<u32, Vec<u8>>,
     number: u32,
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn what_uses_nothing_new_is_stored_as_the_first_builds_read_it() {
+    fn a_state_without_newer_features_has_only_the_base_fields() {
         let state = with(&monitor());
         let bytes = encode(&state).unwrap();
         let first: First = codec::decode(&bytes).expect("nothing follows the first fields");
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_and_marks_are_stored() {
+    fn change_stamps_and_drain_marks_are_stored() {
         let mut state = State {
             understood: sentinel_proto::peer::LOG_VERSION,
             ..State::default()
@@ -364,7 +364,7 @@ mod tests {
         let first = encode(&with(&monitor())).unwrap().len();
         for end in first + 1..whole.len() {
             let cut = decode(&whole[..end]);
-            // A cut between two parts leaves a shorter state; the file's checksum is for that.
+            // Truncation between two parts leaves a valid state. Only the file's checksum detects that.
             assert!(cut.is_err() || cut.unwrap().unknown.is_empty(), "cut at {end}");
         }
         let mut twice = whole.clone();
@@ -375,9 +375,9 @@ mod tests {
         assert_eq!(decode(&vast), Err(CodecError::Trailing { left: 8 }));
     }
 
-    /// Each level takes a few bytes, and would take a frame of the stack.
+    /// Each level of nesting costs a few input bytes but a whole stack frame, so deep nesting could overflow the stack.
     #[test]
-    fn a_signature_inside_of_a_signature_is_not_read() {
+    fn a_nested_attribution_is_rejected() {
         let once = attributed(monitor());
         assert_eq!(codec::decode(&codec::encode(&once).unwrap()), Ok(once.clone()));
         let twice = codec::encode(&attributed(once)).unwrap();

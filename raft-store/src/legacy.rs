@@ -1,18 +1,18 @@
-//! Directories of builds before generations: taken over once, at the first start of this build.
+//! Converts a data directory of release 1247ca4 (layout 2), which predates generations, the first time it is opened.
 //!
 //! ```text
-//! then                                    now
-//!   identity   node, myid, place            identity   the same myid and place, a new key
-//!   group      cluster id                   lone       what the old log held: masters, options, epochs
-//!   log.redb, committed, snapshot           CURRENT    generation 1, lone, a new raft id; left: the old node and group
+//! before                                  after
+//!   identity   node, myid, fingerprint      identity   the same myid and fingerprint, a new key
+//!   group      cluster ID                   lone       the old log's masters, options and epochs
+//!   log.redb, committed, snapshot           CURRENT    generation 1: not joined, new Raft ID; left: the old IDs
 //!                                           gen-0/     all the old files; never removed
 //! ```
 //!
-//! Order: the old identity is copied, `lone` and CURRENT are written, then the new identity takes the old one's place.
-//! That rename is the one step that counts: a crash before it repeats everything, after it only the moving of the rest.
+//! The old identity is copied, `lone` and `CURRENT` are written, and then the new identity replaces the old one. That rename
+//! is the commit point. After an earlier crash the conversion starts again; after a later one, only the old files need moving.
 //!
-//! What becomes of the old state: members are dropped (the node is lone; where they were is in `left`), and so are
-//! failovers that were under way. An old log that is damaged is an error like any other.
+//! The converted node is not joined, so the members are dropped, and only their addresses remain in `left`. Failovers in
+//! progress are dropped too. A damaged old log is reported as an error.
 
 use std::fs;
 use std::path::Path;
@@ -43,9 +43,9 @@ mod written;
 pub(crate) use layout::OldEntry;
 use layout::OldState;
 
-/// File that held the cluster id.
+/// The file that held the cluster ID.
 pub(crate) const GROUP: &str = "group";
-/// Number of the directory for what an earlier build left.
+/// The generation directory that keeps the old files.
 const OLD_GENERATION: u64 = 0;
 
 #[derive(Serialize, Deserialize)]
@@ -55,7 +55,7 @@ struct OldIdentity {
     fingerprint: DirFingerprint,
 }
 
-/// The counter of starts, if an earlier build wrote it.
+/// Reads the start counter, if it is in the old layout.
 pub(crate) fn boot(file: &Path) -> Result<Option<u64>, OpenError> {
     let Some(bytes) = sealed::read(file, Kind::Boot)? else {
         return Ok(None);
@@ -67,7 +67,7 @@ pub(crate) fn boot(file: &Path) -> Result<Option<u64>, OpenError> {
     }
 }
 
-/// Makes a lone node of the directory of an earlier build. After an error everything is as it was.
+/// Converts an old directory into that of an unjoined node. An error leaves the old files intact.
 pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions) -> Result<(), OpenError> {
     let file = dir.join(IDENTITY);
     let Some(old) = read_old_value::<OldIdentity>(&file, Kind::OldIdentity)? else {
@@ -77,7 +77,7 @@ pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions)
     let group = read_old_value::<u64>(&dir.join(GROUP), Kind::OldGroup)?;
     let state = state(dir, old.node, group)?;
     let left = left(&old, group, state.as_ref());
-    // From here on files are written, all of them beside the old ones.
+    // Writing starts here. Only the last write replaces an old file.
     let aside = generation::path(dir, OLD_GENERATION);
     sealed::create_dir(&aside)?;
     if let Some(bytes) = sealed::read_whole(&file)? {
@@ -119,7 +119,7 @@ pub fn was_converted(dir: &Path) -> bool {
     generation::path(dir, OLD_GENERATION).exists()
 }
 
-/// Moves the files of an earlier build out of the way, once the directory is taken over.
+/// Moves the old files into `gen-0` after the conversion.
 pub(crate) fn set_aside(dir: &Path) -> Result<(), OpenError> {
     let aside = generation::path(dir, OLD_GENERATION);
     for name in [GROUP, LOG, COMMITTED, SNAPSHOT] {
@@ -141,7 +141,7 @@ pub(crate) fn set_aside(dir: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// The last state that the old files tell of; `None` = there is no log: the node was in no group.
+/// Recovers the state from the old files. Returns `None` if there is no log, because the node was in no cluster.
 fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, OpenError> {
     let snapshot_file = dir.join(SNAPSHOT);
     let snapshot = snapshot::load_old(&snapshot_file)?;
@@ -176,7 +176,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
             reason: format!("the log starts with entry {first}, not with {expected}"),
         });
     }
-    // The old rules asked for no permission; `apply` asks for a group in which the name is settled.
+    // Unlike the old release, `apply` opens a failover only in a cluster that has enabled failover for the master.
     Arc::make_mut(&mut state.membership).cluster_id = group.unwrap_or(1);
     for entry in entries.into_iter().filter(|e| e.log_id.index >= expected) {
         apply_old(&mut state, entry);
@@ -190,7 +190,7 @@ fn apply_old(state: &mut State, entry: Entry) {
     let EntryPayload::Normal(logged) = entry.payload else {
         return;
     };
-    // Only while a failover is opened: an import would no longer move an address.
+    // Enable failover for this entry only. While it is enabled, `Import` cannot change a master's address.
     if let Command::OpenFailover { master, .. } = &logged.0 {
         let membership = Arc::make_mut(&mut state.membership);
         membership.enabled.insert(master.clone());
@@ -201,7 +201,7 @@ fn apply_old(state: &mut State, entry: Entry) {
     }
 }
 
-/// What of an old state a lone node goes on with.
+/// Reduces an old state to the settings that an unjoined node keeps.
 fn settings(mut state: State) -> State {
     state.members.clear();
     state.membership = Arc::default();
@@ -211,7 +211,7 @@ fn settings(mut state: State) -> State {
     state
 }
 
-/// Only who was in a group has left one.
+/// Records the former membership, if the node was in a cluster.
 fn left(old: &OldIdentity, group: Option<u64>, state: Option<&State>) -> Vec<Left> {
     if group.is_none() && state.is_none() {
         return Vec::new();

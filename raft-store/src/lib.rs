@@ -6,11 +6,11 @@
 //!   node <── Transport::call ─────────────────────── network
 //! ```
 //!
-//! A node that is in no group has no openraft, only its settings. What it is to Raft is a *generation*; founding, joining
-//! and leaving exchange the engine inside the handle while the process runs: see [`generation`] and [`exchange`].
+//! A node that has not joined a cluster does not run openraft, and only stores its settings. A node's Raft ID and log form a
+//! *generation*. Bootstrapping, joining and leaving replace the handle's engine at run time: see [`generation`] and [`exchange`].
 //!
 //! * This is the only crate that names openraft, and none of its types appears in the public API.
-//! * Nothing is acknowledged before it is durable on a majority; after a storage error the node does not vote until its disk works again.
+//! * Nothing is acknowledged before it is durable on a majority. After a storage error, a node does not vote until its disk works.
 //! * The state machine is `sentinel_core::commit::apply` and nothing else.
 //!
 //! References: Raft sections 5 and 6 (log, elections), Ongaro's thesis 6.4 (ReadIndex, lease), 9.6 (Pre-Vote).

@@ -1,11 +1,10 @@
-//! The log store: entries and vote in redb, mirrored in memory.
+//! Implements openraft's log storage. Entries and the vote are stored in redb and mirrored in memory.
 //!
 //! * Writing goes through [`crate::writer`]; reading never touches the disk: all entries since the last purge
 //!   are kept in memory, bounded by `RaftSettings::snapshot_every` + `keep_entries`. An entry is readable as
 //!   soon as it is queued, as openraft requires, and durable when its callback runs.
-//! * Opening checks everything: redb's page checksums, each record's own checksum, that indexes have no gap.
-//!   A damaged log is an error; the one thing that is cut is what redb itself rolls back, a transaction that
-//!   was never reported durable.
+//! * Opening verifies redb's page checksums, each record's checksum, and that the indexes are contiguous. A damaged log is an
+//!   error and is never truncated. redb itself rolls back only a transaction that was never reported as durable.
 
 use std::fmt::Debug;
 use std::fs;
@@ -38,7 +37,7 @@ use crate::writer::{LOG, META, OWNER, Op, PURGED, VOTE, Writer};
 /// redb's page cache: the log is read from memory, so redb needs little.
 const CACHE_BYTES: usize = 256 * 1024;
 
-/// What the entries of one append take, but for one that takes more by itself: far below what a frame carries, and soon sent.
+/// The size limit of one AppendEntries batch, unless a single entry is larger. It is far below the frame limit, and quick to send.
 const MAX_APPEND_BYTES: usize = 2 * 1024 * 1024;
 
 /// The log of one node. Clones share it.
@@ -59,8 +58,8 @@ pub(crate) struct LogStore {
 pub(crate) struct Recovered {
     /// Last entry removed because a snapshot contains it.
     pub(crate) purged: Option<LogId>,
-    /// Entries up to this index were applied, and their changes published, before: the remembered committed
-    /// index, or the last entry when it was lost.
+    /// Entries up to this index count as already applied and published. It is the stored commit index or, if that was lost,
+    /// the last entry.
     pub(crate) replay_until: Option<u64>,
     /// Whether this node ever voted.
     pub(crate) has_voted: bool,
@@ -124,7 +123,7 @@ impl LogStore {
         ))
     }
 
-    /// The end of the log, as it is now.
+    /// Subscribes to the summary of the log's end.
     pub(crate) fn tail(&self) -> watch::Receiver<Tail> {
         self.tail.subscribe()
     }
@@ -136,7 +135,7 @@ impl LogStore {
         mirror.entries.range(from..).map(|(_, e)| e.entry()).collect()
     }
 
-    /// The first error of writing; nothing was written after it.
+    /// The first write error. Nothing is written after it.
     pub(crate) fn failed(&self) -> watch::Receiver<Option<String>> {
         self.writer.failed()
     }
@@ -166,16 +165,15 @@ fn builder() -> Builder {
     builder
 }
 
-/// What [`read_old`] found.
+/// The contents of a log that was read without an engine.
 pub(crate) struct StoredLog {
     /// Last entry removed because a snapshot contains it.
     pub(crate) purged: Option<LogId>,
-    /// Those that count as committed, in order.
+    /// The entries that count as committed, in order.
     pub(crate) entries: Vec<Entry>,
 }
 
-/// The log of an earlier build: entries that count as committed, in order. Those it cannot vouch for count only if nothing
-/// is known about any: then all may be.
+/// Reads the committed entries of a log in layout 2. Without a usable commit index, any entry may be committed, so all count.
 pub(crate) fn read_old(path: &Path, committed_path: &Path, owner: u64) -> Result<StoredLog, OpenError> {
     read::<OldEntry>(path, committed_path, owner, OLD_VERSION)
 }
@@ -220,7 +218,7 @@ pub(crate) fn read<E: DeserializeOwned + Into<Entry>>(
     })
 }
 
-/// Makes an empty log aside and renames it, so that a log file is whole from its first moment.
+/// Creates an empty log under a temporary name and renames it, so that a crash never leaves a partial log file.
 pub(crate) fn create(path: &Path, owner: u64) -> Result<(), OpenError> {
     let aside = sealed::aside(path);
     let made = || -> Result<(), redb::Error> {
@@ -246,7 +244,7 @@ fn restrict(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, fs::Permissions::from_mode(0o600))
 }
 
-/// `E`: an entry, as that version has it.
+/// Reads and verifies the whole log. `E` is the entry type of the layout `version`.
 fn load<E: DeserializeOwned + Into<Entry>>(
     path: &Path,
     db: &Database,
@@ -393,7 +391,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
         mirror.entries.range(start..end).map(|(_, e)| e.entry()).collect()
     }
 
-    /// As many as fit one append, and at least one: a follower that lags by more gets them in turns.
+    /// Returns as many entries as fit into one batch, and at least one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mirror = self.mirror.read().await;
         let mut room = MAX_APPEND_BYTES;

@@ -1,4 +1,4 @@
-//! The state machine: `sentinel_core::commit::apply`, `configured` for memberships, and nothing else.
+//! Implements openraft's state machine with `sentinel_core::commit`: `apply` for commands, and `configured` for memberships.
 //!
 //! The state lives in memory; on disk it is the last snapshot plus the log after it. What is applied goes to
 //! the node in log order over a bounded channel; when that is full, applying waits.
@@ -22,14 +22,14 @@ use crate::types::{
     LogId, Membership, Snapshot, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig, nodes,
 };
 
-/// The newest applied state; `index` is `None` before the first entry: then the state is what the generation before showed.
+/// The latest applied state. Before the first entry, `index` is `None` and `state` is the previous engine's.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     pub(crate) index: Option<u64>,
     pub(crate) state: Arc<State>,
 }
 
-/// What a membership of the log changes in the state.
+/// Applies a Raft membership entry to the state.
 pub(crate) fn apply_membership(state: &mut State, membership: &Membership) -> Vec<Change> {
     configured(
         state,
@@ -83,7 +83,7 @@ impl Machine {
             .await;
     }
 
-    /// Lets `RaftHandle` see the present state.
+    /// Publishes the current state to `RaftHandle`.
     fn show(&self) {
         let index = self.last_applied.map(|id| id.index);
         self.view.send_replace(View {
@@ -132,7 +132,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 responder.send(outcome);
             }
         }
-        // Once per batch while recovering: every copy that is shown costs a clone of the state later.
+        // During recovery, publish only once per batch: sharing the `Arc` makes the next entry clone the state.
         self.show();
         Ok(())
     }

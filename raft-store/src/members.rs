@@ -1,15 +1,15 @@
-//! Changes of the membership, on the Raft leader.
+//! Adds, promotes, demotes and removes Raft members. The Raft leader carries out each change.
 //!
 //! ```text
-//! voters {a}  ── promote b ──>  joint {a}{a b} ── committed ──>  {a b}     (the second step follows by itself)
-//!                                     └─ the Raft leader is lost between: `Config::old` is there, `finish_joint` goes on
+//! voters {a}  ── promote b ──>  joint {a}{a b} ── committed ──>  {a b}     (the second step is automatic)
+//!                                     └─ if the Raft leader fails here, `Config::old` stays set until `finish_joint`
 //! ```
 //!
 //! * Every change of voters passes through a joint configuration, although openraft would skip it for a single voter. The rules for
 //!   leaving and rebuilding a cluster rely on it: one of two voters must know of every change that can have been committed.
-//! * Each change names the index of the membership that it was decided on, and is refused when another one is in use.
-//! * Nothing waits for the nodes that are added: what cannot be committed in time is "unknown", and goes on behind the
-//!   scenes until it is committed, or this node leads no more. Until then other changes are refused as in progress.
+//! * Each change carries the index of the membership that it is based on, and is refused if the membership has changed since.
+//! * A change does not wait for new nodes to catch up. If it is not committed in time, it returns `Unknown` and continues in the
+//!   background until it commits or this node loses leadership. Meanwhile, other changes fail with `InProgress`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,33 +32,33 @@ use crate::unjoined::NOT_IN_A_CLUSTER;
 /// Why the membership was not changed, or may not have been.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
-    /// This node has no engine of a group.
+    /// This node has not joined a cluster, or its engine has stopped.
     #[error("{0}")]
     NotInCluster(String),
     /// Only the Raft leader changes the membership. Nothing was changed.
     #[error("this sentinel is not the Raft leader")]
     NotLeader {
-        /// Who is, if it is known.
+        /// The Raft leader, if known.
         raft_leader: Option<NodeId>,
     },
-    /// Another membership is in use than the caller looked at. Nothing was changed.
+    /// The membership has changed since the caller read it. The request had no effect.
     #[error("the membership has changed: it is entry {found}, not {expected}")]
     Moved {
-        /// Its index for the caller.
+        /// The membership index that the caller expected.
         expected: u64,
-        /// Its index now.
+        /// The current membership index.
         found: u64,
     },
     /// The last change is not committed, or only its first half is. Nothing was changed.
     #[error("the previous membership change is still in progress: {0}")]
     InProgress(String),
-    /// Such a change cannot be. Nothing was changed.
+    /// The requested change is invalid. Nothing was changed.
     #[error("{0}")]
     Impossible(String),
     /// A majority does not answer. Nothing was changed.
     #[error("no majority: {0}")]
     NoMajority(String),
-    /// The Raft leader was asked, and says why not.
+    /// The request was forwarded to the Raft leader, which returned this error.
     #[error("the Raft leader answers: {0}")]
     Refused(String),
     /// Not committed in time. It may still be.
@@ -74,7 +74,7 @@ impl RaftHandle {
     /// Adds a learner: it gets the log, and does not vote. It need not be reachable.
     ///
     /// # Errors
-    /// [`ChangeError`]; fine when it is a member already.
+    /// [`ChangeError`]. Adding an existing member is not an error.
     pub async fn add_learner(
         &self,
         node: NodeId,
@@ -87,7 +87,7 @@ impl RaftHandle {
         .await
     }
 
-    /// Makes a learner a voter, and takes the voters in `out` out of the group, all in one change.
+    /// Promotes a learner to voter and removes the voters in `out`, in a single change.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -109,7 +109,7 @@ impl RaftHandle {
         .await
     }
 
-    /// Takes voters and learners out of the group; the Raft leader is asked if that is another node.
+    /// Removes voters and learners from the cluster, forwarding the request to the Raft leader if necessary.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -134,10 +134,11 @@ impl RaftHandle {
         }
     }
 
-    /// Which of these nodes the Raft leader hears, if that is another node: who runs is not to be removed by one that does not reach it.
+    /// Asks the Raft leader which of these nodes it has heard recently, so that a running node is not removed merely because
+    /// this one cannot reach it. Returns an empty set unless another node is the Raft leader.
     ///
     /// # Errors
-    /// [`ChangeError`], where it does not answer.
+    /// [`ChangeError`] if the Raft leader does not reply.
     pub async fn heard_by_leader(
         &self,
         nodes: BTreeSet<NodeId>,
@@ -174,11 +175,11 @@ impl RaftHandle {
         .await
     }
 
-    /// Makes the second step of a change whose Raft leader was lost after the first one: from a joint configuration to its
-    /// new half. Voters of the old half only are no members any more.
+    /// Completes a change whose Raft leader failed after the first step, by moving from the joint configuration to its new
+    /// voter set. Voters that are only in the old set are removed.
     ///
     /// # Errors
-    /// [`ChangeError`]; fine when the configuration is not joint.
+    /// [`ChangeError`]. It is not an error if the configuration is not joint.
     pub async fn finish_joint(
         &self,
         expected_config_index: u64,
@@ -270,7 +271,7 @@ impl ClusterEngine {
         self.change(target, expected, deadline).await
     }
 
-    /// On the Raft leader.
+    /// Removes members. This node must be the Raft leader.
     pub(crate) async fn remove_here(
         &self,
         nodes: &BTreeSet<NodeId>,
@@ -284,7 +285,7 @@ impl ClusterEngine {
             Ok((&config.new - nodes, &config.learners - nodes))
         });
         match removed.await {
-            // Somebody else made the second step.
+            // Another caller completed the second step.
             Err(ChangeError::Moved { .. } | ChangeError::Unknown(_)) if self.is_without(nodes) => {
                 Ok(self.observer.config())
             }
@@ -299,7 +300,7 @@ impl ClusterEngine {
         config_index: u64,
         deadline: Duration,
     ) -> Result<(), ChangeError> {
-        // The answer must have time to travel.
+        // Leave a tenth of the deadline for the reply to arrive.
         let deadline_ms = u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX) / 10 * 9;
         let request = Request::Remove {
             nodes,
@@ -329,7 +330,7 @@ impl ClusterEngine {
         })
     }
 
-    /// None of them is in the configuration in use, and that is committed.
+    /// Whether the current configuration is committed and contains none of `nodes`.
     fn is_without(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let config = self.observer.config();
         let is_out = |node: &NodeId| !config.new.contains(node) && !config.learners.contains(node);
@@ -351,7 +352,7 @@ impl ClusterEngine {
         if found != expected || status.config.index != expected {
             return Err(ChangeError::Moved { expected, found });
         }
-        // Not ended by the deadline: the second step must follow the first one.
+        // Spawned so that the deadline cannot cancel it between the two steps.
         let changing = tokio::spawn(commit(
             self.raft.clone(),
             steps(&status.config, &target),
@@ -365,14 +366,14 @@ impl ClusterEngine {
         }
     }
 
-    /// The configuration in use, once openraft shows the one at `index`: it answers a moment before.
+    /// Returns the configuration once openraft's metrics have reached `index`. They lag slightly behind its reply.
     async fn config_from(&self, index: u64) -> Config {
         let published = |m: &openraft::RaftMetrics<TypeConfig>| {
             index_of(m.membership_config.log_id().as_ref()) >= index
                 && index_of(m.committed_membership_config.log_id().as_ref()) >= index
         };
         let wait = self.raft.wait(Some(COMMIT_VISIBLE));
-        // If it is not shown in time, what is there is as good.
+        // On a timeout, the older configuration is good enough.
         let _ = wait.metrics(published, "the membership").await;
         self.observer.config()
     }
@@ -381,7 +382,7 @@ impl ClusterEngine {
         let RaftError::APIError(error) = error else {
             return ChangeError::Unknown(error.to_string());
         };
-        // Once this change's own first step is there, an error is about the second one.
+        // If the first step was appended, the error concerns the second.
         let found = self.observer.config().index;
         let untouched = found == expected;
         match error {

@@ -1,7 +1,6 @@
-//! The log in memory, from which all reading is done.
+//! The in-memory copy of the Raft log, which serves all reads.
 //!
-//! Entries are kept as they are encoded: thousands wait for the next snapshot, nearly all of them never to be read again, and decoded
-//! they take four times the room.
+//! Entries stay encoded. Thousands accumulate between snapshots, few are read again, and decoding quadruples their size.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +9,7 @@ use crate::codec::{self, CodecError};
 use crate::types::{Entry, LogId, Vote};
 use crate::wire;
 
-/// One entry.
+/// An encoded log entry.
 #[derive(Debug)]
 pub(crate) struct Packed {
     log_id: LogId,
@@ -33,7 +32,7 @@ impl Packed {
         &self.encoded
     }
 
-    /// Fails for an entry that a restart would refuse, too.
+    /// Decodes the entry. This fails only for an entry that would also be rejected at startup.
     pub(crate) fn entry(&self) -> io::Result<Entry> {
         codec::decode::<wire::Entry>(&self.encoded)
             .map(Into::into)
@@ -41,7 +40,6 @@ impl Packed {
     }
 }
 
-/// What the log holds.
 #[derive(Debug, Default)]
 pub(crate) struct Mirror {
     pub(crate) entries: BTreeMap<u64, Packed>,
@@ -58,10 +56,10 @@ impl Mirror {
             .or(self.purged)
     }
 
-    /// The part of the remembered committed id that this log can vouch for.
+    /// The highest log ID that the stored commit ID proves to be committed in this log.
     ///
-    /// After a power loss the log may end before it, or hold an entry of another Raft leader there. A log whose
-    /// last entry is of the same Raft leader is a prefix of what was committed; otherwise nothing is known.
+    /// After a power failure, the log may end before the commit ID, or have another Raft leader's entry at that index. A shorter
+    /// log is a committed prefix if its last entry is from the same Raft leader. Otherwise nothing is known.
     pub(crate) fn usable_committed(&self) -> Option<LogId> {
         let committed = self.committed?;
         let last = self.last()?;

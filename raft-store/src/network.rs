@@ -1,7 +1,7 @@
-//! openraft's network over a [`Transport`]: one request, one answer. openraft's own deadlines are ignored, because it accepts late answers.
+//! Implements openraft's network on a [`Transport`]. openraft's own deadlines are ignored, because it accepts late replies.
 //!
 //! openraft runs one replication task and one heartbeat task for each peer, so a peer that does not answer
-//! delays nobody else. A peer that is not connected is tried again after 10, 20, 40, 80, 100, 100 ms...
+//! does not delay the others. A disconnected peer is retried after 10, 20, 40 and 80 ms, and then every 100 ms.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -26,22 +26,21 @@ use crate::transport::{Transport, TransportError};
 use crate::types::{Snapshot, SnapshotBytes, TypeConfig, Vote, index_of};
 use crate::wire::Appended;
 
-/// Why there is no usable answer.
+/// Why a call to a peer failed.
 #[derive(Debug)]
 pub(crate) enum CallError {
     /// The transport failed.
     Transport(TransportError),
     /// The peer did nothing and said why.
     Refused(String),
-    /// The peer's answer makes no sense: it may have acted.
+    /// The reply could not be decoded. The peer may have acted on the request.
     Garbled(String),
 }
 
-/// The way to the peers; shared by all tasks of a node.
+/// Sends requests to peers and tracks contact with them. All tasks of an engine share it.
 pub(crate) struct Peers {
     me: u64,
     transport: Arc<dyn Transport>,
-    /// This node's group.
     cluster_id: u64,
     /// When a peer was last heard, in either direction.
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
@@ -79,7 +78,7 @@ impl Peers {
         self.contacts.borrow().get(&peer).copied()
     }
 
-    /// Whether a call to `peer` has a chance.
+    /// Whether the transport has a connection to `peer`.
     pub(crate) fn is_connected(&self, peer: u64) -> bool {
         self.transport.is_connected(NodeId(peer))
     }
@@ -89,7 +88,7 @@ impl Peers {
         self.quiet.store(quiet, Ordering::Release);
     }
 
-    /// Asks a peer.
+    /// Sends a request and waits for the reply.
     pub(crate) async fn call(&self, to: u64, body: Request, deadline: Duration) -> Result<Reply, CallError> {
         let envelope = Envelope {
             cluster_id: if self.transport.checks_receiver(NodeId(to)) {
@@ -130,7 +129,7 @@ impl RaftNetworkFactory<TypeConfig> for Links {
     }
 }
 
-/// openraft's way to one peer.
+/// openraft's client for one peer.
 pub(crate) struct Link {
     peers: Arc<Peers>,
     target: u64,

@@ -1,7 +1,8 @@
 //! Computes [`RaftStatus`] from openraft's metrics, and pauses the sending of a Raft leader that no majority acknowledges.
 //!
-//! Such a leader is silent and sends in turns of [`UNACKNOWLEDGED`]. openraft's own rule would begin when the lease expires, which
-//! on a slow disk is before the first acknowledgement can arrive.
+//! Such a leader alternates between silence and sending, each for [`UNACKNOWLEDGED`], so that followers that still hear it can
+//! elect another. openraft's own rule would begin when the lease expires, which on a slow disk is before the first
+//! acknowledgement can arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,7 +38,7 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(50);
 /// Silence changes the status too, so it is computed at least this often.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Computes the status of a node. Clones look at the same node.
+/// Computes the status of a node. Clones observe the same node.
 #[derive(Clone)]
 pub(crate) struct Observer {
     pub(crate) generation: Arc<Generation>,
@@ -49,16 +50,15 @@ pub(crate) struct Observer {
     pub(crate) log_failed: watch::Receiver<Option<String>>,
     /// The end of the log.
     pub(crate) tail: watch::Receiver<Tail>,
-    /// The engine was told to stop: openraft may go on showing what it was.
+    /// Set when the engine is told to stop, because openraft's metrics may keep their last values.
     pub(crate) stopping: Arc<AtomicBool>,
-    /// What is applied.
+    /// The applied state.
     pub(crate) view: watch::Receiver<View>,
     pub(crate) settings: RaftSettings,
     pub(crate) disk: Disk,
 }
 
 impl Observer {
-    /// The status now.
     pub(crate) fn status(&self) -> RaftStatus {
         let metrics = self.metrics.borrow_watched();
         let failed = self.failure(&metrics);
@@ -139,7 +139,7 @@ impl Observer {
         Some(millis(now().saturating_duration_since(at)))
     }
 
-    /// Whether a log is there: an entry was stored, or a snapshot installed.
+    /// Whether an entry has been stored or a snapshot installed.
     pub(crate) fn is_initialised(&self) -> bool {
         self.metrics.borrow_watched().last_log_index.is_some()
     }
@@ -203,8 +203,8 @@ impl Observer {
         }
     }
 
-    /// Whether a proposal made here may be committed. A Raft leader whose connections have closed would append what nobody may ever
-    /// receive. openraft itself refuses on a follower, and once the lease has expired.
+    /// Whether a proposal made here could be committed. A Raft leader whose connections have closed would append an entry whose
+    /// outcome stays unknown. openraft itself rejects proposals on a follower, and once the lease has expired.
     pub(crate) fn may_commit(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         self.is_running(&metrics)
@@ -254,7 +254,7 @@ impl Observer {
         last.is_some_and(|at| at + patience >= now())
     }
 
-    /// Which of these were heard recently; on the Raft leader, which of them run.
+    /// Returns those of `nodes` that were heard within one lease. On the Raft leader, these are the running ones.
     pub(crate) fn heard_of(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let heard = nodes
             .iter()
@@ -273,8 +273,8 @@ impl Observer {
         self.peers.set_quiet(turn % 2 == 1);
     }
 
-    /// What everybody who watches is told of at once. The rest of the status moves several times with each entry, on each
-    /// node, in the very milliseconds in which a failover is waited for.
+    /// The part of the status whose changes are published immediately. The rest is throttled, because it changes several times
+    /// per entry on every node, just when a failover is waiting for that entry.
     fn pulse(&self) -> Pulse {
         let metrics = self.metrics.borrow_watched();
         let running = self.is_running(&metrics);
@@ -293,7 +293,7 @@ impl Observer {
         }
     }
 
-    /// Publishes the status until the engine ends: on `own`, which ends with it, and to the node.
+    /// Publishes the status until the engine stops. `own` closes with the engine, while `node` outlives it.
     pub(crate) async fn run(
         mut self,
         raft: Raft,
@@ -321,12 +321,12 @@ impl Observer {
                 continue;
             }
             if pulse.role != ServerState::Leader {
-                // It is on only after a failed transfer: see `ClusterEngine::transfer_leadership`.
+                // openraft's election timer is on only after a failed transfer: see `ClusterEngine::transfer_leadership`.
                 raft.runtime_config().elect(false);
             }
             (told, published, looked) = (pulse, progress, now());
             let next = self.status();
-            // An engine that was told to stop has nothing to say to the node; one that failed has.
+            // Report a failure to the node, but not a requested stop.
             if (ended || self.is_stopped()) && next.failed.is_none() {
                 own.send_replace(next);
                 if ended {
@@ -347,7 +347,7 @@ impl Observer {
         }
     }
 
-    /// How far the log is: stored, committed, applied, in a snapshot, and shown.
+    /// The last stored, committed, applied, snapshotted and published indexes.
     fn progress(&self) -> [u64; 5] {
         let metrics = self.metrics.borrow_watched();
         [
@@ -374,7 +374,7 @@ struct Pulse {
     has_majority: bool,
     config: Option<LogId>,
     committed_config: Option<LogId>,
-    /// Of the applied state: another one only where an entry was about members.
+    /// From the applied state. Compared by pointer, which changes only when an entry affects the membership.
     membership: Arc<Membership>,
 }
 

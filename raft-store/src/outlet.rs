@@ -1,7 +1,7 @@
-//! The way of applied entries to the node: one channel for all generations, one outlet for each.
+//! Delivers applied entries to the node. All engines share one bounded channel, and each sends through its own `Outlet`.
 //!
-//! An outlet waits when the channel is full, as long as its engine runs. An engine that is stopped must not wait for ever
-//! for a receiver that has gone away: then its outlet is cut, and sends nothing any more.
+//! Sending waits while the channel is full. A stopping engine must not wait forever for a stuck receiver, so its outlet can
+//! be *cut*, after which it discards everything.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use tokio::sync::{mpsc, watch};
 /// One applied entry, or one installed snapshot; in log order.
 #[derive(Debug, Clone)]
 pub struct Applied {
-    /// Number of the generation that it belongs to. Founding and entering keep the number: see [`Generation`].
+    /// The number of the entry's generation. Bootstrapping and joining keep the number: see [`Generation`].
     ///
     /// [`Generation`]: crate::Generation
     pub generation: u64,
-    /// Index of the entry (of the snapshot's last one). Counts anew with each generation and each group.
+    /// The index of the entry, or of a snapshot's last entry. Indexes of different generations or clusters are not comparable.
     pub index: u64,
-    /// State after it; `state.membership.gid` tells the group, 0 = the node is lone.
+    /// The state after the entry. `state.membership.cluster_id` is 0 if the node has not joined.
     pub state: Arc<State>,
     /// What it changed; empty for a snapshot, for the first state of a generation, and for entries that change nothing.
     pub changes: Vec<Change>,
@@ -25,7 +25,7 @@ pub struct Applied {
     pub replayed: bool,
 }
 
-/// Where one generation sends what it applied. Clones are the same outlet.
+/// One engine's sending end of the channel. Cutting it also cuts its clones.
 #[derive(Debug, Clone)]
 pub(crate) struct Outlet {
     generation: u64,
@@ -42,7 +42,7 @@ impl Outlet {
         }
     }
 
-    /// Sends, waiting for room. A receiver that is gone is a node that shuts down; the log goes on.
+    /// Waits for space in the channel and sends. A closed channel is ignored, because it means that the node is shutting down.
     pub(crate) async fn send(&self, index: u64, state: Arc<State>, changes: Vec<Change>, replayed: bool) {
         let applied = Applied {
             generation: self.generation,
@@ -59,7 +59,7 @@ impl Outlet {
         }
     }
 
-    /// From now on nothing is sent, and nobody waits.
+    /// Cancels pending sends and discards all later ones.
     pub(crate) fn cut(&self) {
         self.cut.send_replace(true);
     }

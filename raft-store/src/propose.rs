@@ -1,4 +1,4 @@
-//! Proposals and authority, from any node.
+//! Submits proposals and ReadIndex requests from any node, forwarding them to the Raft leader.
 //!
 //! ```text
 //! propose: Raft leader known? ── here ──> client_write ──┬─> applied: Yes / No
@@ -7,10 +7,10 @@
 //!            └─ no: wait for one until the deadline       └─> anything else: Unknown
 //! ```
 //!
-//! A Raft leader that knows that no majority hears it appends nothing. A proposal is repeated only when nobody can have accepted it: a repetition after an unknown outcome could
-//! apply a command twice.
+//! A Raft leader that is not connected to a majority appends nothing. A proposal is retried only if it was certainly not
+//! accepted, because a retry after an unknown outcome could apply the command twice.
 //!
-//! A caller's deadline is how long it waits for a majority that is not heard. While one is heard, it waits up to [`BROKEN`].
+//! The caller's deadline applies while no majority is reachable. With a slow majority, a request waits up to [`BROKEN`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::rpc::{Proposed, Reply, Request};
 use crate::transport::TransportError;
 use crate::types::Logged;
 
-/// Pause before a proposal that nobody accepted is repeated.
+/// The delay before retrying a proposal that was not accepted.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long one request waits: until `least` in any case, and until `most` while a majority is heard.
@@ -54,7 +54,7 @@ impl ClusterEngine {
         now() >= patience.most || now() >= patience.least && !self.observer.hears_a_majority()
     }
 
-    /// Returns `None` if the patience ends first.
+    /// Awaits `work`, or returns `None` on a timeout.
     async fn within<T>(&self, patience: Patience, work: impl Future<Output = T>) -> Option<T> {
         let over = async {
             // A last attempt gets time to be refused, so that its outcome is known.
@@ -177,7 +177,7 @@ impl ClusterEngine {
         status.raft_leader.map(|node| node.0)
     }
 
-    /// Waits until an entry is applied here; whether it was.
+    /// Waits until this node has applied `index`. Returns `false` on a timeout.
     async fn wait_applied(&self, index: u64, until: Patience) -> bool {
         let mut view = self.view.clone();
         let applied = view.wait_for(|v| v.index.is_some_and(|at| at >= index));
@@ -210,7 +210,7 @@ impl ClusterEngine {
             .is_some_and(|term| term != transferred)
     }
 
-    /// Whether a majority stands behind this node, by what it said after this was called.
+    /// Confirms that this node's state is current, using only acknowledgements requested after this call.
     pub(crate) async fn confirm_authority(&self, deadline: Duration) -> Authority {
         match self.confirmed(Confirm::AtOnce, deadline).await {
             Ok(index) => Authority::Granted {
@@ -220,7 +220,7 @@ impl ClusterEngine {
         }
     }
 
-    /// The index up to which everything was committed when this was called, or later; applied here.
+    /// Obtains a read index, which covers everything committed before this call, and waits until it is applied here.
     pub(crate) async fn confirmed(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
         let until = self.patience(deadline);
         let Some(raft_leader) = self.find_leader(None, until).await else {
@@ -247,7 +247,7 @@ impl ClusterEngine {
         match self.ask_leader(raft_leader, request, until).await {
             Ok(Reply::ReadIndex(index)) => index,
             Ok(_) => Err("the answer is to another request".to_owned()),
-            // An earlier build does not know that question.
+            // Earlier releases cannot decode `ReadIndexSoon`.
             Err(CallError::Refused(why)) if how == Confirm::Soon && why.starts_with("request: ") => {
                 Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, until)).await
             }
@@ -258,8 +258,8 @@ impl ClusterEngine {
         }
     }
 
-    /// On the raft_leader: the index up to which everything is committed, confirmed by a majority that was asked after this
-    /// was called. A lease would do without asking, but relies on clocks that run, and run alike.
+    /// Runs ReadIndex on the Raft leader, counting only heartbeats sent after this call. A lease would save the round trip,
+    /// but is safe only if all clocks keep running at the same rate.
     pub(crate) async fn read_index(&self, how: Confirm, until: Patience) -> Result<u64, String> {
         let confirm = LinearizerOption::new(Some(Duration::ZERO), how == Confirm::AtOnce);
         let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(BROKEN));
@@ -271,11 +271,11 @@ impl ClusterEngine {
     }
 }
 
-/// How a majority is asked whether it still stands behind its Raft leader.
+/// How the Raft leader confirms that it still has a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Confirm {
-    /// With heartbeats of its own: something is to be done.
+    /// It sends extra heartbeats immediately, because an action is waiting.
     AtOnce,
-    /// By the next heartbeats, which are sent anyway.
+    /// It waits for the next regular heartbeats.
     Soon,
 }

@@ -17,7 +17,7 @@ use redb::{BackendError, StorageBackend};
 /// The space that is reserved beyond the end of the log. A small file system gives an eighth of its size instead.
 const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
 
-/// See the module's documentation.
+/// A redb storage backend that preallocates space and never shrinks its file.
 #[derive(Debug)]
 pub(crate) struct ReservedFile {
     backend: FileBackend,
@@ -81,7 +81,7 @@ fn allocate(_: &File) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the reserve of a log that is no longer written.
+/// Frees the reserved space of a log that is no longer written.
 pub(crate) fn release(path: &Path) -> io::Result<()> {
     let file = File::options().write(true).open(path)?;
     file.set_len(file.metadata()?.len())

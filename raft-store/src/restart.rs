@@ -1,4 +1,4 @@
-//! After a failed write, the engine is started again from its files as soon as the disk works.
+//! Restarts the engine from its files after a failed write, as soon as the disk works again.
 //!
 //! redb refuses everything after an IO error, and so does openraft. Nothing was acknowledged after the error, so to the other
 //! sentinels this is the same as a restart of the process.
@@ -34,13 +34,13 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
     let before: Arc<Running> = shared.running.load_full();
     let has_failed_sync = match &before.engine {
         _ if slot.is_none() => return Err(ExchangeError::ShutDown),
-        // It stays in place meanwhile, because its status still describes the log.
+        // The failed engine stays installed until the restart succeeds, because its status still describes the log.
         Engine::Cluster(engine) if engine.observer.status().failed.is_some() => {
             engine.stop().await;
             engine.log.has_failed_sync()
         }
         Engine::Stopped(..) => false,
-        // The engine of an unjoined node tries each write anew.
+        // An unjoined engine needs no restart, because each of its writes is independent.
         Engine::Unjoined(_) | Engine::Cluster(_) => return Ok(()),
     };
     let base = Arc::clone(&shared.unjoined_base);

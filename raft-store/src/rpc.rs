@@ -1,7 +1,7 @@
-//! Requests and answers between the `raft-store`s of two nodes; the transport carries them as bytes.
+//! Defines the requests and replies between the stores of two nodes. The transport carries them as opaque bytes.
 //!
-//! Every request names the group and the sender. A node answers only requests of its own group: a node of
-//! another group, or one whose data directory was removed, can neither vote nor be replicated to by mistake.
+//! Every request names its cluster and sender, and a node serves only its own cluster. A node of another cluster, or one whose
+//! data directory was removed, therefore cannot vote or receive entries by mistake.
 
 use std::collections::BTreeSet;
 
@@ -16,16 +16,15 @@ use crate::wire::{Append, Appended, SnapshotMeta, Transfer, TransferError, Vote,
 /// A request with its addressing.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope {
-    /// Group of the sender, XOR the receiver's Raft ID. A sentinel that has rejoined keeps its connections, and must not answer
-    /// for its former ID. Release c481cb4 sends and expects the group alone.
+    /// The sender's cluster ID, XOR the receiver's Raft ID. A sentinel that has rejoined keeps its connections, and must not
+    /// answer for its former ID. Release c481cb4 sends and expects the plain cluster ID.
     pub(crate) cluster_id: u64,
-    /// Raft id of the sender; must be that of the connection's other end.
+    /// The sender's Raft ID, which must match the authenticated peer.
     pub(crate) from: u64,
-    /// What is asked.
     pub(crate) body: Request,
 }
 
-/// A request (or an answer) decoded and encoded again; `None` = the bytes are none. For tests of the decoder.
+/// Decodes and re-encodes a request or reply, for tests of the decoder. Returns `None` if the bytes are neither.
 #[must_use]
 pub fn recode(bytes: &[u8]) -> Option<Vec<u8>> {
     let request = codec::decode::<Envelope>(bytes).and_then(|request| codec::encode(&request));
@@ -33,7 +32,6 @@ pub fn recode(bytes: &[u8]) -> Option<Vec<u8>> {
     request.or_else(|_| reply()).ok()
 }
 
-/// What a peer asks.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     /// Raft AppendEntries; heartbeats too.
@@ -46,40 +44,37 @@ pub(crate) enum Request {
     Snapshot {
         /// The sender's vote.
         vote: Vote,
-        /// What the snapshot contains.
         meta: SnapshotMeta,
-        /// The state.
         state: SnapshotBytes,
     },
     /// Leadership transfer.
     Transfer(Transfer),
-    /// Propose this to the log, if the receiver is the Raft leader.
+    /// Forwards a proposal to the Raft leader.
     Propose {
-        /// The command.
         command: Command,
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// Up to which index must be applied to act with authority, if the receiver is the Raft leader?
+    /// Asks the Raft leader for the index that the sender must apply before it may act.
     ReadIndex {
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// The same to answer clients: asked all the time, so it waits for the next heartbeats instead of causing some.
+    /// ReadIndex for client reads. It is sent continuously, so it waits for the regular heartbeats instead of causing more.
     ReadIndexSoon {
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// Take these out of the group, if the receiver is the Raft leader and the membership in use is still the one at that index.
+    /// Asks the Raft leader to remove members, unless the membership has changed since `config_index`.
     Remove {
         /// Voters and learners.
         nodes: BTreeSet<NodeId>,
-        /// Index of the membership that this was decided on.
+        /// The index of the membership that the request is based on.
         config_index: u64,
         /// How long to wait at least.
         deadline_ms: u64,
     },
-    /// Which of these has the receiver heard a moment ago?
+    /// Asks which of these nodes the receiver has heard recently.
     Hears(BTreeSet<NodeId>),
     /// The receiver lacks entries that it had acknowledged. The answer is always [`Reply::Refused`].
     Reverted,
@@ -100,22 +95,22 @@ pub(crate) enum Reply {
     Proposed(Proposed),
     /// To [`Request::ReadIndex`] and [`Request::ReadIndexSoon`]: the index, or why not.
     ReadIndex(Result<u64, String>),
-    /// The receiver does not answer such a request (now); it did nothing.
+    /// The receiver rejected the request without acting on it.
     Refused(String),
-    /// To [`Request::Remove`]: they are out, or why that is not so, or not known.
+    /// To [`Request::Remove`]. An error means that the removal failed or that its outcome is unknown.
     Removed(Result<(), String>),
     /// To [`Request::Hears`].
     Hears(BTreeSet<NodeId>),
 }
 
-/// What became of a proposal at one node.
+/// The result of a proposal on the node that handled it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Proposed {
     /// Committed and applied there.
     Applied {
         /// Index of the entry.
         index: u64,
-        /// What `apply` said.
+        /// The result of `apply`.
         outcome: Outcome,
     },
     /// Certainly not accepted: not the Raft leader, or without a majority.

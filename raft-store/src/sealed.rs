@@ -1,4 +1,4 @@
-//! Small files that are whole or absent: written aside, synced, renamed, and checked when read.
+//! Reads and writes *sealed* files: small files with a checksum, which are replaced atomically through a synced temporary file.
 //!
 //! ```text
 //! magic "SoRf" | kind: 4 bytes | length: u32 LE | payload | crc32 of all before: u32 LE
@@ -29,15 +29,15 @@ const MAX_FILE_BYTES: u64 = 256 * 1024 * 1024;
 pub(crate) enum Kind {
     /// Identity of the node: `myid` and key.
     Identity,
-    /// The generation in force.
+    /// The active generation.
     Current,
-    /// Settings of the node's lone time.
+    /// The settings of an unjoined node.
     Unjoined,
-    /// Identity of the node as earlier builds wrote it: `myid` and node id.
+    /// The node's identity in layout 2: `myid` and Raft ID.
     OldIdentity,
-    /// Identity of the group, as earlier builds wrote it.
+    /// The cluster ID in layout 2.
     OldGroup,
-    /// Counter of starts.
+    /// The start counter.
     Boot,
     /// A local fact of the node.
     Fact,
@@ -107,7 +107,7 @@ pub(crate) fn read(path: &Path, kind: Kind) -> Result<Option<Vec<u8>>, OpenError
     Ok(Some(payload.to_vec()))
 }
 
-/// Whether the file is there and says that it is of this kind, whole or not.
+/// Whether the file exists and its header names this kind. The checksum is not verified.
 pub(crate) fn is_of_kind(path: &Path, kind: Kind) -> Result<bool, OpenError> {
     let bytes = read_whole(path)?;
     Ok(bytes.is_some_and(|bytes| bytes.starts_with(&MAGIC) && bytes.get(4..8) == Some(&kind.tag()[..])))
@@ -155,7 +155,7 @@ pub(crate) fn write(path: &Path, kind: Kind, payload: &[u8]) -> Result<(), OpenE
     write_whole(path, &bytes)
 }
 
-/// Writes a file as it is, durably and atomically.
+/// Writes raw bytes durably and atomically, without adding a header.
 pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), OpenError> {
     let io_error = |e| OpenError::from_io(path, e);
     let aside = aside(path);
@@ -194,7 +194,7 @@ pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Creates a directory for the owner only, durably; fine when it exists.
+/// Durably creates a directory with mode 0700, unless it exists.
 pub(crate) fn create_dir(path: &Path) -> Result<(), OpenError> {
     match fs::DirBuilder::new().mode(0o700).create(path) {
         Ok(()) => sync_parent(path).map_err(|e| OpenError::from_io(path, e)),
@@ -207,15 +207,15 @@ pub(crate) fn create_dir(path: &Path) -> Result<(), OpenError> {
 mod tests {
     use super::*;
 
-    /// Files of earlier builds have that one: CRC-32 of IEEE 802.3.
+    /// Files of earlier releases use the CRC-32 of IEEE 802.3.
     #[test]
-    fn the_checksum_stays_what_it_was() {
+    fn the_checksum_matches_earlier_releases() {
         let file = b"SoRfsnap\x03\0\0\0abc\xaa\x7b\xec\x88";
         assert_eq!(seal(Kind::Snapshot, b"abc").unwrap(), file);
     }
 
     #[test]
-    fn a_written_file_is_read_back_and_leaves_nothing_aside() {
+    fn a_write_is_read_back_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fact");
         assert!(read(&path, Kind::Fact).unwrap().is_none());
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_byte_and_every_cut_is_noticed() {
+    fn every_flipped_byte_and_every_truncation_is_detected() {
         let whole = seal(Kind::Boot, b"some payload").unwrap();
         assert_eq!(unseal(Kind::Boot, &whole), Ok(&b"some payload"[..]));
         for at in 0..whole.len() {

@@ -1,7 +1,7 @@
-//! What a node answers its peers.
+//! Handles the Raft requests that arrive from peers.
 //!
-//! Who the sender is was proved on the connection, and that it may ask (a member, or ahead of this node's membership) was
-//! decided by the caller; here only the group is compared.
+//! The caller has authenticated the sender, and checked that it is a member or has a newer membership than this node. This
+//! module checks only that the request names the right cluster, sender and receiver.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -160,8 +160,8 @@ impl ClusterEngine {
         Reply::Removed(removed.map(|_| ()).map_err(|why| why.to_string()))
     }
 
-    /// A node that has just started may have confirmed a Raft leader that still relies on it; a transfer is
-    /// authorised by that Raft leader itself.
+    /// Refuses to vote just after a restart, because a Raft leader's lease may still rely on this node. A leadership transfer
+    /// is exempt, because that leader has authorised it.
     fn may_vote(&self, rpc: wire::VoteRequest) -> Result<VoteRequest<TypeConfig>, String> {
         match self.no_votes_until {
             Some(until) if now() < until && !rpc.is_transfer => {

@@ -1,4 +1,4 @@
-//! Timings and limits, and what openraft is told of them.
+//! Defines Raft's timings and limits, and derives openraft's configuration from them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use openraft::{Config, SnapshotPolicy};
 
 use crate::error::OpenError;
 
-/// Entries sent in one append at most.
+/// The maximum number of entries in one AppendEntries request.
 const MAX_PAYLOAD_ENTRIES: u64 = 256;
-/// Requests waiting for openraft at most; more wait outside.
+/// The capacity of openraft's request queue. Callers wait while it is full.
 const API_QUEUE: u64 = 1024;
 
 /// Timings and limits of the Raft engine.
@@ -24,7 +24,7 @@ pub struct RaftSettings {
     pub heartbeat_ms: u64,
     /// A snapshot is taken when this many entries were applied since the last one.
     pub snapshot_every: u64,
-    /// Entries kept after a snapshot, so that a follower that was briefly away needs no snapshot.
+    /// Entries kept after a snapshot, so that a follower that was briefly unreachable needs no snapshot.
     pub keep_entries: u64,
 }
 
@@ -49,7 +49,7 @@ impl RaftSettings {
         self.lease() / 2
     }
 
-    /// A node that has heard nothing of a majority for this long has lost it. This outlasts an ordinary election.
+    /// A node considers the majority lost after this long without contact. This outlasts an ordinary election.
     pub(crate) fn contact(&self) -> Duration {
         self.lease() * 2
     }
@@ -73,7 +73,7 @@ impl RaftSettings {
             purge_batch_size: 64,
             api_channel_size: Some(API_QUEUE),
             enable_pre_vote: Some(true),
-            // A Raft leader that restarts is elected again like any other: its lease is gone.
+            // A restarted Raft leader has lost its lease, so it must win a new election.
             enable_leader_restore: Some(false),
             // See `crate::election`.
             enable_elect: false,

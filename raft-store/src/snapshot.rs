@@ -1,8 +1,7 @@
-//! The snapshot file: the whole state in one sealed file, replaced atomically.
+//! Stores the Raft snapshot: the whole state in one checksummed file, which is replaced atomically.
 //!
-//! Order matters: the log is purged only after the snapshot that contains the entries is durable, and a
-//! snapshot never replaces a newer one (a slow builder may finish after one was installed, or after its engine was
-//! stopped: then another engine may own the file).
+//! The log is purged only after the snapshot that contains its entries is durable. A slow builder may finish late, so a save
+//! never replaces a newer snapshot, and fails once the engine has stopped, because another engine may then own the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -37,7 +36,7 @@ pub(crate) struct SnapshotStore {
 struct Slot {
     /// Log id of the stored snapshot.
     stored: Option<LogId>,
-    /// Nothing is written any more.
+    /// Further writes are refused.
     closed: bool,
 }
 
@@ -80,7 +79,7 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Waits for what is being written; from then on nothing is.
+    /// Waits for a write in progress, and refuses later ones.
     pub(crate) async fn close(&self) {
         self.slot.lock().await.closed = true;
     }
@@ -121,7 +120,7 @@ fn load(path: &Path) -> Result<Option<Snapshot>, OpenError> {
     }))
 }
 
-/// The snapshot of an earlier build: what it reaches, and the encoded state.
+/// Reads a snapshot in layout 2, and returns its metadata and encoded state.
 pub(crate) fn load_old(path: &Path) -> Result<Option<(SnapshotMeta, SnapshotBytes)>, OpenError> {
     let Some(bytes) = sealed::read(path, Kind::Snapshot)? else {
         return Ok(None);
@@ -131,7 +130,7 @@ pub(crate) fn load_old(path: &Path) -> Result<Option<(SnapshotMeta, SnapshotByte
     Ok(Some((stored.meta.into(), stored.state)))
 }
 
-/// A snapshot as an earlier build wrote it, of an encoded state.
+/// Writes a snapshot in layout 2.
 #[cfg(test)]
 pub(crate) fn write_old(path: &Path, meta: SnapshotMeta, state: SnapshotBytes) {
     let mut encoded = codec::encode(&Stored {
@@ -148,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_snapshot_is_encoded_as_when_its_state_was_a_list_of_numbers() {
+    fn the_state_is_encoded_like_a_plain_byte_vector() {
         let (meta, state) = (
             crate::wire::SnapshotMeta::from(&SnapshotMeta::default()),
             Vec::from_iter(0..=u8::MAX),

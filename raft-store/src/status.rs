@@ -1,4 +1,4 @@
-//! What a node knows about its place in the Raft group.
+//! Describes a node's Raft role, log progress and membership, without exposing openraft's types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,18 +7,18 @@ use sentinel_proto::types::NodeId;
 
 use crate::generation::Generation;
 
-/// Role in the Raft group.
+/// A node's role in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftRole {
     /// Commits entries while a majority answers.
     Leader,
     /// Votes and stores entries.
     Follower,
-    /// Stores entries, does not vote. Also a node that entered a group and has no entry yet.
+    /// Stores entries but does not vote. A node that has joined and received no entry yet also has this role.
     Learner,
     /// Asks for votes.
     Candidate,
-    /// In no group: Raft is not started.
+    /// Has not joined a cluster, so Raft is not running.
     Unjoined,
 }
 
@@ -45,26 +45,26 @@ impl fmt::Display for RaftRole {
 /// The membership that a node uses: the last one in its log, committed or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Config {
-    /// The voters before, in a joint configuration: then a majority of both is needed. `None` = not joint.
+    /// The previous voters, if the configuration is joint. A commit then needs a majority of both sets.
     pub old: Option<BTreeSet<NodeId>>,
-    /// The voters (to come).
+    /// The voters or, in a joint configuration, the new voters.
     pub new: BTreeSet<NodeId>,
     /// Members that do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// Index of its entry: what a change is compared with. 0 = there is none.
+    /// The index of the membership entry, or 0 if there is none. A change must name it as its precondition.
     pub index: u64,
     /// Whether it is known to be committed.
     pub committed: bool,
 }
 
 impl Config {
-    /// Whether it is one of the two halves of a change: see `RaftHandle::finish_joint`.
+    /// Whether this is the intermediate configuration of a change: see `RaftHandle::finish_joint`.
     #[must_use]
     pub fn is_joint(&self) -> bool {
         self.old.is_some()
     }
 
-    /// Voters of both halves.
+    /// The union of the old and new voters.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         let old = self.old.iter().flatten();
@@ -75,15 +75,15 @@ impl Config {
 /// A snapshot of one node's view; published on every change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// Number of the present generation.
+    /// The number of the active generation: see `crate::generation`.
     pub generation: u64,
-    /// Its group; 0 = none.
+    /// The cluster ID; 0 = not joined.
     pub cluster_id: u64,
-    /// The group's rank; 0 while lone.
+    /// The cluster's precedence over other clusters, smaller first; 0 = not joined.
     pub rank: u64,
     /// Role of this node.
     pub role: RaftRole,
-    /// This node, by the raft id of the present generation.
+    /// This node's current Raft ID.
     pub node: NodeId,
     /// The Raft leader as known here; `None` while there is none.
     pub raft_leader: Option<NodeId>,
@@ -91,7 +91,7 @@ pub struct RaftStatus {
     pub raft_term: u64,
     /// Index of the last entry stored; 0 = none.
     pub last_log: u64,
-    /// Its term; 0 = none, or the first state of a group.
+    /// The term of the last entry; 0 = no entry, or a cluster's initial snapshot.
     pub last_log_term: u64,
     /// Index up to which entries are known to be committed; 0 = none.
     pub committed: u64,
@@ -101,27 +101,27 @@ pub struct RaftStatus {
     pub snapshot: u64,
     /// The last entry that was removed from the log; 0 = none.
     pub purged: u64,
-    /// Members that vote; in a joint configuration those of both halves.
+    /// The voting members, from both sets of a joint configuration.
     pub voters: BTreeSet<NodeId>,
-    /// Members that do not.
+    /// The non-voting members.
     pub learners: BTreeSet<NodeId>,
     /// The membership in use.
     pub config: Config,
-    /// On the raft_leader: index up to which each member's log is known to be the same; empty elsewhere.
+    /// Each member's match index. Empty except on the Raft leader.
     pub matched: BTreeMap<NodeId, u64>,
-    /// On the raft_leader: milliseconds since a majority last confirmed it; `None` elsewhere, or never.
+    /// On the Raft leader, the milliseconds since a majority last acknowledged it; `None` elsewhere, or if none has.
     pub quorum_ack_age_ms: Option<u64>,
-    /// Milliseconds since the last sign of a Raft leader; 0 on one with a lease. `None` = never since the engine started.
+    /// Milliseconds since a Raft leader was last heard; 0 on a leader with a majority. `None` = never since the engine started.
     pub leader_heard_ms: Option<u64>,
-    /// A name is settled here, or a `EnableFailover` is in the log behind what is applied, committed or not.
+    /// Failover is enabled for some master, or the log has an unapplied `EnableFailover`, committed or not.
     pub enable_in_log: bool,
     /// An entry that is not applied yet asks for `durability sync`.
     pub has_unapplied_sync: bool,
-    /// The same for `Dissolve`.
+    /// The cluster is dissolved, or the log has an unapplied `Dissolve`, committed or not.
     pub dissolve_in_log: bool,
-    /// Voters of each membership in the log behind what is applied, of both halves of a joint one.
+    /// The voters of each unapplied membership entry, from both sets of a joint one.
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,
-    /// A storage error: this node does not vote or store any more, and must be restarted once it is repaired.
+    /// A storage error. The node neither votes nor stores entries until the disk works again and its engine has restarted.
     pub failed: Option<String>,
     /// The time of the last `fsync` in microseconds, or of an unfinished one that has taken longer.
     pub fsync_us: u64,
@@ -137,7 +137,7 @@ pub struct RaftStatus {
 }
 
 impl Default for RaftStatus {
-    /// Of no node at all: what tests begin with.
+    /// A placeholder status for tests.
     fn default() -> Self {
         let nobody = Generation {
             number: 0,
@@ -151,7 +151,7 @@ impl Default for RaftStatus {
 }
 
 impl RaftStatus {
-    /// Of a generation without a running engine.
+    /// The status of a generation in which Raft is not running.
     pub(crate) fn without_engine(generation: &Generation, failed: Option<String>) -> Self {
         Self {
             generation: generation.number,
@@ -196,7 +196,7 @@ impl RaftStatus {
         (self.last_log_term, self.last_log)
     }
 
-    /// `raft_majority`: votes needed (in the greater half of a joint configuration), 0 while there is no group.
+    /// The votes needed for a majority (of the larger set in a joint configuration), or 0 without a cluster.
     #[must_use]
     pub fn raft_majority(&self) -> usize {
         let halves = self.config.old.iter().chain([&self.config.new]);

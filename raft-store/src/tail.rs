@@ -1,6 +1,6 @@
-//! What of the log a status shows: its end, and the entries that decide whether a group may be left or made anew.
+//! Summarises the log for `RaftStatus`: its last ID, and the entries that decide whether a cluster may be left or rebuilt.
 //!
-//! Kept up to date by the log store, so that a status needs no look at the log itself. Bounded like the log in memory.
+//! The log store updates the summary, so computing a status never reads the log. Purging the log also trims the summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,16 +10,14 @@ use sentinel_proto::types::NodeId;
 
 use crate::types::{Entry, LogId, nodes};
 
-/// An entry that is more than a command like others.
+/// An entry that the status reports even before it is applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notable {
-    /// `EnableFailover`.
     EnableFailover,
-    /// `Dissolve`.
     Dissolve,
     /// A command that asks for `durability sync`.
     Sync,
-    /// A membership; its voters, of both halves of a joint configuration.
+    /// A membership entry, with the voters from both sets of a joint configuration.
     Voters(BTreeSet<NodeId>),
 }
 
@@ -33,7 +31,7 @@ impl Notable {
     }
 }
 
-/// The log since the last purge.
+/// A summary of the log since the last purge.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Tail {
     /// The last entry, or the last one purged.
@@ -42,7 +40,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    /// Of a log without entries after the last one that was purged.
+    /// The summary of a log that has no entries after `purged`.
     pub(crate) fn behind(purged: Option<LogId>) -> Self {
         Self {
             last: purged,
@@ -65,13 +63,13 @@ impl Tail {
         self.notable.insert(entry.log_id.index, notable);
     }
 
-    /// Entries from `from` on are gone.
+    /// Forgets the entries at `from` and later.
     pub(crate) fn truncate(&mut self, from: u64, last: Option<LogId>) {
         self.notable.split_off(&from);
         self.last = last;
     }
 
-    /// Entries up to `upto` are gone.
+    /// Forgets the entries up to and including `upto`.
     pub(crate) fn purge(&mut self, upto: u64, last: Option<LogId>) {
         self.notable = self.notable.split_off(&upto.saturating_add(1));
         self.last = last;

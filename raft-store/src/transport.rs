@@ -1,4 +1,4 @@
-//! What this crate needs from the node: a way to ask a peer.
+//! Defines the interface through which the store sends requests to peers. The node implements it.
 
 use std::time::Duration;
 

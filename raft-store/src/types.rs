@@ -9,7 +9,7 @@ use sentinel_proto::types::NodeId;
 ///
 /// Version policy: an entry that this build cannot decode (a command of a newer build) is refused, never
 /// skipped. A follower refuses the append and falls behind; a node that finds one in its own log does not
-/// start. So a group is upgraded node by node, and new commands are used only once all nodes know them.
+/// start. A cluster is therefore upgraded node by node, and new commands are used only once all nodes know them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Logged(pub(crate) Command);
 
@@ -20,7 +20,7 @@ impl fmt::Display for Logged {
 }
 
 openraft::declare_raft_types!(
-    /// openraft's view of this crate.
+    /// This crate's type parameters for openraft.
     pub(crate) TypeConfig:
         D = Logged,
         R = Outcome,
@@ -46,7 +46,7 @@ pub(crate) fn index_of(id: Option<&LogId>) -> u64 {
     id.map_or(0, |id| id.index)
 }
 
-/// Node ids as the public API has them.
+/// Converts openraft's node IDs to those of the public API.
 pub(crate) fn nodes(ids: impl Iterator<Item = u64>) -> std::collections::BTreeSet<NodeId> {
     ids.map(NodeId).collect()
 }

@@ -1,13 +1,13 @@
-//! The engine of a node that is in no group: settings on the disk, and no Raft.
+//! The engine of a node that has not joined a cluster. It runs no Raft, and stores its settings in the file `lone`.
 //!
 //! ```text
-//! propose ──> queue ──> [ take all that wait ] ──> apply to a copy ──> `lone` on the disk ──> view, Applied, answers
+//! propose ──> queue ──> batch ──> apply to a copy of the state ──> write the file ──> publish the state, reply
 //! ```
 //!
 //! Invariants:
-//! * what was answered with yes is durable; a copy that cannot be stored is thrown away;
-//! * only settings are taken: nothing here is agreed on with anybody, and nothing acts on it;
-//! * the file is not part of a generation: what was set survives joining a group and leaving it.
+//! * An accepted proposal is durable. A copy that cannot be stored is discarded.
+//! * Only changes of settings are accepted. No other node has agreed to them, so they never lead to a failover.
+//! * The file belongs to no generation, so the settings survive joining and leaving a cluster.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use crate::outlet::Outlet;
 use crate::sealed::Kind;
 use crate::status::RaftStatus;
 
-/// Proposals that may wait; more are refused.
+/// The capacity of the proposal queue. Further proposals are refused.
 const QUEUE: usize = 1024;
-/// Proposals that one write takes at most.
+/// The maximum number of proposals in one write.
 const GROUP: usize = 256;
 
-/// Why a lone node does not do something.
+/// The error for an operation that needs a cluster.
 pub(crate) const NOT_IN_A_CLUSTER: &str = "this sentinel has not joined a cluster yet";
 
 type Answer = oneshot::Sender<Proposal>;
@@ -41,15 +41,15 @@ enum Ask {
     Stop(oneshot::Sender<()>),
 }
 
-/// What the engine shows.
+/// The state that the worker shares with readers.
 #[derive(Debug, Clone)]
 struct Published {
     state: Arc<State>,
-    /// The last attempt to store failed.
+    /// The error of the last write, if it failed.
     failed: Option<String>,
 }
 
-/// The engine of a lone generation.
+/// A handle to the task that applies and stores an unjoined node's settings.
 pub(crate) struct UnjoinedEngine {
     generation: Arc<Generation>,
     queue: mpsc::Sender<Ask>,
@@ -58,7 +58,7 @@ pub(crate) struct UnjoinedEngine {
 }
 
 impl UnjoinedEngine {
-    /// Starts it over a state that [`settings`] gave. `announce`: send that state first, as news.
+    /// Starts the engine with a state from [`settings`]. If `announce` is set, that state is first sent as a change.
     pub(crate) async fn start(
         generation: &Generation,
         file: PathBuf,
@@ -112,18 +112,18 @@ impl UnjoinedEngine {
         }
         match tokio::time::timeout(deadline, answered).await {
             Ok(Ok(proposal)) => proposal,
-            // Thrown away unseen.
+            // The worker stopped before it read the proposal.
             Ok(Err(_)) => not_taken(),
             Err(_) => Proposal::Unknown("not stored in time".to_owned()),
         }
     }
 
-    /// Stops it once everything that waits before is done: nothing is written or sent afterwards.
+    /// Finishes the queued proposals and stops. Nothing is written or sent afterwards.
     pub(crate) async fn stop(&self) -> Arc<State> {
         let ended = async {
             let (done, stopped) = oneshot::channel();
             if self.queue.send(Ask::Stop(done)).await.is_ok() {
-                // An error means that it has ended already.
+                // An error means that the worker has already ended.
                 let _ = stopped.await;
             }
         };
@@ -171,14 +171,14 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
     }
 }
 
-/// The state of a lone node: the stored one, else `base`, without what only a group agrees on. Blocks on the disk.
+/// Loads the stored settings, or else `base`, without any cluster's membership. Blocks on the disk.
 pub(crate) fn settings(file: &Path, base: &State, me: NodeId, myid: &SentinelId) -> Result<State, OpenError> {
     let stored = layout::read(file, Kind::Unjoined)?;
     Ok(own(stored.unwrap_or_else(|| base.clone()), me, myid))
 }
 
-/// A state with this node as its only member, under its present raft id. Whom the file names stays: RESET may have
-/// forgotten some of them.
+/// Makes this node the only member, under its current Raft ID. The stored list of expected sentinels is kept, because
+/// `SENTINEL RESET` may have removed some that the configuration file names.
 fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
     let known = state.members.get(&me).cloned();
     let known = known.or_else(|| state.members.values().find(|m| m.myid == *myid).cloned());
@@ -191,7 +191,7 @@ fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
     state
 }
 
-/// One proposal that was applied to the copy, and what came of it: the state after it and its changes.
+/// A proposal that has been applied to the copy but is not stored yet.
 struct Tried {
     answer: Answer,
     result: Result<(Arc<State>, Vec<Change>), Rejection>,
@@ -231,7 +231,7 @@ impl Worker {
             self.perform(group).await;
         }
         if let Some(done) = stopped {
-            // Nobody may be waiting any more.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         }
     }
@@ -265,7 +265,7 @@ impl Worker {
                 },
                 Err(why) => Proposal::No(why),
             };
-            // The asker may have gone.
+            // The proposer may have stopped waiting.
             drop(answer.send(proposal));
         }
     }
@@ -287,7 +287,7 @@ impl Worker {
             .send_modify(|published| published.failed = Some(why.to_owned()));
         self.publish_status();
         for tried in all_tried {
-            // After a failed sync nobody knows what the next start finds.
+            // After a failed sync, the file may hold either the old or the new state.
             let proposal = Proposal::Unknown(format!("not stored: {why}"));
             drop(tried.answer.send(proposal));
         }

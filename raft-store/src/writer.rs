@@ -1,13 +1,13 @@
-//! The thread that writes the log: one queue, one transaction per group of requests, one sync per transaction.
+//! Writes the log on a dedicated thread, which commits each batch of queued requests with one transaction and one sync.
 //!
 //! ```text
-//! RaftCore ─ append / vote / truncate / purge ─> queue ─> [ take all that wait ] ─> redb commit (fsync) ─> callbacks
+//! RaftCore ─ append / vote / truncate / purge ─> queue ─> batch ─> redb commit (fsync) ─> callbacks
 //! ```
 //!
 //! Invariants:
-//! * requests take effect in the order of the queue; a callback reports success only after the sync;
-//! * after the first error nothing is written any more and every later request fails: a failed fsync says
-//!   nothing about what is on the disk, so it is never retried (the page may be marked clean already). [`crate::restart`] opens the log anew.
+//! * Requests take effect in queue order, and a callback reports success only after the sync.
+//! * After the first error, nothing is written and every request fails. A failed `fsync` is never retried, because the kernel
+//!   may already have marked the unwritten pages as clean. [`crate::restart`] reopens the log instead.
 //!
 //! Records carry their own checksum over key and value: redb verifies its pages when it opens, not at each read.
 
@@ -21,9 +21,9 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::disk::Disk;
 use crate::types::TypeConfig;
 
-/// Entries: index to record.
+/// Maps log indexes to entry records.
 pub(crate) const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Everything else: name to record.
+/// Maps the keys below to metadata records.
 pub(crate) const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 /// Key of the vote in [`META`].
 pub(crate) const VOTE: &str = "vote";
@@ -32,14 +32,14 @@ pub(crate) const PURGED: &str = "purged";
 /// Key of the owner's node id in [`META`].
 pub(crate) const OWNER: &str = "owner";
 
-/// Requests that may wait; `RaftCore` waits beyond that.
+/// The capacity of the request queue. `RaftCore` waits while it is full.
 const QUEUE: usize = 1024;
-/// Requests that one transaction takes at most.
+/// The maximum number of requests in one transaction.
 const GROUP: usize = 256;
 
 type Done = oneshot::Sender<io::Result<()>>;
 
-/// One request.
+/// A request to the writer thread.
 pub(crate) enum Op {
     /// Stores entries: index and record.
     Append(Vec<(u64, Vec<u8>)>, IOFlushed<TypeConfig>),
@@ -47,14 +47,14 @@ pub(crate) enum Op {
     Vote(Vec<u8>, Done),
     /// Removes all entries from this index on.
     Truncate(u64, Done),
-    /// Removes all entries up to this index and stores the record of the purged log id. Nobody waits for it:
-    /// a purge that is lost leaves more entries than needed.
+    /// Removes all entries up to this index and stores the purged log ID. It has no callback, because a lost purge only
+    /// leaves extra entries.
     Purge(u64, Vec<u8>),
     /// Closes the file and ends the thread.
     Stop(oneshot::Sender<()>),
 }
 
-/// The queue's end in the async world.
+/// The async handle to the writer thread.
 #[derive(Clone, Debug)]
 pub(crate) struct Writer {
     queue: mpsc::Sender<Op>,
@@ -136,7 +136,7 @@ fn run(db: Database, disk: &Disk, mut requests: mpsc::Receiver<Op>, failure: &wa
     }
     drop(db);
     if let Some(done) = stopped {
-        // Nobody may be waiting any more.
+        // The caller may have stopped waiting.
         let _ = done.send(());
     }
 }
@@ -146,7 +146,7 @@ fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
     transaction.set_durability(Durability::Immediate)?;
     {
         let mut log = transaction.open_table(LOG)?;
-        // Opened where it is needed: most transactions only append.
+        // Opened lazily, because most transactions only append.
         let meta = || transaction.open_table(META);
         for op in group {
             match op {
@@ -177,7 +177,7 @@ fn complete(op: Op, failed: Option<&str>) {
     };
     match op {
         Op::Append(_, flushed) => flushed.io_completed(result()),
-        // The asker may have gone: shutting down.
+        // The receiver may be gone during shutdown.
         Op::Vote(_, done) | Op::Truncate(_, done) => drop(done.send(result())),
         Op::Purge(..) | Op::Stop(_) => {}
     }

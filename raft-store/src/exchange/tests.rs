@@ -31,7 +31,7 @@ fn first_state(node: NodeId, state: State) -> State {
     }
 }
 
-/// What a group of one begins with.
+/// The initial snapshot of a single-node cluster.
 pub(crate) fn bootstrapped_by(generation: &Generation) -> Content {
     bootstrapping(generation, first_state(generation.raft_id, State::default())).unwrap()
 }
@@ -79,7 +79,7 @@ async fn open(path: &Path, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applie
     (opened.await.unwrap().0, applied)
 }
 
-/// A node that is lone, with one master; or made a group of it, with one more.
+/// Opens a node with one master. If `grouped`, it has also bootstrapped a cluster and added a second master.
 async fn node(root: &TempDir, grouped: bool, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applied>) {
     let path = root.path().join("raft-1");
     let (node, _applied) = open(&path, StepHook::default()).await;
@@ -137,7 +137,7 @@ impl Exchange {
         }
     }
 
-    /// Whole, and as it was before.
+    /// Asserts that the old generation is active and works.
     async fn check_old(self, node: &RaftHandle) {
         assert_eq!(node.cluster_id(), u64::from(self.is_of_group()));
         assert!(has(&node.state(), "lone"));
@@ -148,7 +148,7 @@ impl Exchange {
         must_set(node, "works").await;
     }
 
-    /// Whole, and as it is to be.
+    /// Asserts that the new generation is active and works.
     async fn check_new(self, node: &RaftHandle) {
         let status = node.status();
         assert!(has(&node.state(), "lone"));
@@ -167,7 +167,7 @@ impl Exchange {
     }
 }
 
-/// Copies the directory as it is after each step of the disk, and starts from each copy.
+/// Copies the directory after each durable step, and starts a node from each copy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
     for exchange in Exchange::ALL {
@@ -196,7 +196,7 @@ async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
                 if exchange == Exchange::Recovered {
                     enters_with_an_empty_log(&path).await;
                 }
-                // What is left of the attempt is in nobody's way.
+                // Leftovers of the interrupted attempt must not block a retry.
                 exchange.perform(&found).await.unwrap();
                 exchange.check_new(&found).await;
             }
@@ -205,7 +205,7 @@ async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
     }
 }
 
-/// Nothing of a founding that did not come to its end gets into another group.
+/// The files of an interrupted bootstrap must not leak into a cluster that the node joins later.
 async fn enters_with_an_empty_log(crashed: &Path) {
     let path = crashed.with_extension("enters");
     copy(crashed, &path);
@@ -222,9 +222,8 @@ async fn enters_with_an_empty_log(crashed: &Path) {
     node.shutdown().await;
 }
 
-/// Fails after each step of the disk in turn.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_fails_at_any_step_is_said_and_costs_nothing() {
+async fn a_disk_error_at_any_step_is_reported_and_loses_nothing() {
     for exchange in Exchange::ALL {
         for step in exchange.steps() {
             println!("{exchange:?} fails at {step}");
@@ -284,7 +283,7 @@ async fn stopped(node: &RaftHandle) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_first_state_without_this_node_is_refused_and_a_dissolved_group_is_not_made_anew() {
+async fn invalid_bootstraps_and_rebuilding_a_dissolved_cluster_are_refused() {
     let root = tempfile::tempdir().unwrap();
     let (live, _applied) = node(&root, false, StepHook::default()).await;
     let refused = live.bootstrap(7, 7, |_, state| state).await;
@@ -308,9 +307,9 @@ async fn a_first_state_without_this_node_is_refused_and_a_dissolved_group_is_not
     live.shutdown().await;
 }
 
-/// Nobody takes what is applied: the engine that is stopped does not wait for ever, and sends nothing afterwards.
+/// If the `applied` channel is not drained, the engine must still stop, and send nothing afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_receiver_that_hangs_does_not_keep_the_engine() {
+async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
     let root = tempfile::tempdir().unwrap();
     let (live, mut applied) = {
         let dir = DataDir::open(&root.path().join("raft-1"), &DirOptions::default()).unwrap();
@@ -321,7 +320,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
     };
     live.bootstrap(7, 7, first_state).await.unwrap();
     for n in 0..6 {
-        // The channel is full after some; the rest is committed, and waits to be applied.
+        // The first entries fill the channel. The others are committed and wait to be applied.
         let answer = live.propose(monitor(&format!("m{n}")), SECOND / 5).await;
         assert!(
             matches!(answer, Proposal::Yes { .. } | Proposal::Unknown(_)),
@@ -330,7 +329,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
     }
     let leaving = live.clone();
     let leaving = tokio::spawn(async move { leaving.leave(LeftBecause::HalfMade, Vec::new()).await });
-    // In force: the old engine has stopped. The state of the new one waits for room.
+    // Once `CURRENT` changes, the old engine has stopped. The new engine's state waits for space in the channel.
     let path = root.path().join("raft-1");
     let switched = async {
         while generation::read(&path).unwrap().unwrap().number == 1 {
@@ -352,7 +351,7 @@ async fn a_receiver_that_hangs_does_not_keep_the_engine() {
 
 /// A Raft leader that was lost between the two steps leaves a joint configuration behind.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_joint_configuration_is_shown_and_finished() {
+async fn a_joint_configuration_is_reported_and_can_be_finished() {
     let root = tempfile::tempdir().unwrap();
     let (live, _applied) = node(&root, true, StepHook::default()).await;
     wait(&live, |_| live.leads()).await;
@@ -361,7 +360,7 @@ async fn a_joint_configuration_is_shown_and_finished() {
         panic!("no group")
     };
     let me = engine.me;
-    // Both halves are this node, so that it is committed.
+    // Both voter sets contain only this node, so that the entry can be committed.
     let joint = Membership::new_with_defaults(vec![[me.0].into(), [me.0].into()], []);
     let same = Precondition::LastMembershipLogId {
         last_membership_log_id: engine.observer.config_id(),

@@ -12,7 +12,7 @@ use crate::rpc::{Envelope, Reply, Request};
 use crate::snapshot::SnapshotStore;
 use crate::types::Vote;
 
-/// A network without anybody.
+/// A transport on which every peer is unreachable.
 pub(crate) struct Nobody;
 
 impl Transport for Nobody {

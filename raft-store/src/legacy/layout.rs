@@ -1,5 +1,7 @@
-//! What was encoded with layout version 2, and what it is now. bincode is positional, so each type in which a field or a
-//! variant came between others is written down here as it was; types that only grew at their ends are read as they are.
+//! Defines the types of layout version 2 and converts them to the current ones.
+//!
+//! bincode is positional, so a type needs an old copy here if a field or variant has since been inserted. Types that were
+//! only extended at the end are decoded directly.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -45,7 +47,7 @@ pub(super) struct OldGroup {
     pub(super) lineage: OldLineage,
 }
 
-/// Without `data-grace`.
+/// `GroupOptions` without `data-grace`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OldOptions {
     pub(super) odown_quorum: u32,
@@ -62,7 +64,7 @@ pub(super) struct OldOptions {
     pub(super) rename_commands: BTreeMap<String, String>,
 }
 
-/// Ids without the places where they forked off; no servers.
+/// The replication history as bare IDs, without fork offsets or server positions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OldLineage {
     pub(super) ids: Vec<String>,
@@ -244,7 +246,7 @@ impl From<OldGroup> for Group {
     }
 }
 
-/// Where they forked off was not recorded.
+/// Layout 2 did not record where a replication ID forked.
 fn branches(ids: Vec<String>) -> Vec<Branch> {
     ids.into_iter()
         .map(|id| Branch {
@@ -293,7 +295,7 @@ impl From<OldOptionChange> for OptionChange {
     }
 }
 
-/// From one enum to another with the same names; the variants whose fields differ come first, as arms.
+/// Converts between enums with the same variant names. Variants whose fields differ come first, as explicit match arms.
 macro_rules! converted {
     ($value:expr, $from:ident => $to:ident, { $($arms:tt)* } $($name:ident { $($field:ident)+ })+) => {
         match $value {

@@ -81,7 +81,7 @@ fn open_failover(master: &str, failover_epoch: u64, replica: Option<u16>) -> Com
     }
 }
 
-/// The log of a group that failed over one master, and is in the middle of another failover.
+/// The log of a cluster that has failed over one master, and is in the middle of another failover.
 fn commands() -> Vec<Command> {
     vec![
         set_member(NODE, 1, 26_379),
@@ -103,7 +103,7 @@ fn commands() -> Vec<Command> {
         },
         monitor("open", 6390),
         open_failover("open", 2, None),
-        // Before names were settled, an import could move an address.
+        // The old release had no `EnableFailover`, so an import could change the address.
         monitor("imported", 6400),
         Command::Import {
             master: name("imported"),
@@ -124,7 +124,7 @@ struct Old {
     path: PathBuf,
 }
 
-/// A directory as an earlier build left it, in a group or not.
+/// Creates a directory in the old layout. If `grouped`, the node belongs to a cluster.
 fn old(grouped: bool) -> Old {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
@@ -148,7 +148,7 @@ fn old(grouped: bool) -> Old {
     Old { root, path }
 }
 
-/// The same, with entries from 0; those up to `in_snapshot` only in the snapshot.
+/// Creates a member's old directory with entries from index 0. Those up to `in_snapshot` are only in the snapshot.
 fn old_with_log(in_snapshot: Option<u64>) -> Old {
     let old = old(true);
     let voters = vec![[NODE, OTHER].into()];
@@ -232,7 +232,7 @@ fn check_taken_over(old: &Old) {
 }
 
 #[test]
-fn a_directory_of_an_earlier_build_is_that_of_a_lone_node_afterwards() {
+fn an_old_directory_is_converted_to_an_unjoined_node() {
     for in_snapshot in [None, Some(3), Some(6), Some(10)] {
         let old = old_with_log(in_snapshot);
         let before: Vec<_> = [IDENTITY, GROUP, COMMITTED]
@@ -245,7 +245,7 @@ fn a_directory_of_an_earlier_build_is_that_of_a_lone_node_afterwards() {
             .into();
         assert_eq!(before, after);
         assert_eq!(aside.join(SNAPSHOT).exists(), in_snapshot.is_some());
-        // Once only.
+        // A second start must not convert again.
         check_taken_over(&old);
         assert_eq!(open(&old.path).unwrap().boot(), 44);
     }
@@ -260,7 +260,7 @@ fn without_the_committed_index_all_entries_count() {
 }
 
 #[test]
-fn a_node_that_was_in_no_group_has_left_none() {
+fn a_node_that_never_joined_records_no_former_cluster() {
     let old = old(false);
     let dir = open(&old.path).unwrap();
     assert!(dir.generation().left.is_empty() && *dir.myid() == myid(1));
@@ -301,10 +301,10 @@ fn a_damaged_or_moved_directory_is_refused_and_stays_as_it_is() {
     assert_eq!(*DataDir::open(&copy, &accepted).unwrap().myid(), myid(1));
 }
 
-/// Each state that a crash can leave, made by hand.
+/// Constructs each state that a crash can leave.
 #[test]
-fn a_crash_while_taking_over_is_made_good_by_the_next_start() {
-    // Before the new identity: everything is done again.
+fn the_next_start_completes_an_interrupted_conversion() {
+    // A crash before the new identity is written: the whole conversion is repeated.
     let old = old_with_log(Some(6));
     let identity = fs::read(old.path.join(IDENTITY)).unwrap();
     drop(open(&old.path).unwrap());
@@ -315,7 +315,7 @@ fn a_crash_while_taking_over_is_made_good_by_the_next_start() {
     let new = fs::read(old.path.join(IDENTITY)).unwrap();
     fs::write(old.path.join(IDENTITY), &identity).unwrap();
     check_taken_over(&old);
-    // After it, with some of the rest still to be moved.
+    // A crash after it: some old files still have to be moved.
     assert_ne!(fs::read(old.path.join(IDENTITY)).unwrap(), identity);
     assert_ne!(new, identity);
     for names in [
@@ -331,7 +331,7 @@ fn a_crash_while_taking_over_is_made_good_by_the_next_start() {
 }
 
 #[test]
-fn the_old_files_survive_every_exchange() {
+fn the_old_files_survive_generation_changes() {
     let old = old_with_log(None);
     let mut dir = open(&old.path).unwrap();
     for _ in 0..6 {
@@ -359,9 +359,9 @@ fn unhex(text: &str) -> Vec<u8> {
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-/// Bytes of that build itself: what this one believes of it may be wrong in the same way when it writes and when it reads.
+/// Uses bytes that the old release wrote, because a round trip would hide a mistake shared by the encoder and decoder.
 #[test]
-fn what_that_build_wrote_is_read() {
+fn bytes_written_by_the_old_release_are_decoded() {
     let text = include_str!("version-2.txt");
     let of = |kind: &'static str| {
         text.lines()

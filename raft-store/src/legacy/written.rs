@@ -1,4 +1,4 @@
-//! What the earlier build would have written: the way back of the layout, for tests.
+//! Converts current types back to layout version 2, so that tests can write old data directories.
 
 use openraft::EntryPayload;
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
@@ -135,7 +135,7 @@ impl From<Command> for OldCommand {
 
 fn unchanged(now: Command) -> OldCommand {
     let bytes = bincode::serde::encode_to_vec(now, bincode::config::standard()).unwrap();
-    // Their places among the variants and their fields are the same.
+    // These commands have the same variant index and fields in both layouts.
     bincode::serde::decode_from_slice(&bytes, bincode::config::standard())
         .unwrap()
         .0

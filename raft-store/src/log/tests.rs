@@ -56,9 +56,9 @@ async fn append(log: &mut LogStore, entries: Vec<Entry>) -> Result<(), io::Error
     flushed.await.unwrap()
 }
 
-/// Masters with names and passwords of hundreds of kilobytes, as earlier builds took them.
+/// Earlier releases accepted master names and passwords of hundreds of kilobytes, so entries can be large.
 #[tokio::test]
-async fn a_follower_that_lags_by_much_gets_it_in_pieces() {
+async fn a_large_backlog_is_read_in_bounded_batches() {
     use sentinel_core::commit::{Command, GroupOptions};
     use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
@@ -117,7 +117,7 @@ async fn indexes(log: &mut LogStore) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn everything_reported_durable_is_found_again() {
+async fn durable_writes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, vote) = filled(dir.path()).await;
     log.truncate_after(Some(id(1, 7))).await.unwrap();
@@ -142,15 +142,15 @@ async fn everything_reported_durable_is_found_again() {
 }
 
 #[tokio::test]
-async fn the_remembered_committed_id_is_used_only_where_the_log_vouches_for_it() {
+async fn the_stored_commit_id_is_used_only_if_it_matches_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let (mut log, _) = filled(dir.path()).await;
     let cases = [
         (Some(id(1, 9)), Some(id(1, 9)), 9),
         (Some(id(1, 4)), Some(id(1, 4)), 4),
-        // The log ends earlier, after a power loss: what is there is of the same Raft leader.
+        // A power failure shortened the log, but its last entry is from the same Raft leader.
         (Some(id(1, 12)), Some(id(1, 9)), 12),
-        // Of another one: nothing is known, and everything counts as replayed.
+        // The commit ID is from another Raft leader, so it is unusable and every entry counts as replayed.
         (Some(id(2, 12)), None, 9),
         (Some(id(2, 9)), None, 9),
     ];
@@ -189,8 +189,7 @@ async fn a_missing_or_foreign_log_is_an_error() {
     assert_eq!(fs::metadata(&path).unwrap().len(), 0);
 }
 
-/// Damages the file in many places: each time the log opens with everything that was durable, or says that it
-/// is damaged.
+/// Damages the file at many offsets. Each time, the log must either open with all durable entries or report corruption.
 #[tokio::test]
 async fn a_damaged_log_is_noticed() {
     let dir = tempfile::tempdir().unwrap();
@@ -291,7 +290,7 @@ pub(crate) fn on_failing_disk(dir: &Path, owner: u64, switch: Arc<Failing>) -> (
     LogStore::start(&path, &dir.join("committed"), owner, db).unwrap()
 }
 
-/// A log as an earlier build wrote it.
+/// Writes a log in layout 2.
 pub(crate) fn write_old(path: &Path, owner: u64, purged: Option<LogId>, entries: &[Entry]) {
     fn record<T: Serialize>(key: &[u8], value: &T) -> Vec<u8> {
         let mut encoded = codec::encode(value).unwrap();

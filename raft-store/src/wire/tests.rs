@@ -1,4 +1,4 @@
-//! `b786344.txt` holds these values as that release encoded them, one to a line in hexadecimal.
+//! Checks that the encoding matches release b786344. `b786344.txt` holds that release's bytes, one value per line in hexadecimal.
 
 use openraft::raft::{TransferLeaderRequest, VoteRequest as RaftVoteRequest};
 use sentinel_core::commit::Outcome;

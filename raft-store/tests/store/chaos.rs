@@ -1,7 +1,7 @@
-//! Links are cut, nodes hang and restart, while every node proposes. Then everything heals.
+//! Cuts links, stalls connections and restarts nodes at random while every node proposes, and then heals the network.
 //!
-//! Must hold: what was answered with yes is there; what was answered with "not accepted" is not; all nodes
-//! applied the same entries in the same order; never two nodes with a fresh lease.
+//! Accepted proposals must be in the final state, and rejected ones must not. All nodes must apply the same entries in the
+//! same order, and two nodes must never hold a valid lease at once.
 //!
 //! `RAFT_STORE_CHAOS_SEED` and `RAFT_STORE_CHAOS_STEPS` repeat or lengthen a run. The seed fixes the order of
 //! faults, not the interleaving of tasks.
@@ -19,7 +19,7 @@ use sentinel_core::commit::limits::MAX_GROUPS;
 use sentinel_proto::types::NodeId;
 use tokio::sync::{RwLock, Semaphore, mpsc};
 
-/// Names that are kept for the last proposal.
+/// How many masters are reserved for the attempts at the final proposal.
 const LAST_ATTEMPTS: usize = 20;
 
 /// xorshift64*: enough to choose faults.
@@ -43,8 +43,8 @@ fn number(name: &str, default: u64) -> u64 {
 
 type Handles = Arc<RwLock<Vec<RaftHandle>>>;
 
-/// Proposes names of its own until it is aborted; reports name and answer.
-/// The state holds only [`MAX_GROUPS`] names, so without a permit it fills the log with entries that change nothing.
+/// Proposes new masters until it is aborted, and reports each name and result. The state holds at most [`MAX_GROUPS`]
+/// masters, so while the semaphore is empty, this proposes entries that change nothing.
 async fn propose(
     handles: Handles,
     names: Arc<Semaphore>,
@@ -98,7 +98,7 @@ async fn watch_leases(handles: Handles) {
 async fn fault(cluster: &mut Cluster, handles: &Handles, dice: &mut Dice) -> String {
     let ids = cluster.ids();
     let pick = |dice: &mut Dice| ids[dice.below(3) as usize];
-    // Half of the faults meet the raft_leader.
+    // Half of the faults target the Raft leader.
     let chosen = pick(dice);
     let one = if dice.below(2) == 0 {
         cluster.leader_now().unwrap_or(chosen)
@@ -183,7 +183,7 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
     while let Some((name, answer)) = answers.recv().await {
         given.insert(name, answer);
     }
-    // The first attempts may meet a raft_leader that is just being replaced.
+    // The first attempts may reach a Raft leader that is being replaced.
     let mut last = String::new();
     for n in 0..LAST_ATTEMPTS {
         last = format!("last-{n}");

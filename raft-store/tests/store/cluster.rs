@@ -1,4 +1,4 @@
-//! Three nodes in one process: elections, proposals, restarts, lost majorities, snapshots.
+//! Tests elections, proposals, restarts, lost majorities and snapshots on clusters that run in one process.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]
@@ -104,7 +104,7 @@ async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn without_a_majority_nothing_is_accepted_and_the_answer_names_what_is_missing() {
+async fn without_a_majority_proposals_fail_and_name_the_unreachable_nodes() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     for node in cluster.ids() {
@@ -147,9 +147,9 @@ async fn without_a_majority_nothing_is_accepted_and_the_answer_names_what_is_mis
     cluster.stop().await;
 }
 
-/// Its lease still runs: without looking at its connections it would append, and could not say what becomes of it.
+/// The lease is still valid, so without the check of its connections, the leader would append an entry with an unknown outcome.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_raft_leader_that_knows_that_nobody_hears_it_appends_nothing() {
+async fn a_disconnected_raft_leader_appends_nothing() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster.get(leader).must_set("before").await;
@@ -311,7 +311,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
         assert!(installed.changes.is_empty() && installed.index > 150);
         assert!(node.handle.status().snapshot > 150);
     }
-    // The snapshot and the log after it are what a restart finds.
+    // A restart recovers from the snapshot and the entries after it.
     cluster = cluster.restart().await;
     assert!(cluster.nodes.iter().all(|n| n.recovered.groups.len() == 201));
     cluster.leader().await;
@@ -320,7 +320,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_peer_that_hangs_delays_nobody() {
+async fn a_hung_peer_does_not_delay_commits() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let [hung, other] = [cluster.followers(leader)[0].id, cluster.followers(leader)[1].id];
@@ -378,7 +378,7 @@ async fn a_follower_that_returns_is_contacted_quickly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn authority_is_granted_on_every_node_and_ends_with_the_contact() {
+async fn authority_is_granted_on_every_node_until_it_is_isolated() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let Proposal::Yes { index } = cluster.get(leader).set("m").await else {
@@ -399,9 +399,9 @@ async fn authority_is_granted_on_every_node_and_ends_with_the_contact() {
     cluster.stop().await;
 }
 
-/// Clocks may run at other speeds, and a machine may have been suspended within its lease.
+/// Clocks may run at different rates, and a machine may have been suspended within its lease.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn authority_rests_on_a_majority_that_is_asked_and_on_no_lease() {
+async fn authority_needs_a_fresh_majority_even_within_the_lease() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
@@ -420,7 +420,7 @@ async fn authority_rests_on_a_majority_that_is_asked_and_on_no_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn leadership_moves_on_request_and_the_lease_ends_before() {
+async fn a_leadership_transfer_ends_the_old_lease() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
@@ -443,7 +443,7 @@ async fn leadership_moves_on_request_and_the_lease_ends_before() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_raft_leader_that_is_heard_but_does_not_hear_is_replaced() {
+async fn a_raft_leader_that_can_send_but_not_receive_is_replaced() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let deaf = cluster.leader().await;
     for other in cluster.followers(deaf) {
@@ -465,7 +465,7 @@ async fn a_raft_leader_that_is_heard_but_does_not_hear_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_single_node_founds_alone_and_comes_back() {
+async fn a_single_node_bootstraps_and_survives_a_restart() {
     let mut cluster = Cluster::bootstrapped(1, RaftSettings::default()).await;
     cluster.nodes[0].must_set("m").await;
     cluster = cluster.restart().await;
@@ -477,7 +477,7 @@ async fn a_single_node_founds_alone_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_node_of_another_group_is_not_served() {
+async fn a_node_of_another_cluster_refuses_replication() {
     let cluster = Cluster::bootstrapped(2, RaftSettings::default()).await;
     cluster.leader().await;
     let net = &cluster.net;
@@ -501,7 +501,7 @@ async fn a_node_of_another_group_is_not_served() {
         matches!(bootstrapped, Err(ExchangeError::InCluster(0xbad))),
         "{bootstrapped:?}"
     );
-    // Added under its raft id, it refuses what comes: it belongs elsewhere.
+    // Even when added as a learner, the node refuses entries, because it belongs to another cluster.
     let leader = &cluster.nodes[0].handle;
     let index = leader.status().config.index;
     leader
@@ -537,13 +537,13 @@ async fn the_log_file_does_not_grow_with_the_number_of_entries() {
         sizes.push(std::fs::metadata(&file).unwrap().len());
     }
     assert!(node.handle.status().last_log > 5000);
-    // Snapshots are made behind the scenes.
+    // Snapshots are built in the background.
     wait("a snapshot", 5 * SECOND, || async {
         let status = node.handle.status();
         status.last_log - status.snapshot < 400
     })
     .await;
-    // The first tenth fills the file once.
+    // The first rounds grow the file to its working size.
     assert!(sizes[9] <= sizes[1].max(2 << 20), "{sizes:?}");
     cluster.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Nodes in one process over a network in memory whose links can be cut.
+//! Test helpers that run several nodes in one process, on an in-memory network whose links can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -24,11 +24,11 @@ pub(crate) const SECOND: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(crate) struct Net {
     nodes: RwLock<BTreeMap<NodeId, RaftHandle>>,
-    /// Refused at once, as a closed port.
+    /// Requests on these links fail immediately, as with a closed port.
     cut: RwLock<BTreeSet<(NodeId, NodeId)>>,
-    /// Swallowed, as a paused process.
+    /// Requests on these links hang, as with a paused process.
     silent: RwLock<BTreeSet<(NodeId, NodeId)>>,
-    /// No connection, and known to be none.
+    /// The transport reports these links as disconnected.
     closed: RwLock<BTreeSet<(NodeId, NodeId)>>,
 }
 
@@ -93,7 +93,7 @@ impl Net {
         }
     }
 
-    /// Requests between the two hang, but it is known that there is no connection any more.
+    /// Makes requests between the two nodes hang, and reports their link as disconnected.
     pub(crate) async fn close(&self, a: NodeId, b: NodeId) {
         self.silence(a, b).await;
         self.closed.write().await.extend([(a, b), (b, a)]);
@@ -113,7 +113,7 @@ impl Net {
 
 /// One node and what it published.
 pub(crate) struct Node {
-    /// Its raft id when it was opened.
+    /// The node's Raft ID when it was opened.
     pub(crate) id: NodeId,
     pub(crate) path: PathBuf,
     pub(crate) handle: RaftHandle,
@@ -151,7 +151,7 @@ pub(crate) async fn open_with(
         }
     });
     net.nodes.write().await.insert(id, handle.clone());
-    // A node is reached, and speaks, under the raft id that it has.
+    // Register the node again whenever its Raft ID changes.
     let (mut statuses, known) = (handle.watch(), Arc::clone(net));
     let registered = handle.clone();
     tokio::spawn(async move {
@@ -175,7 +175,7 @@ pub(crate) async fn open_with(
     })
 }
 
-/// The first state of a group: what was there, with the founder as its only member.
+/// A cluster's initial state: the given one, with `node` as the only member.
 pub(crate) fn first_state(node: NodeId, state: State) -> State {
     let member = Member::unproven(
         SentinelId::from_bytes([1; 20]),
@@ -187,7 +187,6 @@ pub(crate) fn first_state(node: NodeId, state: State) -> State {
     }
 }
 
-/// Founds a group on a lone node.
 pub(crate) async fn bootstrap(node: &Node) {
     node.handle
         .bootstrap(CLUSTER, CLUSTER, first_state)
@@ -195,7 +194,7 @@ pub(crate) async fn bootstrap(node: &Node) {
         .unwrap();
 }
 
-/// Adds a lone node to the group that `leader` leads.
+/// Adds an unjoined node to the cluster of `leader`, as a voter.
 pub(crate) async fn join(leader: &Node, node: &Node) {
     node.handle
         .enter(leader.handle.cluster_id(), CLUSTER)
@@ -216,7 +215,7 @@ pub(crate) async fn join(leader: &Node, node: &Node) {
 }
 
 impl Node {
-    /// Stops the node and gives its directory back.
+    /// Stops the node and returns the path of its directory.
     pub(crate) async fn stop(self, net: &Net) -> PathBuf {
         net.nodes.write().await.remove(&self.handle.status().node);
         self.handle.shutdown().await;
@@ -224,7 +223,7 @@ impl Node {
         self.path
     }
 
-    /// Directory of the present generation.
+    /// The directory of the active generation.
     pub(crate) fn generation_dir(&self) -> PathBuf {
         self.path.join(format!("gen-{}", self.handle.identity().number))
     }
@@ -233,7 +232,7 @@ impl Node {
         self.handle.propose(monitor(name), 3 * SECOND).await
     }
 
-    /// Adds a group; panics with the answer when it is not accepted.
+    /// Adds a master, and panics unless the proposal is accepted.
     pub(crate) async fn must_set(&self, name: &str) {
         let answer = self.set(name).await;
         let status = self.handle.status();
@@ -248,13 +247,13 @@ impl Node {
     }
 }
 
-/// A group of nodes in one temporary directory.
+/// A cluster whose nodes share one temporary directory.
 pub(crate) struct Cluster {
     pub(crate) net: Arc<Net>,
     pub(crate) nodes: Vec<Node>,
     pub(crate) root: TempDir,
     pub(crate) settings: RaftSettings,
-    /// Last entry of the founding.
+    /// The index of the last entry written while the cluster formed.
     pub(crate) base: u64,
 }
 
@@ -299,7 +298,7 @@ impl Cluster {
         self.nodes.iter().find(|n| n.id == id).unwrap()
     }
 
-    /// The raft_leader that a majority stands behind.
+    /// The Raft leader that currently has a majority.
     pub(crate) fn leader_now(&self) -> Option<NodeId> {
         let statuses = self.nodes.iter().map(|n| n.handle.status());
         statuses

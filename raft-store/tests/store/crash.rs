@@ -1,7 +1,7 @@
-//! A process that dies at any moment forgets nothing it acknowledged.
+//! Tests that a process that crashes at any moment loses nothing that it acknowledged.
 //!
-//! The test runs itself as a child that appends until it aborts, opens what the child left, and goes on with the
-//! next child in the same directory.
+//! The test runs its own binary as a child that appends until it aborts. It then checks the child's directory, and starts
+//! the next child in it.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -65,7 +65,7 @@ async fn child_that_aborts() {
     }
 }
 
-/// What one child said: its term, and the names it tried and got acknowledged.
+/// Runs one child, and returns its term, the masters that it proposed, and those that were acknowledged.
 fn run_child(path: &Path, abort_after: Duration) -> (u64, Vec<String>, Vec<String>) {
     let mut child = Command::new(std::env::current_exe().unwrap())
         .args(["--exact", "crash::child_that_aborts", "--ignored", "--nocapture"])
@@ -121,7 +121,7 @@ async fn nothing_acknowledged_is_forgotten() {
             assert!(there, "round {round}: {name} was acknowledged and is forgotten");
         }
         wait("a raft_leader", 5 * SECOND, || async { node.handle.leads() }).await;
-        // What was acknowledged was applied, so it is not news; the last attempt may be.
+        // Acknowledged entries were applied before the crash. Only the last attempt may be published as a new change.
         for applied in node.applied.read().await.iter().filter(|a| !a.replayed) {
             for change in &applied.changes {
                 let Change::Monitored(group) = change else {

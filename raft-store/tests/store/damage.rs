@@ -1,4 +1,4 @@
-//! Whatever is stored, a start either recovers the state or sets the store aside. It never panics.
+//! Tests that a node with damaged files either recovers its state or moves the store aside, and never panics.
 
 use std::fs;
 use std::path::Path;

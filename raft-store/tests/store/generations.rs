@@ -1,4 +1,4 @@
-//! A node that founds, enters, leaves, and makes its group anew, while its process runs.
+//! Tests bootstrapping, joining, leaving and rebuilding a cluster, and changing its members, while the process runs.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]
@@ -46,7 +46,7 @@ async fn published(node: &Node, what: &str, condition: impl Fn(&[Applied]) -> bo
     node.applied.read().await.clone()
 }
 
-/// Waits until the raft_leader knows that a member has its whole log: then no snapshot is on its way any more.
+/// Waits until the Raft leader knows that `node` has its whole log, so that no snapshot is still in flight.
 async fn has_all(leader: &Node, node: NodeId) {
     wait("it has all", 5 * SECOND, || async {
         let status = leader.handle.status();
@@ -59,7 +59,7 @@ fn peers() -> Vec<HostPort> {
     vec![HostPort::new("127.0.0.1", 26_380)]
 }
 
-/// What a group that is made anew begins with.
+/// Builds the initial state of a rebuilt cluster.
 fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static {
     move |node, held| {
         let mut state = first_state(node, held.state);
@@ -71,7 +71,7 @@ fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> +
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_node_takes_settings_and_nothing_else() {
+async fn an_unjoined_node_accepts_only_settings() {
     let (net, _root, node) = one().await;
     let status = node.handle.status();
     assert_eq!((status.role, status.node), (RaftRole::Unjoined, node.id));
@@ -119,7 +119,7 @@ async fn a_lone_node_takes_settings_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
+async fn a_bootstrap_is_committed_and_survives_a_restart() {
     let (net, _root, node) = one().await;
     node.must_set("lone").await;
     let mut statuses = node.handle.watch();
@@ -168,7 +168,7 @@ async fn a_group_of_one_is_committed_when_it_is_founded_and_survives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
+async fn a_joining_node_serves_its_local_settings_until_it_receives_the_log() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     a.must_set("of-the-group").await;
     b.must_set("of-the-lone").await;
@@ -179,7 +179,7 @@ async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
     assert_eq!((status.role, status.cluster_id), (RaftRole::Learner, CLUSTER));
     assert!(!b.handle.is_initialised());
     assert!(b.has("of-the-lone"), "nothing else is known");
-    // Durable before anything is answered.
+    // The join is durable before the node has served any request.
     let b = reopen(&net, b).await;
     assert_eq!((b.handle.cluster_id(), b.handle.status().node), (CLUSTER, b.id));
     assert!(b.recovered.groups.contains_key(&master("of-the-lone")));
@@ -201,7 +201,7 @@ async fn who_enters_shows_the_lone_state_until_the_group_sends_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
+async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     b.must_set("of-the-lone").await;
     bootstrap(&a).await;
@@ -242,7 +242,7 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
     let b = reopen(&net, b).await;
     assert_eq!(b.handle.identity(), generation);
     assert!(b.recovered.groups.contains_key(&master("lone-again")));
-    // It can come back, as somebody else. The group of two has lost its majority: another one.
+    // A node can join again under its new Raft ID. The old cluster has lost its majority, so form a new one.
     let gone = a.handle.leave(LeftBecause::HalfMade, Vec::new()).await.unwrap();
     assert_eq!(gone.left.len(), 1);
     bootstrap(&b).await;
@@ -262,7 +262,7 @@ async fn who_leaves_has_its_lone_settings_and_a_new_raft_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
+async fn a_rebuild_keeps_uncommitted_entries() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     bootstrap(&a).await;
     join(&a, &b).await;
@@ -275,7 +275,7 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
         Proposal::Yes { .. }
     ));
     wait("applied", SECOND, || async { b.has("committed") }).await;
-    // The other one is gone at once: the raft_leader appends as long as its lease runs.
+    // The follower stops replying, but the Raft leader still appends while its lease is valid.
     wait("a lease", SECOND, || async { a.handle.leads() }).await;
     net.silence(a.id, b.id).await;
     let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
@@ -331,7 +331,7 @@ async fn a_group_made_anew_keeps_what_was_not_known_to_be_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() {
+async fn promoting_an_unreachable_node_times_out_and_allows_a_rebuild() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     bootstrap(&a).await;
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
@@ -363,7 +363,7 @@ async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() 
     assert!(matches!(other, Err(ChangeError::InProgress(_))), "{other:?}");
     let finish = a.handle.finish_joint(index, SECOND / 10).await;
     assert!(finish.is_err(), "nobody answers: {finish:?}");
-    // The wiped one of two does not end the group.
+    // The survivor of two nodes can still rebuild the cluster.
     a.handle.rebuild(2, peers(), anew(2)).await.unwrap();
     a.must_set("m").await;
     a.stop(&net).await;
@@ -371,7 +371,7 @@ async fn a_promotion_of_a_node_that_vanished_ends_in_time_and_leaves_ways_out() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
+async fn a_timed_out_promotion_completes_when_the_node_returns() {
     let (net, _root, a, b) = two(RaftSettings::default()).await;
     bootstrap(&a).await;
     b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
@@ -389,7 +389,7 @@ async fn a_promotion_that_was_late_is_finished_when_the_node_is_back() {
         [&a, &b].iter().any(|n| n.handle.leads())
     })
     .await;
-    // Whoever leads finds the change finished, or finishes it.
+    // The Raft leader finishes the change if it is still incomplete.
     wait("no joint configuration", 10 * SECOND, || async {
         for node in [&a, &b] {
             let status = node.handle.status();
@@ -438,7 +438,7 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
     assert!(config.learners.is_empty() && config.committed);
     let config = handle.demote(new.id, config.index, SECOND).await.unwrap();
     assert_eq!(config.learners, BTreeSet::from([new.id]));
-    // Any member passes it on to the raft_leader.
+    // A follower forwards these requests to the Raft leader.
     let elsewhere = &cluster.get(other).handle;
     let heard = elsewhere
         .heard_by_leader([new.id, NodeId(1)].into(), SECOND)
@@ -471,14 +471,14 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
     cluster.stop().await;
 }
 
-/// What was said of a name, and whether the node was lone all the while.
+/// A proposed master's name, whether the node was unjoined throughout, and the result.
 type Given = (String, bool, Proposal);
 
 /// Proposes until it is told to stop; counts what is accepted.
 async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usize>) -> Vec<Given> {
     let (mut given, mut statuses) = (Vec::new(), handle.watch());
     for n in 0u64.. {
-        // Nobody listens any more.
+        // The test stops this task by dropping the receiver.
         if accepted.is_closed() {
             break;
         }
@@ -495,15 +495,15 @@ async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usi
     given
 }
 
-/// Waits until some more are accepted.
+/// Waits until three more proposals are accepted.
 async fn some_more(accepted: &mut watch::Receiver<usize>) {
     let goal = *accepted.borrow() + 3;
     let reached = accepted.wait_for(|count| *count >= goal);
     let _ = tokio::time::timeout(5 * SECOND, reached).await.unwrap().unwrap();
 }
 
-/// Generations are sent one after the other, and each without a gap. An engine that goes on after a refusal sends its state
-/// once more.
+/// Asserts that generations are not interleaved and have no index gaps. An engine that restarts after a refused leave or
+/// rebuild may repeat its last state.
 fn check_order(applied: &[Applied]) {
     let of = |a: &Applied| (a.generation, a.state.membership.cluster_id);
     let mut runs: Vec<(u64, u64)> = applied.iter().map(of).collect();
@@ -522,7 +522,7 @@ fn check_order(applied: &[Applied]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn proposals_and_statuses_survive_every_exchange() {
+async fn proposals_and_statuses_survive_generation_changes() {
     let (net, _root, node) = one().await;
     let (counter, mut accepted) = watch::channel(0);
     let proposing = tokio::spawn(propose_all(node.handle.clone(), counter));
@@ -580,7 +580,7 @@ async fn proposals_and_statuses_survive_every_exchange() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_exchange_ends_though_nobody_waits_for_it_and_none_follows_a_shutdown() {
+async fn a_cancelled_bootstrap_completes_and_requests_fail_after_shutdown() {
     let (net, _root, node) = one().await;
     let handle = node.handle.clone();
     let asked = tokio::time::timeout(
@@ -639,7 +639,7 @@ async fn times() {
             .unwrap();
         lap("refound");
         a.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
-        // The network of the tests has to learn the new raft ids.
+        // The test network has to learn the new Raft IDs.
         wait("settled", SECOND, || async {
             a.handle.status().role == RaftRole::Unjoined
         })

@@ -1,4 +1,4 @@
-//! The data directory: identities are durable, exclusive, and never shared; errors overwrite nothing.
+//! Tests that a data directory's identity is durable and exclusive, and that errors overwrite nothing.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
@@ -14,7 +14,7 @@ fn open(path: &Path) -> Result<DataDir, OpenError> {
     DataDir::open(path, &DirOptions::default())
 }
 
-/// Names and contents of all files, without those that change at each start.
+/// The names and contents of the top-level files, except `LOCK`.
 fn contents(path: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = fs::read_dir(path)
         .unwrap()
@@ -175,7 +175,7 @@ fn a_missing_parent_and_a_file_in_the_way_are_errors() {
 }
 
 #[test]
-fn a_directory_without_rights_is_not_writable() {
+fn missing_write_permission_is_reported() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
     drop(open(&path).unwrap());
@@ -218,12 +218,12 @@ fn facts_are_durable_and_checked() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_full_file_system_is_said_to_be_full_and_keeps_what_was_there() {
+fn a_full_file_system_is_reported_and_the_old_value_is_kept() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
     let facts = open(&path).unwrap().facts();
     facts.put("name", b"old").unwrap();
-    // Where the new content is written first, every write fails with ENOSPC.
+    // Make every write to the temporary file fail with ENOSPC.
     std::os::unix::fs::symlink("/dev/full", path.join("facts/name.tmp")).unwrap();
     let error = facts.put("name", b"new").unwrap_err();
     assert!(matches!(error, OpenError::Full { .. }), "{error}");

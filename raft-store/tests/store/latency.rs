@@ -1,4 +1,4 @@
-//! How long a proposal takes, and how long its result takes to every node. A measurement, run by hand:
+//! Measures the latency of proposals, confirmations and elections, and idle CPU use. Run it manually:
 //! `cargo test -p raft-store --release --test store latency -- --ignored --nocapture`.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]

@@ -1,4 +1,4 @@
-//! The store with real files and several Raft nodes.
+//! Tests the store with real files and several Raft nodes.
 #![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used)]
 
 mod chaos;

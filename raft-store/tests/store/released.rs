@@ -1,3 +1,5 @@
+//! Tests that this build opens the stores of earlier releases. Each fixture directory is named after its release's commit.
+//!
 //! `c481cb4/` is the log and snapshot of one sentinel of that release, from a run with real servers. In the group `held`, the
 //! replica on port 17002 was promoted manually and written to. In the group `parked`, the master restarted from an old snapshot.
 //!
