@@ -1,4 +1,4 @@
-//! Incoming connections: what the client port hands over after `SENTINEL PEER`.
+//! Authenticates incoming peer connections, which the client port hands over after `SENTINEL PEER`.
 
 use std::sync::Arc;
 
@@ -19,17 +19,17 @@ use crate::net::stream::Stream;
 
 /// Takes over a client connection that asked to become a peer connection. Called on the runtime of the clients.
 pub trait PeerAcceptor: Send + Sync + 'static {
-    /// `unread`: bytes that came after the request; `version`, `gid` and `auth`: its arguments.
+    /// `unread` holds the bytes that followed the request. `version`, `cluster_id` and `auth` are its arguments.
     fn accept(&self, stream: Stream, unread: BytesMut, version: u32, cluster_id: String, auth: Vec<Bytes>);
 
-    /// SENTINEL CONFIG SET changed what peers are told, or how they prove themselves. Connections that exist stay.
+    /// Applies the announced address and credentials from `SENTINEL CONFIG SET`. Existing connections stay open.
     fn reconfigure(&self, _parameters: &Parameters) {}
 }
 
 impl PeerAcceptor for Peers {
     fn accept(&self, stream: Stream, unread: BytesMut, version: u32, cluster_id: String, auth: Vec<Bytes>) {
         let shared = Arc::clone(&self.shared);
-        // Many clients must not hold up what sentinels tell each other.
+        // Leave the clients' runtime, so that client load cannot delay traffic between sentinels.
         self.shared.runtime.spawn(async move {
             if let Ok(stream) = stream.adopt() {
                 serve(shared, stream, unread, version, cluster_id, auth).await;
@@ -112,8 +112,8 @@ async fn send(stream: &mut Stream, reply: &str) -> std::io::Result<()> {
     stream.flush().await
 }
 
-/// Whether the connection may go on: `true` = it presented a secret of the group, or a certificate that stands for one.
-/// Without, it may prove a key, and what that is good for is decided elsewhere. The error is the reply.
+/// Returns whether the peer presented the cluster's secret or an equivalent certificate. With `Ok(false)` it may still prove
+/// its key, and the membership rules decide whether to trust it. An error is the reply to send.
 fn admit(
     shared: &Shared,
     stream: &Stream,
@@ -124,7 +124,7 @@ fn admit(
     let secret = &shared.live.load().secret;
     let acl = shared.acl.get();
     let is_user = acl.is_some_and(|acl| acl.proves_peer(auth));
-    // Where clients need a password, sentinels do.
+    // If clients need a password, so do sentinels.
     let is_open = secret.is_none() && acl.is_none_or(|acl| acl.users().default_user().is_open());
     let knows_secret =
         !secret.is_none() && secret.accepts(auth) && acl.is_none_or(|acl| !acl.has_revoked(auth));

@@ -1,20 +1,20 @@
-//! From whom Raft requests and opinions are taken, and in whose name. Pure.
+//! Maps peers' public keys to Raft IDs. Raft requests and opinions about masters are accepted only from these keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
-/// Who belongs to this node's group, as the membership rules see it.
+/// The sentinels of this node's cluster, according to the membership rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Allowlist {
-    /// The group; 0 = none: nobody belongs to it.
+    /// The cluster ID. Zero means that this node has not joined, and then no peer is allowed.
     pub cluster_id: u64,
-    /// This node's raft id.
+    /// This node's Raft ID.
     pub me: NodeId,
-    /// Members, this node among them or not.
+    /// The members, which may or may not include this node.
     pub members: BTreeMap<NodeId, AllowlistEntry>,
-    /// Others who proved a key, say that they are of this group, and are taken at their word: under the raft id they said.
+    /// Other peers that proved their key and whose claim to be in this cluster is trusted, with the Raft IDs that they claim.
     pub extra: BTreeMap<PublicKey, NodeId>,
 }
 
@@ -32,16 +32,16 @@ impl Default for Allowlist {
 /// A member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AllowlistEntry {
-    /// What it proves.
+    /// The member's public key.
     pub key: PublicKey,
     /// Identity shown to clients.
     pub myid: SentinelId,
-    /// Where it is committed to be.
+    /// The member's committed address.
     pub address: HostPort,
 }
 
-/// The roll with its indexes: one key for a node, one node for a key. A member's id and key are never given to somebody else,
-/// nor are this node's.
+/// The allowlist as a one-to-one mapping between keys and Raft IDs. No other peer can claim the ID or key of a member or of
+/// this node.
 #[derive(Debug, Default)]
 pub(super) struct AllowlistIndex {
     allowlist: Arc<Allowlist>,
@@ -55,7 +55,7 @@ impl AllowlistIndex {
         let mut allowed = Self::default();
         let members = allowlist.members.iter().map(|(node, entry)| (entry.key, *node));
         let extra = allowlist.extra.iter().map(|(key, node)| (*key, *node));
-        // While a sentinel rejoins, two members have its key. The one that it says it is goes first.
+        // While a sentinel rejoins, two members have its key. The Raft ID that it claims takes precedence.
         let present = members
             .clone()
             .filter(|(key, node)| allowlist.extra.get(key) == Some(node));
@@ -76,12 +76,11 @@ impl AllowlistIndex {
         allowed
     }
 
-    /// As it was given.
     pub(super) fn allowlist(&self) -> &Allowlist {
         &self.allowlist
     }
 
-    /// In whose name a key speaks that says it is of group `gid`; `None` = it is not of our group.
+    /// The Raft ID of a peer that claims to be in `cluster_id`, or `None` if it is not in this node's cluster.
     pub(super) fn speaker(&self, key: &PublicKey, cluster_id: u64) -> Option<NodeId> {
         if cluster_id == 0 || cluster_id != self.allowlist.cluster_id {
             return None;
@@ -89,12 +88,11 @@ impl AllowlistIndex {
         self.nodes.get(key).copied()
     }
 
-    /// Whether the key is on the roll, whatever it says now.
+    /// Whether the key is on the allowlist, whichever cluster the peer now claims.
     pub(super) fn has(&self, key: &PublicKey) -> bool {
         self.nodes.contains_key(key)
     }
 
-    /// The key of a node.
     pub(super) fn key(&self, node: NodeId) -> Option<&PublicKey> {
         self.keys.get(&node)
     }
@@ -104,7 +102,7 @@ impl AllowlistIndex {
         self.nodes.keys()
     }
 
-    /// The members but ourselves.
+    /// The members other than this node.
     pub(super) fn fellows(&self) -> impl Iterator<Item = (NodeId, &AllowlistEntry)> {
         let me = self.allowlist.me;
         let members = self.allowlist.members.iter().map(|(node, entry)| (*node, entry));
@@ -140,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_those_taken_at_their_word_speak_for_their_own_group_only() {
+    fn listed_keys_are_allowed_only_in_the_same_cluster() {
         let allowed = allowed(&[(1, 1), (2, 2)], &[(3, 3)]);
         assert_eq!(allowed.speaker(&key(2), 7), Some(NodeId(2)));
         assert_eq!(allowed.speaker(&key(3), 7), Some(NodeId(3)));
@@ -156,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_speaks_in_a_members_name_or_in_ours() {
+    fn no_peer_can_impersonate_a_member_or_this_node() {
         let allowed = allowed(
             &[(1, 1), (2, 2)],
             &[(3, 2), (4, 1), (2, 9), (1, 8), (5, 6), (6, 6)],
@@ -174,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn members_without_a_key_and_groups_without_a_number_have_no_voice() {
+    fn an_empty_key_or_cluster_id_allows_no_peer() {
         assert_eq!(allowed(&[(2, 0)], &[]).speaker(&PublicKey::default(), 7), None);
         assert_eq!(
             allowed(&[(2, 0)], &[(3, 2)]).speaker(&key(3), 7),

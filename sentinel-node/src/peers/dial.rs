@@ -1,4 +1,4 @@
-//! Keeps one connection to an address: connect, `SENTINEL PEER`, run, again.
+//! Maintains the outgoing connection to one peer address, and reconnects with backoff.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ const MAX_REPLY_LINE: usize = 1024;
 /// How a TLS server answers plain text: an alert, version 3.
 const TLS_ALERT: &[u8] = &[0x15, 3];
 
-/// Between two looks whether a duplicate connection became the only one.
+/// How often to check whether the connection that made this one a duplicate still exists.
 const DUPLICATE_WAIT: Duration = Duration::from_millis(500);
 
 /// Handle of a dialing task.
@@ -36,7 +36,6 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    /// Starts dialing.
     pub(super) fn start(shared: Arc<Shared>, address: HostPort) -> Self {
         let kick = Arc::new(Notify::new());
         let stopped = Arc::new(AtomicBool::new(false));
@@ -49,12 +48,12 @@ impl Dialer {
         Self { stopped, kick }
     }
 
-    /// Ends the present wait between two attempts.
+    /// Ends the current backoff.
     pub(super) fn kick(&self) {
         self.kick.notify_one();
     }
 
-    /// Ends the task when its present attempt or connection ends; the roster closes the connection.
+    /// Ends the task after its current attempt or connection. The registry closes the connection.
     pub(super) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
         self.kick.notify_one();
@@ -106,7 +105,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
             Ended::Lost(reason) => {
                 let lived = Duration::from_millis(shared.clock.mono().ms_since(started));
                 let worked = lived >= timing.lost_after;
-                // What is closed at once, perhaps with a reason, is not to be made again all the time.
+                // Keep backing off if the peer closes each connection at once.
                 if worked {
                     wait = timing.retry_first;
                 }
@@ -133,7 +132,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     }
 }
 
-/// `false` = this node is shutting down.
+/// Returns false during shutdown.
 async fn tell(shared: &Shared, note: Note) -> bool {
     shared.notes.send(note).await.is_ok()
 }
@@ -204,7 +203,7 @@ async fn connect(
     }
 }
 
-/// A plain port waits for the end of what it takes for a request.
+/// A timeout suggests a plain-text port, which waits for the rest of what it takes for a request.
 fn refused_late(patience: Duration) -> Ended {
     let patience = patience.as_millis();
     Ended::Refused(format!(
@@ -212,8 +211,7 @@ fn refused_late(patience: Duration) -> Ended {
     ))
 }
 
-/// Whoever answers with something else will go on doing so until somebody corrects a file; a connection that ended may
-/// just have ended.
+/// Invalid data means a configuration error, which will persist. Other errors may be transient.
 fn handshake_failed(error: std::io::Error) -> Ended {
     match error.kind() {
         std::io::ErrorKind::InvalidData => Ended::Refused(error.to_string()),
@@ -221,7 +219,7 @@ fn handshake_failed(error: std::io::Error) -> Ended {
     }
 }
 
-/// `SENTINEL PEER <version> <gid or -> [<user>] [<pass>]` as a RESP array.
+/// `SENTINEL PEER <version> <cluster ID or -> [<user>] [<pass>]` as a RESP array.
 pub(crate) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Vec<u8> {
     let mut words = vec![
         "SENTINEL".to_owned(),
@@ -239,7 +237,7 @@ pub(crate) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Ve
     out
 }
 
-/// A group as it is written in the request; it is there for whoever reads along, nothing is decided by it.
+/// Formats the request's cluster ID, which is only informational.
 pub(super) fn cluster_id_text(cluster_id: u64) -> String {
     if cluster_id == 0 {
         "-".to_owned()
@@ -273,7 +271,7 @@ async fn read_line(stream: &mut Stream) -> Result<(String, BytesMut), Ended> {
     }
 }
 
-/// Adds what to do to replies that do not say it themselves.
+/// Appends a remedy to replies that lack one.
 fn explain(reply: &str) -> String {
     let reply = reply.trim_start_matches('-');
     let lower = reply.to_ascii_lowercase();

@@ -1,12 +1,11 @@
-//! Who has to go when there are too many: the oldest of the address that has most of them. Pure.
+//! Chooses the connection to evict at a limit: the oldest one from the IP that has the most.
 //!
-//! So one address cannot keep out another, and who is quick is served also while many are slow.
+//! One IP therefore cannot lock out another, and many slow connections cannot lock out a fast one.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The one to go, `None` while there is room: at most `total` altogether and `per_ip` of one address. `present`: in the order
-/// in which they came.
+/// Returns the connection to evict, or `None` if both `total` and `per_ip` are respected. `present` is in order of arrival.
 pub(super) fn one_too_many(present: &[(u64, IpAddr)], total: usize, per_ip: usize) -> Option<u64> {
     let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
     for (_, ip) in present {
@@ -31,13 +30,13 @@ mod tests {
     }
 
     #[test]
-    fn within_the_limits_everybody_stays() {
+    fn nothing_is_evicted_within_the_limits() {
         assert_eq!(one_too_many(&[], 0, 0), None);
         assert_eq!(one_too_many(&present(&[1, 1, 2]), 3, 2), None);
     }
 
     #[test]
-    fn the_oldest_of_the_most_crowded_address_goes() {
+    fn the_oldest_connection_of_the_busiest_ip_is_evicted() {
         assert_eq!(one_too_many(&present(&[2, 1, 1, 1]), 9, 2), Some(2));
         assert_eq!(one_too_many(&present(&[2, 1, 3, 1]), 3, 9), Some(2));
         assert_eq!(

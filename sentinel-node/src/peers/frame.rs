@@ -1,23 +1,23 @@
-//! Frames on a byte stream: 4-byte big-endian length, then the encoded frame; large ones in pieces.
+//! Frames the peer protocol. Each frame has a 4-byte big-endian length prefix, and large frames are sent in pieces.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft_store::codec::{self, CodecError};
 use sentinel_proto::peer::{LAST_PIECE_BIT, MAX_FRAME_BYTES, PIECE_BIT, PeerFrame};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-/// Frames above this size are sent in pieces of it: at 1 Gbit/s a piece takes half a millisecond.
+/// Larger frames are sent in pieces of this size. At 1 Gbit/s a piece takes half a millisecond.
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
 
-/// Largest hello and proof: who has proved nothing cannot make us hold more than this.
+/// The size limit for a hello or proof, which bounds the memory that an unverified peer can use.
 pub(super) const MAX_HELLO_BYTES: usize = 4 * 1024;
 
-/// Largest frame of whoever is not on the roll: room for a statement about ten thousand masters.
+/// The frame limit for peers that are not on the allowlist. It fits a statement that describes ten thousand masters.
 pub(super) const MAX_STATEMENT_BYTES: usize = 1024 * 1024;
 
 /// Bytes of the length before each frame or piece.
 const HEADER_BYTES: usize = 4;
 
-/// Why no further frame comes.
+/// Why reading a frame failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FrameError {
     /// The stream ended, or failed.
@@ -29,7 +29,7 @@ pub enum FrameError {
     /// Longer than allowed.
     #[error("a frame of {0} bytes is over the limit")]
     TooLarge(usize),
-    /// Not a frame.
+    /// The frame cannot be decoded.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
@@ -43,7 +43,6 @@ pub(super) enum Encoded {
     Bulk(Bytes),
 }
 
-/// Encodes a frame.
 pub(super) fn encode(frame: &PeerFrame) -> Result<Encoded, CodecError> {
     let body = codec::encode_frame(frame)?;
     if body.len() > PIECE_BYTES {
@@ -63,7 +62,7 @@ pub(super) fn next_piece(rest: &mut Bytes, out: &mut BytesMut) {
     out.extend_from_slice(&piece);
 }
 
-/// Cuts the bytes of one connection into frames: at most one cut frame and one unfinished piece are held.
+/// Splits a connection's bytes into frames. It buffers at most one partly assembled frame and one incomplete piece.
 #[derive(Debug)]
 pub struct FrameDecoder {
     pieces: BytesMut,
@@ -71,7 +70,7 @@ pub struct FrameDecoder {
 }
 
 impl FrameDecoder {
-    /// At the start of a connection, with the limit of a first frame.
+    /// Creates a decoder with the size limit for a hello.
     #[must_use]
     pub fn new() -> Self {
         Self {
@@ -80,12 +79,11 @@ impl FrameDecoder {
         }
     }
 
-    /// The speaker is known: frames of full size are allowed.
+    /// Allows frames of full size, once the peer is known.
     pub fn raise_limit(&mut self) {
         self.set_limit(MAX_FRAME_BYTES);
     }
 
-    /// Largest frame from now on.
     pub(super) fn set_limit(&mut self, bytes: usize) {
         self.limit = bytes;
     }
@@ -133,7 +131,7 @@ impl Default for FrameDecoder {
     }
 }
 
-/// Reads frames. [`FrameReader::next`] may be dropped at any await and called again: nothing is lost.
+/// Reads frames. [`FrameReader::next`] is cancel safe.
 #[derive(Debug)]
 pub(super) struct FrameReader<R> {
     io: R,
@@ -142,7 +140,7 @@ pub(super) struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// Starts with bytes that were read already, and the limit of a first frame.
+    /// Starts with the bytes in `unread`, and the size limit for a hello.
     pub(super) fn new(io: R, unread: BytesMut) -> Self {
         Self {
             io,
@@ -151,25 +149,23 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Largest frame from now on.
     pub(super) fn set_limit(&mut self, bytes: usize) {
         self.decoder.set_limit(bytes);
     }
 
-    /// The next frame.
     pub(super) async fn next(&mut self) -> Result<PeerFrame, FrameError> {
         let limit = self.decoder.limit;
         self.next_within(|| limit).await
     }
 
-    /// The same; how large it may be is asked whenever more of it has come.
+    /// Like `next`, but re-evaluates the size limit after every read.
     pub(super) async fn next_within(&mut self, limit: impl Fn() -> usize) -> Result<PeerFrame, FrameError> {
         loop {
             self.decoder.set_limit(limit());
             if let Some(frame) = self.decoder.decode(&mut self.buf)? {
                 return Ok(frame);
             }
-            // The room that a burst needed is not kept.
+            // Free a buffer that grew during a burst.
             if self.buf.is_empty() && self.buf.try_reclaim(4 * 4096) {
                 self.buf = BytesMut::new();
             }
@@ -307,7 +303,7 @@ mod tests {
             };
             let mut wire = good.to_vec();
             for _ in 0..1 + random(4) {
-                // Mostly in the headers and the first bodies, where it hurts.
+                // Mostly corrupt the headers and the first bodies, where damage matters most.
                 let at = if random(3) == 0 {
                     random(wire.len())
                 } else {

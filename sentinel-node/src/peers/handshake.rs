@@ -1,4 +1,5 @@
-//! The first three frames in each direction: hello, proof, statement. Nothing else is taken before.
+//! Performs the peer handshake. Each side sends a hello, a proof of its key, and a statement that describes its identity,
+//! cluster and masters. No other frame is accepted before these.
 //!
 //! ```text
 //!   dialer                         acceptor
@@ -10,9 +11,9 @@
 //!                          <---    Statement
 //! ```
 //!
-//! * Both sides speak without waiting for each other, except that a proof needs the other's hello.
-//! * Nothing is concluded from a key before it is proved: also not that the other side is this node, or a copy of it.
-//! * Each step has a deadline, hello and proof a small size.
+//! * Both sides send without waiting for each other, except that a proof needs the other's hello.
+//! * A key is not trusted until it is proved, even to conclude that the peer is this node or a copy of it.
+//! * Each step has a deadline, and the hello and the proof have a small size limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,37 +35,37 @@ use super::service::{Said, Shared};
 pub(super) enum Ended {
     /// The other end is this process.
     Myself,
-    /// The other end, which is reached there, is another process with our key.
+    /// The peer at this address is another process with this node's key.
     Copied(HostPort),
     /// There is a connection to that node already.
     Duplicate(PublicKey),
-    /// One side does not want the other; the text says why.
+    /// One side refused the other, for this reason.
     Refused(String),
-    /// It worked for a while.
+    /// The connection was established, and later lost.
     Lost(String),
-    /// It never worked.
+    /// The connection was never established.
     Failed(String),
 }
 
-/// What the other side proved and said.
+/// The result of a successful handshake.
 #[derive(Debug)]
 pub(super) struct Greeted {
     /// Its hello; the key in it is proved.
     pub(super) hello: PeerHello,
     /// Its first statement.
     pub(super) statement: Arc<Statement>,
-    /// Our own statements after the one that it was told.
+    /// Updates to this node's statement since the one that was sent.
     pub(super) said: watch::Receiver<Option<Arc<Said>>>,
 }
 
 impl Greeted {
-    /// The hello, the gid, and our statements. Theirs is let go: it is as large as there are masters, and soon out of date.
+    /// Keeps only the cluster ID of the peer's statement, which grows with the number of masters and is soon out of date.
     pub(super) fn into_lasting(self) -> (PeerHello, u64, watch::Receiver<Option<Arc<Said>>>) {
         (self.hello, self.statement.cluster_id, self.said)
     }
 }
 
-/// Goes through all steps.
+/// Runs the handshake.
 pub(super) async fn greet<R, W>(
     shared: &Shared,
     via: &Via,
@@ -86,7 +87,7 @@ where
     if hello.key == shared.settings.key.public() {
         return Err(own_key(shared, via, &hello, &mut line).await);
     }
-    // Before anything is said about ourselves: the other side shall not count a connection that ends at once.
+    // Check before sending the statement, so that the peer does not register a connection that closes at once.
     if via.dialed().is_some() && shared.dialed_link(&hello.key, hello.boot).is_some() {
         return Err(Ended::Duplicate(hello.key));
     }
@@ -114,7 +115,7 @@ where
     })
 }
 
-/// The hello of the other side, whose key is proved.
+/// Exchanges hellos and proofs, and returns the peer's verified hello.
 async fn prove<R, W>(shared: &Shared, via: &Via, line: &mut Line<'_, R, W>) -> Result<PeerHello, Ended>
 where
     R: AsyncRead + Unpin,
@@ -162,7 +163,7 @@ where
     Ended::Copied(address)
 }
 
-/// What is said about another process with our key.
+/// The warning about another process with this node's key.
 pub(super) fn copy_text(place: &str) -> String {
     format!(
         "the sentinel at {place} has the same key as this one: its data directory is a copy, so both are \
@@ -170,7 +171,7 @@ pub(super) fn copy_text(place: &str) -> String {
     )
 }
 
-/// Why a statement under another key than ours cannot be: it has our id.
+/// Returns the reason for refusing a peer that has this node's `myid` under another key.
 pub(super) fn same_id(theirs: &Statement, ours: &Statement, via: &Via, hello: &PeerHello) -> Option<String> {
     (theirs.myid == ours.myid).then(|| {
         format!(
@@ -182,7 +183,7 @@ pub(super) fn same_id(theirs: &Statement, ours: &Statement, via: &Via, hello: &P
     })
 }
 
-/// Both directions of a connection, with the time for one step.
+/// Both halves of a connection, and the timeout for one step.
 struct Line<'a, R, W> {
     reader: &'a mut FrameReader<R>,
     write: &'a mut W,
@@ -223,7 +224,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Line<'_, R, W> {
         }
     }
 
-    /// Tells the other side why this ends. Best effort: it ends anyway.
+    /// Sends the reason for closing, on a best-effort basis.
     async fn refuse(&mut self, reason: &str) -> Ended {
         let _ = self.say(PeerBody::Goodbye(reason.to_owned())).await;
         Ended::Refused(reason.to_owned())

@@ -1,9 +1,9 @@
-//! The task in front of all incoming connections: how many may be in a handshake, and what is said about those turned away.
+//! Limits concurrent incoming peer handshakes, and logs refused connections.
 //!
-//! * Nobody comes here who was asked for a password and did not know it.
-//! * A handshake takes some milliseconds; when there are too many at once, the oldest of the most crowded address is ended, not
-//!   the newest refused. So half-open connections keep nobody out.
-//! * Connections that proved their key are not counted here, and nothing that happens here reaches the roster.
+//! * The password, if one is required, is checked before a connection gets a slot.
+//! * A handshake takes milliseconds. At the limit, the oldest one from the busiest IP is cancelled and the new one is accepted,
+//!   so half-open connections cannot lock out other peers.
+//! * Connections that have finished their handshake do not count, and nothing here involves the registry task.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
@@ -15,14 +15,14 @@ use super::eviction::one_too_many;
 use super::warnings::Warnings;
 use crate::clock::SharedClock;
 
-/// Handshakes at the same time: a group has at most some dozens of sentinels, which do not all come at once.
+/// The maximum number of concurrent handshakes. A cluster has at most a few dozen sentinels, which rarely connect at once.
 const MAX_HANDSHAKES: usize = 64;
-/// Of these, from one address: a group on one machine, with restarts.
+/// The maximum per IP, enough for a cluster on one machine with restarts.
 const MAX_PER_IP: usize = 16;
-/// Messages to the task.
+/// Capacity of the task's queue.
 const QUEUE: usize = 256;
 
-/// A handshake under way; it is over when this is dropped.
+/// A slot for one handshake, released on drop.
 #[derive(Debug)]
 pub(super) struct Pass {
     ended: CancellationToken,
@@ -30,7 +30,7 @@ pub(super) struct Pass {
 }
 
 impl Pass {
-    /// Others need the place.
+    /// Resolves when the handshake is evicted.
     pub(super) async fn revoked(&self) {
         self.ended.cancelled().await;
     }
@@ -47,7 +47,6 @@ enum Message {
 pub(super) struct HandshakeLimit(mpsc::Sender<Message>);
 
 impl HandshakeLimit {
-    /// Starts the task.
     pub(super) fn start(clock: SharedClock) -> Self {
         let (sender, inbox) = mpsc::channel(QUEUE);
         let keeper = Keeper {
@@ -60,16 +59,16 @@ impl HandshakeLimit {
         Self(sender)
     }
 
-    /// A place for one handshake; `None` = this node is shutting down.
+    /// Takes a slot. Returns `None` during shutdown.
     pub(super) async fn enter(&self, ip: IpAddr) -> Option<Pass> {
         let (pass, given) = oneshot::channel();
         self.0.send(Message::Enter(ip.to_canonical(), pass)).await.ok()?;
         given.await.ok()
     }
 
-    /// Logs why somebody was turned away, once.
+    /// Logs why a connection was refused, suppressing repeats.
     pub(super) fn turned_away(&self, ip: IpAddr, reason: String) {
-        // When it is busy there are complaints enough.
+        // A full queue already holds enough warnings.
         let _ = self.0.try_send(Message::TurnedAway(ip.to_canonical(), reason));
     }
 }
@@ -96,7 +95,7 @@ impl Keeper {
                     let _ = answer.send(self.enter(ip));
                 }
                 Message::TurnedAway(ip, reason) => {
-                    // Without the port: it is another one at each attempt.
+                    // Omit the port, which changes with every attempt.
                     let text = format!("connection of a sentinel from {ip} refused: {reason}");
                     if let Some(text) = self.warnings.say(self.clock.mono(), &ip.to_string(), &text) {
                         tracing::warn!(target: "sentinel::peers", "{text}");
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_address_cannot_fill_the_place_and_the_oldest_make_room() {
+    async fn an_ip_over_its_limit_loses_its_oldest_handshakes() {
         let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
         let quiet = handshake_limit.enter(ip(2)).await.unwrap();
         let mut crowd = Vec::new();
@@ -160,7 +159,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn many_addresses_together_are_bounded_and_who_is_done_counts_no_more() {
+    async fn the_total_is_limited_and_finished_handshakes_do_not_count() {
         let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
         for _ in 0..500 {
             drop(handshake_limit.enter(ip(9)).await);

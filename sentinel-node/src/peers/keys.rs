@@ -1,4 +1,4 @@
-//! The node's key pair, and what is signed with it.
+//! Holds the node's key pair, and builds the transcript that peers sign during their handshake.
 //!
 //! Each side signs both hellos, with both nonces, the version and its own role: a recorded proof is worth nothing on another
 //! connection, and one side's proof cannot be sent back as the other's.
@@ -14,7 +14,7 @@ use sentinel_proto::peer::{PEER_VERSION, PeerHello};
 /// First bytes of everything that is signed here, so that a signature means nothing elsewhere.
 const DOMAIN: &[u8] = b"sentinel on raft: proof of a peer";
 
-/// The seed is no key.
+/// The seed is not a valid secret key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node's secret key cannot be used: its data directory is damaged")]
 pub struct KeyError;
@@ -33,7 +33,7 @@ impl fmt::Debug for KeyPair {
 }
 
 impl KeyPair {
-    /// The pair of a secret key.
+    /// Derives the pair from a secret key.
     ///
     /// # Errors
     /// When the library refuses it.
@@ -46,20 +46,20 @@ impl KeyPair {
         })
     }
 
-    /// What others know this node by.
+    /// The public key, which identifies this node.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.public
     }
 
-    /// Signs.
+    /// Signs `message`.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.pair.sign(message).as_ref().to_vec()
     }
 }
 
-/// Whether the holder of a key signed this. Nobody holds the key that stands for none.
+/// Verifies a signature. Always fails for the all-zero key, which stands for "no key".
 #[must_use]
 pub fn verify(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
     !key.is_none()
@@ -71,14 +71,11 @@ pub fn verify(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
 /// Which end of a connection signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// It connected.
     Dialer,
-    /// It was connected to.
     Acceptor,
 }
 
 impl Role {
-    /// The one at the other end.
     pub(super) fn other(self) -> Self {
         match self {
             Self::Dialer => Self::Acceptor,
@@ -87,7 +84,7 @@ impl Role {
     }
 }
 
-/// What `signer` signs on the connection on which these hellos were said.
+/// The bytes that `signer` signs on the connection with these hellos.
 pub(super) fn transcript(
     signer: Role,
     dialer: &PeerHello,
@@ -123,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_holder_of_the_key_can_sign_and_only_this() {
+    fn a_signature_verifies_only_for_its_key_and_message() {
         let pair = KeyPair::from_seed(&[1; 32]).unwrap();
         assert_eq!(pair.public(), KeyPair::from_seed(&[1; 32]).unwrap().public());
         let other = KeyPair::from_seed(&[2; 32]).unwrap();
@@ -138,7 +135,7 @@ mod tests {
 
     /// The signature (R = the key itself, S = 0) holds for a quarter of all messages under the key of zeros, whose order is 4.
     #[test]
-    fn nobody_can_prove_to_have_no_key() {
+    fn the_zero_key_never_verifies() {
         let mut forged = [0; 64];
         for first in 0..=255 {
             forged[0] = first;
@@ -149,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn each_role_each_nonce_and_each_order_is_another_text() {
+    fn the_transcript_depends_on_role_nonces_and_order() {
         let (a, b, c) = (hello(1), hello(2), hello(3));
         let mut texts: Vec<Vec<u8>> = [
             (Role::Dialer, &a, &b),

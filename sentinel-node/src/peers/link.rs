@@ -1,4 +1,4 @@
-//! One connection to a peer: after the handshake, requests and replies in both directions.
+//! Runs one peer connection, which carries requests and replies in both directions after the handshake.
 //!
 //! ```text
 //!   requests --commands--> core task --lanes--> writer task --> socket
@@ -7,9 +7,9 @@
 //! ```
 //!
 //! * The core task owns the table of unanswered requests; it never waits for the socket to take bytes.
-//! * The writer sends small frames first, then opinions (latest per master), then our statement (the latest), then one piece of
-//!   a large frame.
-//! * Raft requests and opinions are taken from keys on the roll only, in the name of the node that the roll gives.
+//! * The writer sends small frames first, then opinions (the latest per master), and then large frames one piece at a time.
+//!   This node's latest statement, which describes its identity, cluster and masters, goes before the next large frame.
+//! * Raft requests and opinions are accepted only from keys on the allowlist, under the Raft ID listed there.
 //! * Silence of `lost_after` closes the connection, unless this process itself was stalled.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -53,20 +53,20 @@ const BULK_LANE: usize = 4;
 const MAX_PENDING: usize = 1024;
 /// Requests of one peer that are served at the same time.
 const MAX_SERVING: usize = 128;
-/// Least time between two statements: what changes in between is in the second one.
+/// The minimum interval between statements. Changes in between are coalesced.
 const STATEMENT_EVERY: Duration = Duration::from_millis(50);
-/// Changes of what a peer says that are passed on at once; the sender paces itself to less.
+/// The burst size for a peer's updates and membership messages. A well-behaved sender stays below it.
 const NEWS: u64 = 20;
-/// One more after this long; until then the latest waits, and questions are dropped: they are repeated.
+/// The refill interval. Over the limit, the latest update is held, and requests are dropped because peers repeat them.
 const UPDATES_EVERY_MS: u64 = 100;
 /// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
 const ROUND_TRIPS_TO_REPAIR: u64 = 8;
-/// Answers the requests of who is not on the roll.
+/// The refusal sent to peers that are not on the allowlist.
 const STRANGER: &str = "not in the same cluster";
 /// Id of messages that expect no reply.
 pub(super) const ONE_WAY: u64 = 0;
 
-/// How a connection came to be.
+/// Which side opened a connection.
 #[derive(Debug, Clone)]
 pub(super) enum Via {
     /// We dialed this address.
@@ -84,7 +84,7 @@ impl Via {
         }
     }
 
-    /// Our end.
+    /// This node's role in the handshake.
     pub(super) fn role(&self) -> Role {
         match self {
             Self::Dialed(_) => Role::Dialer,
@@ -92,7 +92,7 @@ impl Via {
         }
     }
 
-    /// Where the other side is reached: as it announces, else as dialed, else as seen.
+    /// The peer's address. Prefers the announced host, then the dialed one, then the source IP.
     pub(super) fn address(&self, hello: &PeerHello) -> HostPort {
         let host = match (&hello.announce_host, self) {
             (Some(host), _) => host.clone(),
@@ -111,22 +111,19 @@ enum Command {
     Close(String),
 }
 
-/// A connection whose other side proved a key, as others see it.
+/// The handle of a connection whose peer has proved its key.
 #[derive(Debug)]
 pub(super) struct Link {
     /// Number of the connection in this process.
     pub(super) id: u64,
-    /// Who is there.
     pub(super) key: PublicKey,
-    /// Which run of it.
+    /// Identifies this run of the peer's process.
     pub(super) boot: u64,
     /// The `LOG_VERSION` of its build.
     pub(super) version: u32,
-    /// How it came to be.
     pub(super) via: Via,
-    /// It presented a secret of the group, or a certificate.
+    /// The peer presented the cluster's secret, or a certificate.
     pub(super) secret: bool,
-    /// Our end.
     pub(super) local: Option<SocketAddr>,
     commands: mpsc::Sender<Command>,
     opinions: watch::Sender<BTreeMap<MasterName, Opinion>>,
@@ -136,7 +133,7 @@ pub(super) struct Link {
     answered: AtomicBool,
     /// In microseconds.
     round_trip: AtomicU64,
-    /// What the other side last said of its disk.
+    /// The peer's latest disk report.
     disk: ArcSwapOption<DiskReport>,
 }
 
@@ -176,7 +173,7 @@ impl Link {
         }
     }
 
-    /// Replaces what was not sent yet about the same masters.
+    /// Queues opinions, replacing unsent ones about the same masters.
     pub(super) fn push_opinions(&self, opinions: &[Opinion]) {
         self.opinions.send_modify(|waiting| {
             for opinion in opinions {
@@ -213,8 +210,8 @@ impl Link {
     }
 }
 
-/// Runs a connection from the first `Hello` to its end. `secret`: it presented one, or a certificate; `pass`: its place among
-/// the incoming handshakes, given back at the end of that.
+/// Runs a connection from the first `Hello` to its end. `secret` says whether the peer presented a password or certificate.
+/// `pass` is its slot among the incoming handshakes, which is released after the handshake.
 pub(super) async fn run(
     shared: Arc<Shared>,
     stream: Stream,
@@ -343,7 +340,7 @@ struct Core {
     shared: Arc<Shared>,
     link: Arc<Link>,
     hello: PeerHello,
-    /// The group that the peer last said it is in.
+    /// The cluster ID in the peer's latest statement.
     cluster_id: u64,
     lanes: Lanes,
     pending: BTreeMap<u64, oneshot::Sender<PeerBody>>,
@@ -353,7 +350,7 @@ struct Core {
     /// When each unanswered ping was sent.
     pings: VecDeque<Moment>,
     round_trip: RoundTrip,
-    /// What it said too soon after the last time: the latest of each kind.
+    /// The latest update of each kind that the rate limit has delayed.
     held_hello: Option<PeerHello>,
     held_statement: Option<Arc<Statement>>,
 }
@@ -425,7 +422,7 @@ impl Core {
         why
     }
 
-    /// Largest frame that is taken now.
+    /// The current frame size limit.
     fn limit(&self) -> usize {
         match self.speaker() {
             Some(_) => MAX_FRAME_BYTES,
@@ -433,7 +430,7 @@ impl Core {
         }
     }
 
-    /// In whose name the peer speaks; `None` = it does not belong to our group.
+    /// The peer's Raft ID, or `None` if it is not in this node's cluster.
     fn speaker(&self) -> Option<NodeId> {
         self.shared
             .allowed
@@ -559,7 +556,7 @@ impl Core {
         Ok(())
     }
 
-    /// What the roster passes on, so that all of it about one key comes in order.
+    /// Routes membership messages through the registry, so that all events for one key stay in order.
     async fn on_notice(&mut self, now: MonoTime, body: PeerBody) -> Result<(), String> {
         let connection = self.link.id;
         let note = match body {
@@ -576,7 +573,7 @@ impl Core {
                 self.held_statement = Some(statement);
                 return self.pass_on().await;
             }
-            // Only what may change during a run may differ.
+            // The key and the boot number cannot change during a run.
             PeerBody::Hello(hello) => {
                 if hello.key != self.link.key || hello.boot != self.link.boot {
                     return Err("the peer changed its identity".to_owned());
@@ -601,7 +598,7 @@ impl Core {
         if !self.rate_limit.take(now) {
             return Ok(());
         }
-        // A question is about what was said before it.
+        // The message may depend on the statement that preceded it.
         if let Some(statement) = self.held_statement.take() {
             self.tell_roster(Note::Stated {
                 connection,
@@ -616,7 +613,7 @@ impl Core {
         self.held_hello.is_some() || self.held_statement.is_some()
     }
 
-    /// Passes on what is held, as far as is allowed now.
+    /// Forwards delayed updates as far as the rate limit allows.
     async fn pass_on(&mut self) -> Result<(), String> {
         let (now, connection) = (self.shared.clock.mono(), self.link.id);
         if self.held_hello.is_some() && self.rate_limit.take(now) {
@@ -660,7 +657,7 @@ impl Core {
         });
     }
 
-    /// In a task of its own, unless too many are under way.
+    /// Serves a request in its own task, or refuses it if too many are running.
     fn answer<F: Future<Output = PeerBody> + Send + 'static>(&self, id: u64, begin: impl FnOnce() -> F) {
         let Ok(permit) = Arc::clone(&self.serving).try_acquire_owned() else {
             let refusal = "too many requests under way".to_owned();
@@ -685,7 +682,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes until all senders are gone (`Ok`-like end) or the socket fails; returns why it ended.
+    /// Writes until all senders are dropped or the socket fails. Returns the reason.
     async fn run<W: AsyncWrite + Unpin>(mut self, mut io: W) -> String {
         let mut opinions = self.link.opinions.subscribe();
         let mut pace = tokio::time::interval(STATEMENT_EVERY);
@@ -699,7 +696,7 @@ impl Writer {
                 frame = self.fast.recv() => match frame {
                     Some(frame) => out.extend_from_slice(&frame),
                     None => {
-                        // The end of TLS, and of the stream: the other side knows that nothing is missing.
+                        // Shut down TLS and the stream cleanly, so that the peer knows that nothing was truncated.
                         let _ = timeout(PEER_CLOSE, io.shutdown()).await;
                         return "closed".to_owned();
                     }
@@ -742,7 +739,7 @@ fn take_opinions(link: &Link, out: &mut BytesMut) {
         false
     });
     let opinions: Vec<Opinion> = taken.into_values().collect();
-    // In groups that surely fit one piece each, so that thousands of masters do not become one bulk frame.
+    // Each chunk fits one piece, so that thousands of masters do not become one bulk frame.
     for part in opinions.chunks(100) {
         let frame = PeerFrame {
             id: ONE_WAY,

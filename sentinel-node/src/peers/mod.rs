@@ -1,28 +1,27 @@
-//! Connections to the other sentinels: one port, one protocol, proved keys, statements, liveness. Nothing is decided here
-//! about who belongs to whom.
+//! Maintains authenticated connections to the other sentinels, and tracks their liveness. It makes no membership decisions.
 //!
 //! ```text
-//!   dial (one task per address) --\                                /--> RaftService::serve (Raft, from keys on the roll)
+//!   dial (one task per address) --\                                /--> RaftService::serve (keys on the allowlist)
 //!                                  >-- handshake --> link (each) --> PeerPorts (statements, joins, opinions, liveness)
-//!   door -- accept (client port) -/        |
+//!   accept (client port) ---------/        |
 //!                                          v
-//!                     roster (one task): who is connected, routes by key, PeerView snapshots
+//!                     registry (one task): connections, routes by key, PeerView snapshots
 //! ```
 //!
-//! * A connection starts as RESP on the client port (`SENTINEL PEER <version> <gid> [<user>] [<password>]`), is answered `+OK`,
-//!   and carries frames from there on: hello, proof of the key, statement (`handshake`), then everything else.
-//! * Who presented the group's secret is told upwards, and so is who did not where none is asked for. Where a connection comes
-//!   from says nothing about who is there.
-//! * Raft requests and opinions are taken from the keys on the [`Allowlist`] that is given to this layer, in the name of the node
-//!   that it gives, and only while the other side says that it is of the same group.
-//! * Connections are symmetric: requests go over the one we dialed, and over an accepted one while there is none, so
-//!   that a restarted node is reached as soon as it reaches us.
-//! * Heartbeats never wait behind bulk: large frames are cut into pieces with small ones in between.
-//! * Every queue is bounded, a frame's length is checked before anything is reserved for it, and what a peer sends can
-//!   close its own connection and nothing else.
+//! A *statement* is a sentinel's description of its identity, cluster and masters. An *opinion* says whether it sees a master
+//! as down.
 //!
-//! Pure and tested on their own: `roll`, `crowd`, `complaints`, `allowance`, `own_address`, and
-//! [`sentinel_core::membership::liveness`] (s_down of sentinels).
+//! * A connection starts as RESP on the client port (`SENTINEL PEER <version> <cluster ID> [<user>] [<password>]`). After `+OK`
+//!   it carries frames, starting with the hello, the proof of the key and the statement (`handshake`).
+//! * Each peer is reported together with whether it presented the cluster's secret. Its source address never identifies it.
+//! * Raft requests and opinions are accepted only from keys on the [`Allowlist`], under the Raft ID listed there, and only while
+//!   the peer claims to be in the same cluster.
+//! * Connections are symmetric. Requests prefer the outgoing one and fall back to an incoming one, so a restarted node is
+//!   reachable as soon as it connects.
+//! * Large frames are split, with small ones sent in between, so that heartbeats never wait behind bulk data.
+//! * Every queue is bounded, and a frame's length is checked before memory is reserved. Bad input closes only its own connection.
+//!
+//! [`sentinel_core::membership::liveness`] decides when a sentinel is subjectively down.
 
 mod accept;
 mod allowlist;

@@ -1,4 +1,4 @@
-//! Where others reach this node, and when the committed address is to be corrected. Pure.
+//! Determines the address at which peers reach this node, and whether the committed address needs correcting.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,11 +18,11 @@ pub struct OwnAddress {
     pub local_ips: BTreeSet<IpAddr>,
     /// What we listen on; empty = every address of this machine.
     pub bound: Vec<IpAddr>,
-    /// When nobody ever reached us: the first `bind` address, or loopback.
+    /// The host to use before any connection exists: the first `bind` address, or loopback.
     pub fallback_host: String,
 }
 
-/// Announced, else as dialed by others, else our end of a connection, else the fallback.
+/// Prefers the announced host, then one that peers dialed, then a connection's local IP, then the fallback.
 #[must_use]
 pub fn own_address(own: &OwnAddress) -> HostPort {
     let dialed = || own.dialed_as.first().map(|address| address.host.to_string());
@@ -34,8 +34,8 @@ pub fn own_address(own: &OwnAddress) -> HostPort {
     )
 }
 
-/// None of the loopback if there is another: a server on this host is reached by that, and nobody else is. On a machine with several
-/// addresses connections may leave from one where nobody listens.
+/// Avoids loopback, which only reaches this host. Skips IPs that are not bound, because a machine with several addresses may
+/// connect from one on which this node does not listen.
 fn preferred(own: &OwnAddress) -> Option<IpAddr> {
     let is_bound = |ip: &&IpAddr| own.bound.is_empty() || own.bound.contains(ip);
     let ips = || own.local_ips.iter().filter(is_bound);
@@ -53,7 +53,7 @@ fn has_left(own: &OwnAddress, ip: IpAddr) -> bool {
     !own.local_ips.contains(&ip) && preferred(own).is_some_and(|new| ip.is_loopback() || !new.is_loopback())
 }
 
-/// What the committed address is to be changed to, after an edit of the file or of the network; `None` = it is right.
+/// Returns the new address to commit after a change of configuration or network, or `None` if `committed` is still right.
 #[must_use]
 pub fn own_address_change(own: &OwnAddress, committed: &HostPort) -> Option<HostPort> {
     let address = own_address(own);
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_may_leave_from_where_nobody_listens() {
+    fn a_source_ip_that_is_not_bound_is_ignored() {
         let mut own = own();
         own.local_ips.insert(IpAddr::from([127, 0, 0, 1]));
         own.bound = vec![IpAddr::from([127, 0, 0, 2])];

@@ -1,4 +1,4 @@
-//! What the peer layer tells the rest of the node.
+//! Defines the interfaces through which the peer layer reports to the rest of the node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,65 +8,64 @@ use raft_store::RaftHandle;
 use sentinel_proto::peer::{Digest, DiskReport, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 
-/// Somebody proved a key on a connection and said its statement.
+/// A peer has proved its key and sent its statement, which describes its identity, cluster and masters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerConnected {
-    /// The key.
+    /// The peer's public key.
     pub key: PublicKey,
-    /// Which run of its process.
+    /// Identifies this run of the peer's process.
     pub boot: u64,
     /// Where it is reached: as announced, else as dialed, else where the connection comes from.
     pub address: HostPort,
-    /// The address that we dialed; `None` = it dialed us.
+    /// The address that this node dialed, or `None` for an incoming connection.
     pub dialed: Option<HostPort>,
-    /// The address under which it says that it dialed us: only its word. `None` = we dialed it.
+    /// The address that the peer claims to have dialed, or `None` for an outgoing connection.
     pub dialed_as: Option<HostPort>,
     /// Our end of the connection.
     pub local_ip: Option<IpAddr>,
-    /// It presented the group's secret, or a certificate under `tls-replication yes`, on this or another connection of this
-    /// key that is up. Who was only dialed has presented nothing (the one that dials does), except in TLS.
+    /// The peer presented the cluster's password, or a certificate under `tls-replication yes`, on any of its open connections.
+    /// Only the dialing side sends a password, so a dialed peer can authenticate only through TLS.
     pub secret: bool,
-    /// What it said.
+    /// The peer's statement.
     pub statement: Arc<Statement>,
 }
 
-/// What became of an address to be dialed.
+/// The result of dialing an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LineIs {
     /// This node itself.
     Myself,
-    /// Whoever holds this key.
+    /// The sentinel with this key.
     Key(PublicKey),
-    /// Nobody who can be talked to; the text says what happened.
+    /// The connection failed, for this reason.
     Failed(String),
-    /// A sentinel that does not want us, or that we do not want; the text says why, and what to do.
+    /// One side refused the other. The text gives the reason and the remedy.
     Refused(String),
 }
 
-/// Where the peer layer reports. Implementations must return at once and never block; what is told about one key comes in
-/// the order in which it happened.
+/// Receives the peer layer's events, in order for each key. Implementations must not block.
 pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// A connection was made, or the other side announces another address.
     fn met(&self, met: PeerConnected);
-    /// It says something else.
+    /// The peer's statement changed.
     fn stated(&self, key: PublicKey, statement: Arc<Statement>);
     /// The last connection of that key ended.
     fn lost(&self, key: PublicKey, reason: &str);
-    /// What a dialed address is: told when it changes.
+    /// The result of dialing an address changed.
     fn line(&self, address: HostPort, is: LineIs);
-    /// It asks to be let into a group.
+    /// The peer asks to join a cluster.
     fn asked_join(&self, key: PublicKey, cluster_id: u64);
-    /// It answers such a question.
+    /// The peer answers a join request.
     fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer);
     /// It backs this node as the survivor of a cluster, or objects. Only membership listens to this.
     fn supported(&self, _key: PublicKey, _support: sentinel_proto::peer::Support) {}
     /// It hands over the state of a cluster that it has left, or has taken ours. Only membership listens to this.
     fn merge(&self, _key: PublicKey, _message: sentinel_proto::peer::MergeMessage) {}
-    /// Another process proved to have our own key: its data directory is a copy of ours, or ours of its. Told at each meeting.
+    /// Another process has this node's key, so one data directory is a copy of the other. Reported on every handshake.
     fn copied(&self, address: HostPort);
-    /// Opinions pushed by somebody on the roll.
+    /// A peer on the allowlist sent its opinions about masters.
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>);
-    /// The same of a digest.
+    /// A peer on the allowlist sent a digest of its unchanged opinions.
     fn digest(&self, from: NodeId, digest: Digest);
     /// A member came, went, moved, or its s_down changed; the snapshot is in `NodeView::peers` already.
     fn changed(&self);
@@ -74,9 +73,9 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool);
 }
 
-/// Answers Raft requests of peers: `raft_store::RaftHandle::serve` behind a seam.
+/// Answers peers' Raft requests. It abstracts `raft_store::RaftHandle`, so that tests can replace it.
 pub trait RaftService: Send + Sync + 'static {
-    /// Serves one request of the node that proved to be `from`; the answer goes back as it is.
+    /// Serves one request from the authenticated node `from`, and returns the encoded reply.
     fn serve(&self, from: NodeId, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 
     /// The state of this node's disk.

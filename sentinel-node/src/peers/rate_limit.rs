@@ -1,19 +1,19 @@
-//! How much others may ask of the tasks that serve all of them. Pure.
+//! Limits how much work peers can cause in the tasks that they share.
 
 use sentinel_core::time::MonoTime;
 
-/// How often something may happen: so many times at once, and once more after each time.
+/// A token bucket that holds `burst` tokens and gains one every `ms_each`.
 #[derive(Debug)]
 pub(super) struct RateLimit {
     burst: u64,
     ms_each: u64,
     left: u64,
-    /// Up to when time was turned into more.
+    /// The time up to which tokens have been added.
     counted: MonoTime,
 }
 
 impl RateLimit {
-    /// Full; `ms_each` is at least 1.
+    /// Creates a full bucket. `ms_each` is raised to at least 1.
     pub(super) fn new(burst: u64, ms_each: u64, now: MonoTime) -> Self {
         Self {
             burst,
@@ -23,7 +23,7 @@ impl RateLimit {
         }
     }
 
-    /// Takes one; `false` = there is none.
+    /// Takes a token. Returns false if none is left.
     pub(super) fn take(&mut self, now: MonoTime) -> bool {
         let earned = now.ms_since(self.counted) / self.ms_each;
         self.counted = self.counted.plus(earned.saturating_mul(self.ms_each));
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_burst_and_then_what_time_brings() {
+    fn allows_a_burst_and_then_refills_over_time() {
         let mut all = RateLimit::new(100, 20, MonoTime(5));
         assert_eq!((0..200).filter(|_| all.take(MonoTime(5))).count(), 100);
         assert_eq!((0..200).filter(|_| all.take(MonoTime(5 + 59))).count(), 2);

@@ -1,4 +1,4 @@
-//! Asking all members what they see, and answering that. Only when an operator wants to know: it costs nothing meanwhile.
+//! Asks all members which servers or sentinels they can reach, and answers such requests. It runs only when an operator asks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use super::service::{Peers, Shared};
 
 use crate::deadlines::{CONNECT, STEP};
 
-/// The answers of all members that gave one in time, this node included.
+/// Returns the reports of all members that reply in time, including this node.
 pub type ReachabilityPort =
     Arc<dyn Fn(Targets) -> BoxFuture<'static, BTreeMap<NodeId, Reachability>> + Send + Sync>;
 
 impl Peers {
-    /// What the admin server asks the members with.
+    /// Creates the callback with which the admin server queries the members.
     #[must_use]
     pub fn reachability_port(&self) -> ReachabilityPort {
         let shared = Arc::clone(&self.shared);
@@ -47,7 +47,7 @@ async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId,
     }
 }
 
-/// What this node sees. Only addresses of the log are connected to, never one that the asker names.
+/// Builds this node's report. It connects only to committed addresses, never to one that the requester supplies.
 pub(super) async fn look(shared: &Shared, targets: &Targets) -> Reachability {
     let seen = match targets {
         Targets::Servers(master) => servers(shared, master),
@@ -81,7 +81,7 @@ fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
         .collect()
 }
 
-/// That two members are connected says nothing of what one of them announces: it may be the one that dialed.
+/// Tests a member's announced address. An existing connection proves nothing about it, because the member may have dialed.
 async fn knock(shared: &Shared, address: &HostPort) -> Seen {
     let connecting = shared.settings.outgoing.tcp(&address.host, address.port);
     let class = match tokio::time::timeout(CONNECT, connecting).await {

@@ -1,4 +1,5 @@
-//! The one task that knows who is connected: admits connections, keeps dialers, publishes routes and snapshots, and reports.
+//! The task that tracks all peer connections. It admits them, runs the dialers, publishes routes and snapshots, and reports
+//! events through `PeerPorts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,47 +24,47 @@ use super::service::{Routes, Shared};
 use super::settings::Live;
 use super::warnings::Warnings;
 
-/// How often members, s_down and snapshots are looked at without a reason.
+/// How often members, their s_down state and the snapshots are refreshed without an event.
 const POLL_EVERY: Duration = Duration::from_millis(200);
-/// An address that led to this node itself is not dialed again for so long: by then it may be somebody else's.
+/// How long an address that led to this node is not dialed. Afterwards it may belong to another sentinel.
 const MYSELF_FOR_MS: u64 = 60_000;
-/// Connections dialed at the same time; those to members first.
+/// The maximum number of dialed addresses. Members take priority.
 const MAX_DIALED: usize = 256;
-/// Incoming connections of one key: one, and others that do not know yet that they are dead.
+/// The maximum number of incoming connections per key: a live one, plus dead ones that have not been detected yet.
 const MAX_OF_ONE_KEY: usize = 3;
-/// Incoming connections of proved keys that are not on the roll.
+/// The maximum number of incoming connections from keys that are not on the allowlist.
 const MAX_STRANGERS: usize = 128;
-/// Of these, of keys that presented no secret: anybody can make as many as they like.
+/// How many of those may have presented no secret. Anyone can generate any number of keys.
 const MAX_UNKNOWN: usize = 64;
 
-/// Incoming connections of such keys that are admitted at once, and how often after that: each is news for the whole node.
+/// The burst size and refill interval for admitting such connections, each of which causes work throughout the node.
 const UNKNOWN_AT_ONCE: u64 = 100;
 const UNKNOWN_EVERY_MS: u64 = 20;
 
-/// What the roster is told.
+/// A message to the registry.
 #[derive(Debug)]
 pub(super) enum Note {
-    /// A connection is through the handshake and asks to be admitted.
+    /// A connection has finished its handshake and asks to be admitted.
     Arrived {
         link: Arc<Link>,
         hello: PeerHello,
         statement: Arc<Statement>,
         verdict: oneshot::Sender<Verdict>,
     },
-    /// It announces another address.
+    /// The peer announces another address.
     Hello { connection: u64, hello: PeerHello },
-    /// It says something else.
+    /// The peer sent a new statement (its description of itself).
     Stated {
         connection: u64,
         statement: Arc<Statement>,
     },
-    /// It asks to be let in.
+    /// The peer asks to join.
     AskedJoin { connection: u64, cluster_id: u64 },
     Merge {
         connection: u64,
         message: sentinel_proto::peer::MergeMessage,
     },
-    /// It answers that.
+    /// The peer backs this node as the survivor of a cluster, or objects.
     Supported {
         connection: u64,
         support: sentinel_proto::peer::Support,
@@ -75,15 +76,15 @@ pub(super) enum Note {
     },
     /// An admitted connection ended.
     Gone { connection: u64, reason: String },
-    /// What a dialed address is.
+    /// The result of dialing an address.
     Line(HostPort, LineIs),
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
-    /// Something that this task reads elsewhere may have changed.
+    /// Shared state that this task reads may have changed.
     CheckReachability,
 }
 
-/// Answer to an arrival.
+/// The reply to `Note::Arrived`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
     Welcome,
@@ -106,20 +107,20 @@ struct Location {
 
 pub(super) struct Registry {
     shared: Arc<Shared>,
-    /// What peers were last told of ourselves.
+    /// The settings last announced to peers.
     told: Arc<Live>,
     connections: BTreeMap<u64, Connection>,
-    /// Of keys that are connected or on the roll.
+    /// Kept for keys that are connected or on the allowlist.
     locations: BTreeMap<PublicKey, Location>,
     dialers: BTreeMap<HostPort, Dialer>,
-    /// What was last reported of dialed addresses.
+    /// The last reported result for each dialed address.
     lines: BTreeMap<HostPort, LineIs>,
     /// Addresses that led to ourselves, and when.
     own: BTreeMap<HostPort, MonoTime>,
     liveness: Liveness,
     warnings: Warnings,
     unknown: RateLimit,
-    /// What was last to be dialed, ourselves included.
+    /// The previous set of dial targets, including this node's own addresses.
     wanted: Arc<BTreeSet<HostPort>>,
 }
 
@@ -156,7 +157,7 @@ impl Registry {
         }
     }
 
-    /// `true` = who is connected, or may be, changed.
+    /// Returns whether the derived state needs a refresh.
     fn on_note(&mut self, note: Note) -> bool {
         match note {
             Note::Arrived {
@@ -292,12 +293,12 @@ impl Registry {
         }
         self.connections.insert(link.id, connection);
         self.make_room(&key);
-        // Routes are published before the connection starts, so that nothing it brings finds it unknown.
+        // Publish the routes before the connection starts, so that its first messages find it registered.
         self.publish_routes();
         self.report(link.id);
     }
 
-    /// Tells what a connection, as it is now, says about its key.
+    /// Reports a connection's current details through `PeerPorts`.
     fn report(&self, connection: u64) {
         let Some(Connection {
             link,
@@ -320,7 +321,7 @@ impl Registry {
         });
     }
 
-    /// Ends what is too much: of this key, and of those who are not on the roll.
+    /// Closes connections above the limits for this key and for keys that are not on the allowlist.
     fn make_room(&self, key: &PublicKey) {
         let is_incoming = |c: &&Connection| c.link.via.dialed().is_none() && c.link.is_open();
         let of_key: Vec<&Connection> = self.of_key(key).filter(is_incoming).collect();
@@ -359,7 +360,7 @@ impl Registry {
         self.report(connection);
     }
 
-    /// The newest one of all connections counts for each of them: on others it may still be under way.
+    /// Applies a statement to all of the peer's connections, because their own copies may still be in flight.
     fn stated(&mut self, connection: u64, statement: Arc<Statement>) {
         let Some(key) = self.key(connection) else {
             return;
@@ -388,7 +389,7 @@ impl Registry {
         }
     }
 
-    /// Reports what a dialed address is, if that is news. `true` = it is not to be dialed any more.
+    /// Reports the result of dialing an address, if it changed. Returns whether to stop dialing that address.
     fn line(&mut self, address: HostPort, is: LineIs) -> bool {
         if !self.dialers.contains_key(&address) || self.lines.get(&address) == Some(&is) {
             return false;
@@ -434,7 +435,7 @@ impl Registry {
         self.publish_peers();
     }
 
-    /// Other sentinels learn at once where this one wants to be reached.
+    /// Notifies all peers at once when this node's announced address changes.
     fn tell_announced(&mut self) {
         let live = self.shared.live.load_full();
         let is_same =
@@ -451,7 +452,7 @@ impl Registry {
     fn keep_dialers(&mut self) {
         let now = self.shared.clock.mono();
         let is_known = |since: &MonoTime| now.ms_since(*since) < MYSELF_FOR_MS;
-        // What it leads to then is told anew.
+        // Forget expired own addresses, so that their next result is reported again.
         self.lines
             .retain(|address, _| self.own.get(address).is_none_or(is_known));
         self.own.retain(|_, since| is_known(since));
@@ -475,7 +476,7 @@ impl Registry {
         self.close_unwanted(&targets);
     }
 
-    /// An address that is ours is not dialed again; who asks for it again is told at once.
+    /// This node's own address is not dialed again, so its result is repeated when it returns to the targets.
     fn tell_own_again(&mut self) {
         let wanted = self.shared.targets.load_full();
         if Arc::ptr_eq(&wanted, &self.wanted) {
@@ -490,7 +491,7 @@ impl Registry {
         self.wanted = wanted;
     }
 
-    /// What is to be dialed, without ourselves.
+    /// The addresses to dial, without this node's own.
     fn targets(&self) -> BTreeSet<HostPort> {
         let wanted = self.shared.targets.load();
         let allowed = self.shared.allowed.load();
@@ -507,7 +508,7 @@ impl Registry {
             .collect()
     }
 
-    /// Connections to addresses that are not dialed any more; the last one that works to somebody on the roll stays.
+    /// Closes connections to addresses that are no longer targets, except the last working one to a peer on the allowlist.
     fn close_unwanted(&self, targets: &BTreeSet<HostPort>) {
         let allowed = self.shared.allowed.load();
         let is_wanted = |link: &Link| link.via.dialed().is_none_or(|dialed| targets.contains(dialed));
@@ -527,7 +528,7 @@ impl Registry {
             routes.entry(link.key).or_default().push(Arc::clone(link));
         }
         for links in routes.values_mut() {
-            // Dialed ones first, then the latest: a connection of an earlier start may not know yet that it is dead.
+            // Dialed ones first, then the newest: a connection from the peer's earlier run may be dead but still open.
             links.sort_by_key(|l| (l.via.dialed().is_none(), std::cmp::Reverse(l.id)));
         }
         let published = self.shared.routes.load();

@@ -1,4 +1,4 @@
-//! The handle of the peer layer.
+//! Defines `Peers`, the handle of the peer layer, and the state that the layer's tasks share.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,13 +26,13 @@ use super::registry::{Note, Registry};
 use super::settings::{Live, PeerSettings};
 use super::transport::PeerTransport;
 
-/// Notes to the roster under way; a full queue makes connections wait, never grow.
+/// Capacity of the registry's queue. Connections wait when it is full.
 const NOTES: usize = 256;
 
 /// Usable connections of each key, the preferred one first.
 pub(super) type Routes = BTreeMap<PublicKey, Vec<Arc<Link>>>;
 
-/// What this node says of itself, encoded once for all connections.
+/// This node's statement (its identity, cluster and masters), encoded once for all connections.
 #[derive(Debug)]
 pub(super) struct Said {
     pub(super) statement: Arc<Statement>,
@@ -68,12 +68,11 @@ impl std::fmt::Debug for Shared {
 }
 
 impl Shared {
-    /// A number for a new connection.
     pub(super) fn next_connection(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// What we say first on a connection that was dialed as `dialed`.
+    /// Builds this node's hello. `dialed` is the target of an outgoing connection.
     pub(super) fn hello(&self, dialed: Option<&HostPort>) -> PeerHello {
         let live = self.live.load();
         PeerHello {
@@ -86,7 +85,7 @@ impl Shared {
         }
     }
 
-    /// The connection that we dialed to this run of that key.
+    /// The open outgoing connection to this run of the peer.
     pub(super) fn dialed_link(&self, key: &PublicKey, boot: u64) -> Option<Arc<Link>> {
         let routes = self.routes.load();
         let mut links = routes.get(key)?.iter();
@@ -102,12 +101,12 @@ impl Shared {
         answers.or_else(|| links.iter().find(|l| l.is_open())).cloned()
     }
 
-    /// The same, to a node of the roll.
+    /// The best connection to a node on the allowlist.
     pub(super) fn route_to(&self, node: NodeId) -> Option<Arc<Link>> {
         self.route(self.allowed.load().key(node)?)
     }
 
-    /// Makes the roster look at what changed. A full queue is emptied by its next turn, which looks as well.
+    /// Asks the registry to refresh. If its queue is full, its next refresh picks up the change.
     pub(super) fn look(&self) {
         let _ = self.notes.try_send(Note::CheckReachability);
     }
@@ -121,7 +120,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Starts the peer layer on the present tokio runtime. Nobody is dialed before [`Peers::dial`], and connections wait for
+    /// Starts the peer layer on the current tokio runtime. No peer is dialed before [`Peers::dial`], and connections wait for
     /// the first [`Peers::say`].
     #[must_use]
     pub fn start(
@@ -159,12 +158,12 @@ impl Peers {
         Self { shared, registry }
     }
 
-    /// Who answers Raft requests. Until then they are refused. Only the first call counts.
+    /// Sets the handler for Raft requests, which are refused until then. Only the first call has an effect.
     pub fn serve_raft(&self, service: Arc<dyn RaftService>) {
         let _ = self.shared.raft.set(service);
     }
 
-    /// Whose users may be peers, beside those who know the secret of the group. Only the first call counts.
+    /// Lets peers authenticate as ACL users, as well as with the cluster's secret. Only the first call has an effect.
     pub fn check_users_of(&self, acl: Acl) {
         let _ = self.shared.acl.set(acl);
     }
@@ -177,7 +176,7 @@ impl Peers {
         }
     }
 
-    /// What this node says of itself from now on: told on all connections, and first on each later one.
+    /// Sets this node's statement, which is sent on all open connections and in later handshakes.
     pub fn say(&self, statement: Arc<Statement>) {
         let body = PeerBody::Statement(Box::new(Statement::clone(&statement)));
         let size = |frame: &Encoded| match frame {
@@ -204,7 +203,7 @@ impl Peers {
         }
     }
 
-    /// Whom Raft requests and opinions are taken from, and sent to.
+    /// Sets the peers with which Raft requests and opinions are exchanged.
     pub fn set_allowlist(&self, allowlist: Arc<Allowlist>) {
         if self.shared.allowed.load().allowlist() != allowlist.as_ref() {
             let allowed = AllowlistIndex::new(allowlist, self.shared.settings.key.public());
@@ -213,13 +212,12 @@ impl Peers {
         }
     }
 
-    /// Asks the holder of a key to let us into its group, if it is connected. The answer comes by
-    /// [`PeerPorts::join_answer`], if it comes.
+    /// Sends a join request, if the peer is connected. Any answer arrives through [`PeerPorts::join_answer`].
     pub fn ask_join(&self, key: PublicKey, cluster_id: u64) {
         self.tell(&key, PeerBody::Join { cluster_id });
     }
 
-    /// Answers such a question, if it is still connected.
+    /// Answers a join request, if the peer is still connected.
     pub fn answer_join(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
         self.tell(&key, PeerBody::JoinAnswer { cluster_id, answer });
     }
@@ -248,7 +246,7 @@ impl Peers {
         }
     }
 
-    /// Closes all connections there are: everybody is met anew.
+    /// Closes all connections, so that every peer repeats the handshake.
     pub fn close_all(&self, reason: &str) {
         for links in self.shared.routes.load().values() {
             links.iter().for_each(|link| link.close(reason));
@@ -262,20 +260,20 @@ impl Peers {
         (live.announce_host.clone(), live.announce_port)
     }
 
-    /// Whether a node of the roll is connected and answers.
+    /// Whether a node on the allowlist is connected and answers.
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
         self.shared.route_to(node).is_some_and(|link| link.answers())
     }
 
-    /// What `raft-store` calls peers with.
+    /// The transport for `raft-store`.
     #[must_use]
     pub fn transport(&self) -> PeerTransport {
         PeerTransport::new(Arc::clone(&self.shared))
     }
 
-    /// Pushes opinions to everybody on the roll. Opinions that a slow peer has not been sent yet are replaced by later ones
-    /// about the same master: never unbounded, never late.
+    /// Sends opinions to all peers on the allowlist. Each replaces an unsent one about the same master, so a slow peer's queue
+    /// stays bounded and current.
     pub fn broadcast(&self, opinions: &[Opinion]) {
         for key in self.shared.allowed.load().all_keys() {
             if let Some(link) = self.shared.route(key) {
@@ -284,7 +282,7 @@ impl Peers {
         }
     }
 
-    /// Sends a digest to everybody on the roll who can read it.
+    /// Sends a digest to all peers on the allowlist whose version supports it.
     pub fn broadcast_digest(&self, digest: &Digest) {
         for key in self.shared.allowed.load().all_keys() {
             if let Some(link) = self.shared.route(key).filter(|link| link.version >= DIGEST_SINCE) {

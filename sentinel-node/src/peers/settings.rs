@@ -1,4 +1,4 @@
-//! What the peer layer is told at start.
+//! Defines the peer layer's settings, timeouts and credentials.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::net::outgoing::Outgoing;
 /// Key, addresses and secrets of this node.
 #[derive(Debug, Clone)]
 pub struct PeerSettings {
-    /// What it proves to others.
+    /// The key that identifies this node.
     pub key: KeyPair,
     /// Random number of this run of the process.
     pub boot: u64,
@@ -20,7 +20,7 @@ pub struct PeerSettings {
     pub announce_port: u16,
     /// The port announced without `announce-port`: `port`, with `tls-replication` `tls-port`.
     pub port: u16,
-    /// How peers prove that they know the group's secret.
+    /// The credentials with which sentinels authenticate to each other.
     pub secret: PeerSecret,
     /// Source address and TLS of connections to peers.
     pub outgoing: Outgoing,
@@ -42,7 +42,6 @@ pub(super) struct Live {
 }
 
 impl Live {
-    /// As at the start.
     pub(super) fn of(settings: &PeerSettings) -> Self {
         Self {
             announce_host: settings.announce_host.clone(),
@@ -55,7 +54,7 @@ impl Live {
 /// Timers of the connections.
 #[derive(Debug, Clone, Copy)]
 pub struct PeerTiming {
-    /// Between two pings on a connection.
+    /// The interval between pings.
     pub ping_every: Duration,
     /// Silence after which a connection on a local network is given up. Several round trips are added on a slower one.
     pub lost_after: Duration,
@@ -70,7 +69,7 @@ pub struct PeerTiming {
 }
 
 impl Default for PeerTiming {
-    /// Pings are four to a lost connection, so that one late reply is not a loss.
+    /// Four pings fit in `lost_after`, so one late reply does not close the connection.
     fn default() -> Self {
         Self {
             ping_every: Duration::from_millis(500),
@@ -83,7 +82,7 @@ impl Default for PeerTiming {
     }
 }
 
-/// The secrets of the group, as Sentinel names them: `sentinel-user`/`sentinel-pass`, else `requirepass`.
+/// The cluster's credentials, as in Redis Sentinel: `sentinel-user` and `sentinel-pass`, or else `requirepass`.
 #[derive(Clone, Default)]
 pub struct PeerSecret {
     sentinel: Option<(Option<String>, String)>,
@@ -111,13 +110,13 @@ impl PeerSecret {
         }
     }
 
-    /// The same with another `sentinel-user` and `sentinel-pass`.
+    /// A copy with another `sentinel-user` and `sentinel-pass`.
     #[must_use]
     pub fn with_sentinel(&self, user: Option<String>, pass: Option<String>) -> Self {
         Self::new(user, pass, self.requirepass.clone())
     }
 
-    /// No secret at all: everybody may prove a key.
+    /// Whether no password is configured.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.sentinel.is_none() && self.requirepass.is_none()
@@ -142,8 +141,8 @@ impl PeerSecret {
         }
     }
 
-    /// Whether the arguments sent by a peer prove that it knows a secret of this node. Without a secret of ours
-    /// every argument is right (as with Sentinel, which sends AUTH to sentinels without a password).
+    /// Whether a peer's credentials match one of this node's secrets. Without a secret, all credentials are accepted, as in
+    /// Redis Sentinel, which also sends AUTH to sentinels that have no password.
     #[must_use]
     pub fn accepts(&self, auth: &[Bytes]) -> bool {
         if self.is_none() {

@@ -1,4 +1,4 @@
-//! `raft_store::Transport` over the roll and the routes of the roster.
+//! Implements `raft_store::Transport` over the peer connections.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Transport for PeerTransport {
             let link = route.ok_or(TransportError::Unreachable)?;
             match link.request(PeerBody::Raft(request), deadline).await? {
                 PeerBody::RaftReply(reply) => Ok(reply),
-                // Nothing was done over there.
+                // The peer did not process the request.
                 PeerBody::Refused(_) => Err(TransportError::Unreachable),
                 _ => Err(TransportError::Closed("unexpected reply".to_owned())),
             }

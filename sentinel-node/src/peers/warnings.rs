@@ -1,15 +1,15 @@
-//! What is complained about is said once, and not without end. Pure.
+//! Suppresses repeated warnings about peers, and limits their total number.
 
 use std::collections::BTreeSet;
 
 use sentinel_core::time::MonoTime;
 
-/// Complaints remembered.
+/// The maximum number of distinct warnings per period.
 const MAX: usize = 256;
-/// Everything may be said again after this long.
+/// The period after which warnings may repeat.
 const FORGET_AFTER_MS: u64 = 600_000;
 
-/// What was said already.
+/// The warnings already logged in this period.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     said: BTreeSet<(String, String)>,
@@ -18,7 +18,7 @@ pub(super) struct Warnings {
 }
 
 impl Warnings {
-    /// The text to be logged about a place, if any.
+    /// Returns the text to log about the address `place`, unless it is suppressed.
     pub(super) fn say(&mut self, now: MonoTime, place: &str, text: &str) -> Option<String> {
         if now.ms_since(self.since) >= FORGET_AFTER_MS {
             *self = Self {
@@ -38,7 +38,7 @@ impl Warnings {
         last
     }
 
-    /// That place is in order: it may be complained about again.
+    /// Forgets the warnings about an address that works again.
     pub(super) fn clear(&mut self, place: &str) {
         self.said.retain(|(about, _)| about != place);
     }
@@ -51,7 +51,7 @@ mod tests {
     const NOW: MonoTime = MonoTime(1_000);
 
     #[test]
-    fn each_is_said_once_until_its_place_is_in_order() {
+    fn a_warning_repeats_only_after_its_address_is_cleared() {
         let mut all = Warnings::default();
         assert_eq!(all.say(NOW, "a", "x").as_deref(), Some("x"));
         assert_eq!(all.say(NOW, "a", "y").as_deref(), Some("y"));
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_different_ones_ends() {
+    fn the_number_of_distinct_warnings_is_limited() {
         let mut all = Warnings::default();
         let said = (0..10_000).filter(|n| all.say(NOW, &format!("{n}"), "x").is_some());
         assert_eq!(said.count(), MAX + 1);

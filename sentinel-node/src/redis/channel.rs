@@ -1,4 +1,4 @@
-//! The way to a server for commands: a connection of their own or, when no new one can be made, the probe's.
+//! Sends commands to a server over a dedicated connection or, if none can be opened, over the probe's connection.
 
 use std::io;
 
@@ -9,7 +9,7 @@ use sentinel_proto::resp::{Frame, Protocol};
 
 /// Commands for the probe to send.
 pub(super) struct Relayed {
-    /// The probe connection that must carry them; `None` takes the present one.
+    /// The probe connection that must carry them. `None` means the current one.
     pub(super) generation: Option<u64>,
     pub(super) request: Vec<u8>,
     pub(super) count: usize,

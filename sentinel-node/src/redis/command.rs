@@ -1,10 +1,10 @@
-//! The command task: operations, one after the other, over a connection made when first needed, or when something is suspected;
-//! and PUBLISH on masters without replicas, when nothing else is to be done. After a while without either it ends: of most
-//! servers nothing is ever asked but what the probe connection carries.
+//! The task that sends operations to one Redis server, one at a time.
 //!
-//! Nothing waits for a PUBLISH: one begins only while no request waits, and who comes while it is unanswered gets a new
-//! connection after a moment. (Under CLIENT PAUSE a server answers it, and whatever follows it on its connection, when the
-//! pause is over: an order to end the pause must not stand behind it.)
+//! It connects on first use, or when a failure is suspected. While no operation is queued, it also publishes hellos on masters.
+//! It ends when idle, because most servers need nothing but their probe connection.
+//!
+//! An operation waits only briefly for an unanswered PUBLISH, and then opens a new connection. Under CLIENT PAUSE a PUBLISH
+//! blocks everything behind it on its connection, which could include the command that ends the pause.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,14 +28,14 @@ use super::recheck::{AT_ONCE, look, prefetch_info};
 use crate::clock::Moment;
 use crate::deadlines::{CONNECT, PROBE_REPLY, PUBLISH_REPLY};
 
-/// Longer than most failovers take.
+/// The idle timeout, which is longer than most failovers.
 const IDLE: Duration = Duration::from_secs(30);
-/// ... and than the time between two hellos: at a start most masters get one or two, before their replicas are known.
+/// The same after hellos only. It exceeds their interval: most masters get one or two before their replicas are discovered.
 const IDLE_AFTER_HELLO: Duration = Duration::from_secs(3);
 
 type Link = (Arc<LinkSettings>, Connection);
 
-/// A PUBLISH under way; the connection, if it had to make one.
+/// A PUBLISH in progress. It also yields the connection if it had to open one.
 type Publishing = BoxFuture<'static, (Option<Link>, PublishResult)>;
 
 pub(super) struct Commands {
@@ -44,9 +44,9 @@ pub(super) struct Commands {
     relay: Relay,
     link: Option<Link>,
     publishing: Option<Publishing>,
-    /// See [`Operation::rewrite_after_ms`].
+    /// The timer for a deferred `CONFIG REWRITE`. See [`Operation::rewrite_after_ms`].
     file_due: Option<Pin<Box<Sleep>>>,
-    /// The connection is not only for hellos.
+    /// The task has received a request, and not only hellos.
     was_asked: bool,
 }
 
@@ -63,7 +63,7 @@ impl Commands {
         }
     }
 
-    /// Runs until the handle is dropped, or nothing was done for a while.
+    /// Runs until the handle is dropped or the idle timeout expires.
     pub(super) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Box<CommandRequest>>,
@@ -80,7 +80,7 @@ impl Commands {
                     None => break,
                     Some(request) => {
                         self.end_publishing().await;
-                        // Boxed: the task of each instance would have the room for it.
+                        // Boxed, so that this large future does not enlarge every server's task.
                         Box::pin(self.serve(*request)).await;
                     }
                 },
@@ -97,7 +97,7 @@ impl Commands {
                 () = rested(idle) => retirement.begin(),
             }
         }
-        // Who is not watched any more has its new role all the same.
+        // A server that is no longer monitored must still save its new role.
         if self.file_due.is_some() {
             Box::pin(self.rewrite_file()).await;
         }
@@ -145,18 +145,18 @@ impl Commands {
             self.file_due = Some(Box::pin(tokio::time::sleep(Duration::from_millis(after))));
         }
         let deliver = &self.ports.deliver;
-        // Clients wait for what a promotion is followed by, and for nothing that its monitor learns.
+        // Reply first after a promotion: clients are waiting for the next failover step, not for the monitor.
         if matches!(what, Operation::Promote { .. }) {
             let _ = answer.send(result.clone());
             tell(&what, &result, deliver).await;
         } else {
             tell(&what, &result, deliver).await;
-            // Whoever asked may have given up.
+            // The caller may have given up.
             let _ = answer.send(result);
         }
     }
 
-    /// What an order left to be done. It needs no permit: the file is to say what the server is, whatever that is by now.
+    /// Runs a deferred `CONFIG REWRITE`. It needs no lease, because it only saves whichever role the server has by now.
     async fn rewrite_file(&mut self) {
         self.file_due = None;
         let current = self.current();
@@ -165,7 +165,7 @@ impl Commands {
             Err(why) => OperationResult::Unreachable(why),
         };
         let why = match result {
-            // A server without a file has none that could be out of date.
+            // A server without a configuration file has nothing to save.
             OperationResult::Refused(why) if !why.contains("without a config file") => why,
             OperationResult::Unreachable(why) | OperationResult::Unanswered(why) => {
                 self.link = None;
@@ -199,7 +199,7 @@ impl Commands {
         }));
     }
 
-    /// A request came: what is being published gets a moment to end.
+    /// Gives a pending PUBLISH a moment to finish before a request is served.
     async fn end_publishing(&mut self) {
         if self.publishing.is_none() {
             return;
@@ -222,7 +222,7 @@ impl Commands {
     }
 }
 
-/// The connection, made if there is none.
+/// Returns the connection, opening it if necessary.
 async fn connected<'l>(
     link: &'l mut Option<Link>,
     settings: &Arc<LinkSettings>,
@@ -249,7 +249,7 @@ async fn connected<'l>(
     Ok(&mut link.insert(present).1)
 }
 
-/// One operation, and the looks that are taken before a pause.
+/// Runs one operation. Before clients are paused, it also prefetches `INFO` for the rechecks that follow.
 async fn carry_out(
     settings: &LinkSettings,
     connection: &mut Connection,
@@ -269,8 +269,8 @@ async fn carry_out(
     result
 }
 
-/// Checks the server and asks for a permit, side by side because clients wait for both. Whichever was kept waiting is repeated. The
-/// permit comes last: by the time that a stalled server answers, another sentinel may lead the failover.
+/// Rechecks the server and obtains a lease (a freshly confirmed majority) concurrently, because clients wait for both. Whichever
+/// expired meanwhile is repeated, the lease last: once a stalled server answers, another sentinel may be leading the failover.
 async fn prepare(
     settings: &LinkSettings,
     connection: &mut Connection,
@@ -281,7 +281,7 @@ async fn prepare(
         lease_check().await.map_err(OperationResult::Denied)?;
         Ok(Moment::now().plus(AT_ONCE))
     };
-    // A strict change needs a permit that was requested after the server answered on this connection.
+    // A strict (`durability sync`) change needs a lease that was requested after the server answered on this connection.
     if what.strict_role().is_some() {
         check(settings, connection, what).await?;
     } else {
@@ -297,7 +297,7 @@ async fn prepare(
     permitted().await.map(drop)
 }
 
-/// Returns until when the check is current: for as long as a permit takes over links like this one, which is up to three round trips.
+/// Returns when the check expires. It lasts long enough to obtain a lease over a similar network: up to three round trips.
 async fn check(
     settings: &LinkSettings,
     connection: &mut Connection,
@@ -309,7 +309,7 @@ async fn check(
     Ok(Moment::now().plus(AT_ONCE + began.elapsed() * 3))
 }
 
-/// Tells the monitor what the server said of itself.
+/// Passes the server's report to its monitor.
 async fn tell(what: &Operation, result: &OperationResult, deliver: &Deliver) {
     for input in MonitorInput::from_reply(what, result) {
         deliver(input).await;

@@ -1,4 +1,4 @@
-//! One connection: TCP, TLS where configured, AUTH, name.
+//! Opens a connection to a Redis server: TCP, TLS if configured, `AUTH` and `CLIENT SETNAME`.
 
 use std::io;
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub(super) struct Connection {
     pub(super) commands: Channel,
     owner: Owner,
     pub(super) peer_ip: Option<std::net::IpAddr>,
-    /// What the server was asked ahead of an order for which clients will wait.
+    /// The `INFO` that was prefetched for a command that clients will wait for.
     pub(super) ahead: Option<Ahead>,
 }
 
@@ -97,10 +97,10 @@ pub(super) async fn connect(
         .map_err(late)?
 }
 
-/// A connection without the client library, and what the server said against the credentials where it serves all the same.
+/// A connection that bypasses the `redis` crate, with the `AUTH` error if the server is usable despite one.
 pub(super) type Conversation = (Dialogue, Option<String>);
 
-/// As [`connect`], without the client library.
+/// Like [`connect`], without the `redis` crate.
 pub(super) async fn converse(
     settings: &LinkSettings,
     role: &str,
@@ -135,7 +135,7 @@ fn late(_: Elapsed) -> Failure {
     (LinkFailure::HandshakeTimeout, "handshake timed out".to_owned())
 }
 
-/// AUTH and the name of the connection, see [`Greeting`].
+/// Authenticates and names the connection. [`Greeting`] decides which errors are fatal.
 async fn introduce(
     settings: &LinkSettings,
     role: &str,
@@ -180,12 +180,12 @@ fn without_arguments(mut error: String) -> String {
     error
 }
 
-/// Redis before 6 knows no users.
+/// Redis before version 6 has no ACL users.
 fn has_no_users(error: &str) -> bool {
     error.contains("wrong number of arguments for 'auth' command")
 }
 
-/// AUTH as in [`introduce`]; the server's error, which may mean nothing.
+/// Authenticates as in [`introduce`]. Returns the server's error, which is harmless if the server needs no password.
 async fn log_in(
     settings: &LinkSettings,
     commands: &mut MultiplexedConnection,
@@ -205,7 +205,7 @@ async fn log_in(
         Ok(redis::Value::Okay) => Ok(None),
         Ok(_) => Err((ErrorKind::UnexpectedReturnType, "AUTH was not answered with OK").into()),
         Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
-        // What answers is no Redis server, or one that takes no client now.
+        // The peer is not a Redis server, or is not accepting clients.
         Err(error) if Greeting::Auth.failure(error.code(), &error.to_string()).is_some() => Err(error),
         Err(error) => Ok(Some(error)),
     }
@@ -224,7 +224,7 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
         ahead: None,
     };
     let refused = log_in(settings, &mut commands).await?;
-    // A user without the right to name connections still may probe: the answer is not examined (as in Sentinel).
+    // As in Redis Sentinel, a user that may not name its connection can still use it.
     let name = format!("sentinel-{}-{role}", settings.short_id);
     let named = redis::cmd(settings.name("CLIENT"))
         .arg("SETNAME")
@@ -236,7 +236,7 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
         Err(error) if classify(&error) == LinkFailure::Auth && error.code() != Some("NOPERM") => {
             Err(refused.unwrap_or(error))
         }
-        // What answers is no Redis server, or one that takes no client now.
+        // The peer is not a Redis server, or is not accepting clients.
         Err(error) if Greeting::Name.failure(error.code(), &error.to_string()).is_some() => Err(error),
         _ => Ok(connection),
     }

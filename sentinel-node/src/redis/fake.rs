@@ -1,4 +1,4 @@
-//! For tests: a server that says what the test says, and what a link to it reports.
+//! Test helpers: a scripted Redis server, and a recorder for a link's reports.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::hello::{HelloEvent, HelloHeard, HelloPort};
 use super::link::{LinkPorts, LinkSettings};
 use crate::net::outgoing::Outgoing;
 
-/// Of every wait.
+/// The timeout for every wait.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(super) async fn soon<T>(what: impl Future<Output = T>) -> T {
@@ -59,7 +59,7 @@ impl Fake {
         }
     }
 
-    /// A connection whose name was accepted.
+    /// Accepts a connection and its `CLIENT SETNAME`.
     pub(super) async fn accept_named(&self, role: &str) -> Peer {
         let mut peer = self.accept().await;
         peer.expect(&["CLIENT", "SETNAME", &format!("sentinel-01010101-{role}")])
@@ -69,7 +69,7 @@ impl Fake {
     }
 }
 
-/// A connection, as the server has it.
+/// The server's side of a connection.
 pub(super) struct Peer {
     stream: TcpStream,
     decoder: FrameDecoder,
@@ -127,7 +127,7 @@ impl Reports {
         soon(self.inputs.recv()).await.unwrap()
     }
 
-    /// The next one, but for those about the own address of a connection: each connection begins with one.
+    /// The next event, skipping the `Local` event with which each connection starts.
     pub(super) async fn notice(&mut self) -> HelloEvent {
         loop {
             match soon(self.notice.recv()).await.unwrap() {
@@ -149,7 +149,7 @@ pub(super) fn master() -> MasterName {
     MasterName::new("m").unwrap()
 }
 
-/// A message on the channel of hellos, by RESP3.
+/// A RESP3 push on the hello channel.
 pub(super) fn pushed(payload: &str) -> String {
     format!(
         ">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n${}\r\n{payload}\r\n",

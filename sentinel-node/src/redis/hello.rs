@@ -1,4 +1,4 @@
-//! Hello messages of sentinels on the watched servers: what links report of them. No link reads or judges their content.
+//! Defines how links report hellos, the Pub/Sub messages by which sentinels find each other. Links do not parse the payload.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use sentinel_proto::hello::HELLO_CHANNEL;
 use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName};
 
-/// Longer messages are no hellos, and are dropped while they arrive.
+/// The maximum size of a hello. Longer messages are dropped as they arrive.
 pub const MAX_PAYLOAD: usize = 512;
 
-/// A message on the channel of hellos, as it came: anybody may have published it.
+/// A raw message from the hello channel. It is untrusted, because any client may have published it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HelloHeard {
-    /// The group for which the server is watched. The message may be about another one.
+    /// The server's group. The message may be about another one.
     pub master: MasterName,
     /// The server.
     pub on: HostPort,
@@ -22,53 +22,53 @@ pub struct HelloHeard {
     pub payload: String,
 }
 
-/// What became of a PUBLISH.
+/// The outcome of a PUBLISH.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishResult {
-    /// The server passed it on.
+    /// The server accepted it.
     Published,
     /// The server's error, code first: `NOPERM ...`, `BUSY ...`.
     Refused(String),
-    /// No answer, and why.
+    /// There was no reply, for this reason.
     Unreachable(String),
 }
 
-/// What links tell about hellos.
+/// A link's report about hellos.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HelloEvent {
-    /// One was heard.
+    /// A hello was received.
     Heard(HelloHeard),
-    /// One that this node published.
+    /// This node tried to publish a hello.
     Published {
         /// The group.
         master: MasterName,
         /// The server.
         on: HostPort,
-        /// What became of it.
+        /// The outcome.
         result: PublishResult,
     },
-    /// A connection to a server was made: our end of it, by which others on that network may reach this node.
+    /// The local IP of a new connection to a server. Other sentinels on that network may reach this node there.
     Local(IpAddr),
 }
 
-/// Where news of hellos go. Never blocks.
+/// Receives hello events. Never blocks.
 pub type HelloSink = Arc<dyn Fn(HelloEvent) + Send + Sync>;
 
-/// Whether the probe connection of a link hears hellos.
+/// Whether a probe connection receives hellos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Hearing {
     /// There is no connection, or it is not known yet.
     #[default]
     Unknown,
-    /// By RESP3.
+    /// It receives them as RESP3 pushes.
     Pushed,
-    /// The server has no RESP3, or gives none to this user.
+    /// The server does not support RESP3, or denies it to this user.
     NoResp3,
     /// The server refuses the subscription: another connection would be refused as well.
     NoSubscription,
 }
 
-/// Written by a probe, read by whoever has its link.
+/// Written by the probe, and read through the `LinkHandle`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SharedHearing(Arc<ArcSwap<Hearing>>);
 
@@ -86,9 +86,9 @@ impl SharedHearing {
 pub struct HelloPort {
     /// The group for which the link was made.
     pub master: MasterName,
-    /// Where news go.
+    /// Receives the events.
     pub sink: HelloSink,
-    /// Told when [`Hearing`] of the link is another one.
+    /// Called when the link's [`Hearing`] changes.
     pub hearing_changed: Arc<dyn Fn() + Send + Sync>,
 }
 
@@ -114,7 +114,7 @@ impl HelloPort {
     }
 }
 
-/// The payload, if `frame` is a message on the channel of hellos, in RESP2 or RESP3.
+/// The payload, if `frame` is a RESP2 or RESP3 message on the hello channel.
 pub(super) fn payload(frame: &Frame) -> Option<String> {
     match frame.elements()? {
         [kind, channel, payload]

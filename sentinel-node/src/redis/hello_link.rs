@@ -1,7 +1,6 @@
-//! Listens on one server of a group for hello messages, where the probes of none of them can hear any: RESP2, one more
-//! connection.
+//! Subscribes to hellos over a dedicated RESP2 connection, for a group in which no probe connection can receive them.
 //!
-//! It carries nothing but AUTH, its name, SUBSCRIBE and a PING now and then, so a connection that died silently is noticed.
+//! After subscribing it sends only an occasional PING, to detect a connection that died silently.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +21,7 @@ use crate::net::stream::Stream;
 
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
-/// The same after a refusal that will not pass by itself; each is a line in the server's ACL LOG.
+/// The pause after a permission error, which is unlikely to clear soon. Each attempt adds to the server's ACL LOG.
 const RETRY_REFUSED: Duration = Duration::from_secs(60);
 /// A hello has some two hundred bytes.
 const LIMITS: Limits = Limits {
@@ -41,7 +40,7 @@ pub struct HelloLink {
 }
 
 impl HelloLink {
-    /// Listens at the address of `settings`, a server of `master`, again and again.
+    /// Subscribes on the server in `settings`, which belongs to the group of `master`. Reconnects after failures.
     #[must_use]
     pub fn start(
         settings: LinkSettings,
@@ -62,7 +61,7 @@ impl HelloLink {
             loop {
                 let error = listen(&with, heard, &mut told).await;
                 let is_refused = error.to_string().starts_with("NOPERM");
-                // Said once, until it works again.
+                // Report only the first of consecutive failures.
                 if !std::mem::replace(&mut told, true) {
                     failed(&error.to_string());
                 }
@@ -94,10 +93,10 @@ impl Drop for HelloLink {
     }
 }
 
-/// Told why a connection could not be made or ended, once until the next success.
+/// Called with the reason when the connection fails, and not again until it has worked.
 pub type Failed = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Until the connection ends; the reason.
+/// Runs until the connection ends, and returns the reason.
 async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut bool) -> io::Error {
     let connected = tokio::time::timeout(settings.answer_limit, subscribe(settings)).await;
     let mut stream = match connected {
@@ -154,7 +153,7 @@ async fn subscribe(settings: &LinkSettings) -> io::Result<Stream> {
     stream
         .write_all(&encoded(&[settings.name("CLIENT"), "SETNAME", &name]))
         .await?;
-    // A user without the right to name connections may listen all the same.
+    // A user that may not name its connection can still subscribe.
     let _ = expect_reply(&mut stream).await?;
     stream
         .write_all(&encoded(&[settings.name("SUBSCRIBE"), HELLO_CHANNEL]))
@@ -162,7 +161,7 @@ async fn subscribe(settings: &LinkSettings) -> io::Result<Stream> {
     Ok(stream)
 }
 
-/// One line, byte by byte: what follows belongs to the next command.
+/// Reads one line byte by byte, so that it consumes nothing of the next reply.
 async fn expect_reply(stream: &mut Stream) -> io::Result<String> {
     let mut line = Vec::new();
     while !line.ends_with(b"\n") && line.len() < LIMITS.max_inline_bytes {
@@ -186,9 +185,9 @@ mod tests {
     use crate::net::outgoing::Outgoing;
     use crate::redis::hello::MAX_PAYLOAD;
 
-    /// Answers as a server does, with two messages of which one is a hello; then is asked again by another connection.
+    /// The fake server sends an oversized message and a hello, then closes the connection.
     #[tokio::test]
-    async fn hellos_are_heard_and_a_lost_connection_is_made_again() {
+    async fn hellos_are_received_before_and_after_a_reconnect() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut options = GroupOptions::with_quorum(1);
         (options.auth_user, options.auth_pass) = (Some("u".to_owned()), Some("p w".to_owned()));

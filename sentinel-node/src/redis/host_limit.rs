@@ -1,5 +1,5 @@
-//! Orders to the servers of one host take turns. When a machine with hundreds of masters dies, their replicas are often on one other
-//! machine, and each order has a server sync its file to that disk.
+//! Limits concurrent role changes per host. When a machine with hundreds of masters fails, their replicas are often on one
+//! other machine, and each role change makes a server sync its configuration file to that machine's disk.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -10,18 +10,18 @@ use sentinel_core::operation::{Operation, OperationResult};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-/// Orders to one host that have their turn.
+/// The maximum number of concurrent commands per host.
 const AT_ONCE: usize = 64;
-/// A server that takes longer goes on without its place: those that hang must not keep their neighbours from being promoted.
+/// A command that takes longer releases its slot, so that hung servers do not block the promotion of their neighbours.
 const TURN: Duration = Duration::from_millis(100);
-/// An order that waited for so long is not sent: it is decided anew.
+/// A command that has been queued for this long is dropped, and decided again.
 const WAIT: Duration = Duration::from_secs(1);
 
-/// Nothing is sent before it is polled.
+/// A command. Nothing is sent until it is polled.
 type Order = BoxFuture<'static, OperationResult>;
 
-/// The orders that come in hundreds, and rewrite a file. They look at their server when it is their turn; the others rest on what was
-/// seen before, or clients wait for them.
+/// Whether the limit applies. These commands come in hundreds, rewrite a file, and recheck their server after queueing.
+/// Others must not be delayed, because they rely on an earlier observation or clients are waiting for them.
 #[must_use]
 pub fn takes_turns(what: &Operation) -> bool {
     matches!(
@@ -34,12 +34,12 @@ pub fn takes_turns(what: &Operation) -> bool {
     )
 }
 
-/// The hosts that have orders on their way, as the log spells them.
+/// A semaphore for each host with commands in flight, keyed by the host's recorded name.
 #[derive(Debug, Default)]
 pub struct Hosts(BTreeMap<String, Weak<Semaphore>>);
 
 impl Hosts {
-    /// The same order, begun when it is its turn; [`OperationResult::Denied`] when that does not come.
+    /// Runs the command once the host has a free slot. Yields [`OperationResult::Denied`] if the wait times out.
     pub fn in_turn(&mut self, host: &str, mut order: Order) -> Order {
         let places = self.0.get(host).and_then(Weak::upgrade).unwrap_or_else(|| {
             let places = Arc::new(Semaphore::new(AT_ONCE));
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_full_host_keeps_its_own_orders_waiting_but_not_for_those_that_hang() {
+    async fn the_limit_is_per_host_and_hung_commands_release_their_slots() {
         let answer = OperationResult::Done {
             role: None,
             report: None,

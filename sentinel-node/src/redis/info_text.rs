@@ -1,7 +1,7 @@
-//! The last INFO of a server, kept for `SENTINEL INFO-CACHE` and for rare questions.
+//! Stores a server's last INFO reply, for `SENTINEL INFO-CACHE` and other infrequent queries.
 //!
-//! Its 5 KB would be a third of all that is kept of a server, and most of them are the same everywhere. So only what it has other than
-//! the first one that this process saw is kept.
+//! The 5 KB of text would be a third of the memory per server, and most of it is the same on all servers. Each reply is therefore
+//! stored as a delta against the first one that this process received.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,7 +10,7 @@ use sentinel_proto::info_delta::Pattern;
 
 static PATTERN: OnceLock<Pattern> = OnceLock::new();
 
-/// See the module's description. Cheap to clone.
+/// A compressed INFO reply. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct InfoText {
     packed: Arc<[u8]>,
@@ -18,13 +18,13 @@ pub struct InfoText {
 }
 
 impl InfoText {
-    /// Packs what a server said.
+    /// Compresses a reply.
     #[must_use]
     pub fn new(text: &[u8]) -> Self {
         Self::with_report(text).0
     }
 
-    /// The same, and what it says.
+    /// Compresses and parses a reply.
     #[must_use]
     pub fn with_report(text: &[u8]) -> (Self, Box<InstanceReport>) {
         let report = Box::new(InstanceReport::parse(text));
@@ -35,20 +35,20 @@ impl InfoText {
         (packed, report)
     }
 
-    /// Whether it said so. Asked with each hello, for which nothing is unpacked.
+    /// Whether the server reported no replicas. Cached, because every hello needs it.
     #[must_use]
     pub fn has_no_replicas(&self) -> bool {
         self.has_no_replicas
     }
 
-    /// What it said, byte for byte.
+    /// The original reply, byte for byte.
     #[must_use]
     pub fn bytes(&self) -> Vec<u8> {
         let text = PATTERN.get().map(|pattern| pattern.text(&self.packed));
         text.unwrap_or_default()
     }
 
-    /// The same, parsed.
+    /// The parsed reply.
     #[must_use]
     pub fn report(&self) -> InstanceReport {
         InstanceReport::parse(self.bytes())
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_a_server_says_comes_back() {
+    fn any_text_round_trips() {
         let info = "role:master\r\nconnected_slaves:0\r\n";
         let long = info.repeat(10_000);
         for text in [info.as_bytes(), b"", b"r", b"\xff\0", long.as_bytes()] {

@@ -1,4 +1,4 @@
-//! The handle of an instance's links, and what travels over it.
+//! Defines the handle through which operations and hellos are sent to one Redis server, and its connection settings.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,13 +17,13 @@ use super::hello::{Hearing, HelloPort, SharedHearing};
 use super::probe::Probe;
 use crate::net::outgoing::Outgoing;
 
-/// Operations that may wait.
+/// The maximum number of queued operations.
 const QUEUE: usize = 64;
 
 /// How to reach and address an instance.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LinkSettings {
-    /// Where.
+    /// The server's address.
     pub address: HostPort,
     /// `auth-user`; used only with a password.
     pub user: Option<String>,
@@ -80,9 +80,9 @@ impl LinkSettings {
     }
 }
 
-/// What the command task is asked for.
+/// A request to the command task.
 pub(super) enum CommandRequest {
-    /// Something may soon be to be done.
+    /// Connect now, because an operation may follow.
     Connect,
     Operate {
         what: Operation,
@@ -91,8 +91,8 @@ pub(super) enum CommandRequest {
     },
 }
 
-/// Asked when the connection is there and nothing else is waiting, right before the first byte is sent, and again if that
-/// had to wait: an error is why the operation must not be done any more.
+/// Checks that an operation is still authorized. It is called on an open connection just before sending, and again if sending
+/// was delayed. An error gives the reason for cancelling the operation.
 pub type LeaseCheck = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// Delivers what a link learned to its monitor. Awaited: nothing is lost, a slow monitor slows its link down.
@@ -101,13 +101,13 @@ pub type Deliver = Arc<dyn Fn(MonitorInput) -> BoxFuture<'static, ()> + Send + S
 /// Where a link reports.
 #[derive(Clone)]
 pub struct LinkPorts {
-    /// What it learned of the instance.
+    /// Receives observations about the server.
     pub deliver: Deliver,
-    /// Hellos.
+    /// Receives hello events.
     pub hellos: Arc<HelloPort>,
 }
 
-/// The links of one instance, but for its probe, which the monitor has. Cheap to clone.
+/// A handle for sending commands to one server. The monitor owns the probe connection separately. Cheap to clone.
 #[derive(Clone)]
 pub struct LinkHandle(Arc<Links>);
 
@@ -117,21 +117,21 @@ struct Links {
     runtime: Handle,
     ports: LinkPorts,
     relay: super::channel::Relay,
-    /// Made for a command, and dropped after a while without any: to most servers nothing is done for months, and there may be thousands.
+    /// Created on demand and dropped when idle: there may be thousands of servers, and most get no command for months.
     commands: ArcSwapOption<Queues>,
 }
 
-/// Where the task of the commands is asked. It ends with them.
+/// The command task's queues. The task ends when they are dropped.
 struct Queues {
     requests: mpsc::Sender<Box<CommandRequest>>,
     hello: watch::Sender<Option<Arc<str>>>,
 }
 
-/// Lets the task of the commands end while its handle lives.
+/// Lets the command task end while the handle still exists.
 pub(super) struct Retirement(Weak<Links>);
 
 impl Retirement {
-    /// The next command gets a new task; this one still does what it has been asked for. Only once: the next queues are not its own.
+    /// Detaches the task, which still drains its queue. Works only once, because later queues belong to a new task.
     pub(super) fn begin(&mut self) {
         if let Some(links) = std::mem::take(&mut self.0).upgrade() {
             links.commands.store(None);
@@ -146,7 +146,7 @@ impl std::fmt::Debug for LinkHandle {
 }
 
 impl LinkHandle {
-    /// Without any connection. Commands have a task on `runtime`; the probe is to be polled by whoever asks it.
+    /// Creates the handle and the probe, without connecting. Commands run on `runtime`, and the caller must poll the probe.
     #[must_use]
     pub fn start(settings: Arc<LinkSettings>, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
         let hearing = SharedHearing::default();
@@ -186,13 +186,13 @@ impl LinkHandle {
         queues
     }
 
-    /// Where it leads.
+    /// The server's address.
     #[must_use]
     pub fn address(&self) -> HostPort {
         self.0.settings.load().address.clone()
     }
 
-    /// Uses other settings from the next connection on. Returns whether they differ (then reconnect).
+    /// Replaces the settings for future connections. Returns whether they changed, in which case the caller should reconnect.
     #[must_use]
     pub fn change_settings(&self, settings: Arc<LinkSettings>) -> bool {
         let differ = *self.0.settings.load() != settings;
@@ -202,17 +202,17 @@ impl LinkHandle {
         differ
     }
 
-    /// Makes the connection for operations, which else is made for the first one. It is closed again when nothing is done.
+    /// Opens the command connection ahead of the first operation. It is closed again when idle.
     pub fn prepare(&self) {
-        // With a full queue it is made anyway.
+        // If the queue is full, its requests open the connection anyway.
         let _ = self
             .commands()
             .requests
             .try_send(Box::new(CommandRequest::Connect));
     }
 
-    /// Publishes a hello on a master, where clients may be paused, as soon as nothing else is to be done. One may wait: a newer text takes the place of one that was
-    /// not sent yet, and whose result is not told. What becomes of one that was sent goes to the port.
+    /// Publishes a hello once no operation is queued. For masters, where a client pause could block the probe connection.
+    /// A newer hello replaces an unsent one. Only a hello that was sent has its result reported to the `HelloPort`.
     pub fn publish(&self, text: Arc<str>) {
         self.commands().hello.send_replace(Some(text));
     }
@@ -223,13 +223,13 @@ impl LinkHandle {
         Arc::clone(&self.0.ports.hellos)
     }
 
-    /// Whether the probe connection hears hellos.
+    /// Whether the probe connection receives hellos.
     #[must_use]
     pub fn hearing(&self) -> Hearing {
         self.0.hearing.get()
     }
 
-    /// Does one operation. Always ends, within a few seconds at most.
+    /// Runs one operation. Always returns within a few seconds.
     pub async fn operate(&self, what: Operation, lease_check: LeaseCheck) -> OperationResult {
         let (answer, result) = oneshot::channel();
         let request = Box::new(CommandRequest::Operate {

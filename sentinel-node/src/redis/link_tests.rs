@@ -37,7 +37,7 @@ fn text(text: &str) -> Arc<str> {
     Arc::from(text)
 }
 
-/// The permit is asked for when the connection stands, and a refused operation sends nothing.
+/// The lease is checked after the connection is established.
 #[tokio::test]
 async fn an_operation_that_is_no_longer_permitted_is_not_sent() {
     let (fake, link, _reports) = world().await;
@@ -51,9 +51,9 @@ async fn an_operation_that_is_no_longer_permitted_is_not_sent() {
     assert_eq!(peer.next().await, None);
 }
 
-/// Clients wait for both, and neither rests on the other.
+/// Clients wait for both, and they are independent.
 #[tokio::test]
-async fn a_replica_is_looked_at_while_the_permission_is_asked_for() {
+async fn the_recheck_and_the_lease_check_run_concurrently() {
     let (fake, link, _reports) = world().await;
     let (grant, granted) = tokio::sync::watch::channel(false);
     let lease_check: LeaseCheck = Box::new(move || {
@@ -80,9 +80,9 @@ async fn a_replica_is_looked_at_while_the_permission_is_asked_for() {
     }
 }
 
-/// The server stands still; when it wakes, somebody else gives the orders.
+/// By the time that a stalled server answers, another sentinel may be leading the failover.
 #[tokio::test]
-async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
+async fn the_lease_is_checked_again_after_a_slow_recheck() {
     let (fake, link, _reports) = world().await;
     let is_revoked = Arc::new(std::sync::atomic::AtomicBool::new(false));
     let revoked = Arc::clone(&is_revoked);
@@ -96,7 +96,7 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
     let server = async {
         let mut peer = fake.accept_named("cmd").await;
         peer.expect(&["INFO"]).await;
-        // The server stalls for longer than a permit lasts.
+        // The server stalls for longer than a lease lasts.
         tokio::time::sleep(Duration::from_millis(50)).await;
         is_revoked.store(true, std::sync::atomic::Ordering::SeqCst);
         peer.say("$9\r\nrun_id:a\n\r\n").await;
@@ -108,9 +108,9 @@ async fn a_permission_that_waited_for_the_look_is_asked_for_again() {
     assert_eq!(peer.next().await, None);
 }
 
-/// What the server showed before a permission that took its time says nothing about the moment of the order.
+/// After a slow lease check, the server's earlier report is out of date.
 #[tokio::test]
-async fn a_look_that_waited_for_the_permission_is_repeated() {
+async fn the_recheck_is_repeated_after_a_slow_lease_check() {
     let (fake, link, _reports) = world().await;
     let lease_check: LeaseCheck = Box::new(|| {
         async {
@@ -123,7 +123,7 @@ async fn a_look_that_waited_for_the_permission_is_repeated() {
         let mut peer = fake.accept_named("cmd").await;
         peer.expect(&["INFO"]).await;
         peer.say("$9\r\nrun_id:a\n\r\n").await;
-        // Started anew meanwhile, as far as it says.
+        // The server has restarted meanwhile.
         peer.expect(&["INFO"]).await;
         peer.say("$9\r\nrun_id:b\n\r\n").await;
     };
@@ -131,9 +131,9 @@ async fn a_look_that_waited_for_the_permission_is_repeated() {
     assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
 }
 
-/// What was seen before a pause stands for the look of the next moment, and no longer.
+/// An `INFO` prefetched before a pause is valid only briefly.
 #[tokio::test]
-async fn a_look_that_was_taken_ahead_is_repeated_when_the_promotion_comes_late() {
+async fn prefetched_info_is_not_used_for_a_late_promotion() {
     let (fake, link, _reports) = world().await;
     let orders = async {
         link.operate(Operation::RewriteFile, granted()).await;
@@ -154,9 +154,9 @@ async fn a_look_that_was_taken_ahead_is_repeated_when_the_promotion_comes_late()
     assert!(matches!(result, OperationResult::Unfit(_)), "{result:?}");
 }
 
-/// The order may have been done although its answer is lost, and the server may be forgotten a moment later (`SENTINEL REMOVE`).
+/// The command may have run although its reply was lost, and `SENTINEL REMOVE` may drop the link a moment later.
 #[tokio::test]
-async fn a_file_that_was_put_off_is_rewritten_though_the_link_ends() {
+async fn a_deferred_rewrite_runs_even_if_the_link_is_dropped() {
     let (fake, link, _reports) = world().await;
     let order = Operation::Promote {
         is_rehearsed: true,
@@ -166,7 +166,7 @@ async fn a_file_that_was_put_off_is_rewritten_though_the_link_ends() {
         let mut peer = fake.accept_named("cmd").await;
         peer.expect(&["INFO"]).await;
         peer.say("$9\r\nrun_id:a\n\r\n").await;
-        // A look that was slow is taken once more.
+        // A slow recheck is repeated.
         while peer.next().await.is_some_and(|words| words == ["INFO"]) {
             peer.say("$9\r\nrun_id:a\n\r\n").await;
         }
@@ -193,7 +193,7 @@ fn promotion() -> Operation {
 }
 
 #[tokio::test]
-async fn a_hello_is_published_over_the_command_connection_and_its_result_told() {
+async fn a_hello_uses_the_command_connection_and_reports_its_result() {
     let fake = Fake::start().await;
     let (ports, mut reports) = Reports::new();
     let mut settings = fake.settings();
@@ -216,14 +216,14 @@ async fn a_hello_is_published_over_the_command_connection_and_its_result_told() 
         published(&mut reports, &fake).await,
         PublishResult::Unreachable(_)
     ));
-    // The next one over a new connection.
+    // The next hello uses a new connection.
     link.publish(text("2,d"));
     let mut peer = fake.accept_named("cmd").await;
     peer.expect(&["tell", "__sentinel__:hello", "2,d"]).await;
 }
 
 #[tokio::test]
-async fn a_hello_waits_for_everything_else_and_only_the_newest_does() {
+async fn operations_go_first_and_only_the_newest_hello_is_kept() {
     let (fake, link, mut reports) = world().await;
     let server = async {
         let mut peer = fake.accept_named("cmd").await;
@@ -231,7 +231,7 @@ async fn a_hello_waits_for_everything_else_and_only_the_newest_does() {
         for hello in ["2,a", "2,b", "2,c"] {
             link.publish(text(hello));
         }
-        // Asked for after the hellos, and done before them.
+        // This operation is requested after the hellos, but runs before them.
         let server = async {
             peer.say("+OK\r\n").await;
             peer.expect(&["CLIENT", "UNPAUSE"]).await;
@@ -254,7 +254,7 @@ async fn a_hello_waits_for_everything_else_and_only_the_newest_does() {
 
 /// A server whose clients are paused answers neither PUBLISH nor what follows it.
 #[tokio::test]
-async fn an_operation_does_not_stand_behind_a_hello_that_is_not_answered() {
+async fn an_unanswered_hello_does_not_block_an_operation() {
     let (fake, link, mut reports) = world().await;
     link.publish(text("2,a"));
     let mut stuck = fake.accept_named("cmd").await;
@@ -275,7 +275,7 @@ async fn an_operation_does_not_stand_behind_a_hello_that_is_not_answered() {
 }
 
 #[tokio::test]
-async fn a_hello_that_just_went_out_costs_the_next_request_no_connection() {
+async fn the_connection_is_reused_after_a_promptly_answered_hello() {
     let (fake, link, mut reports) = world().await;
     link.publish(text("2,a"));
     let mut peer = fake.accept_named("cmd").await;
@@ -287,9 +287,9 @@ async fn a_hello_that_just_went_out_costs_the_next_request_no_connection() {
     operation.abort();
 }
 
-/// Whoever suspects something will not want to wait for it. Of a server that is well nothing is asked over a second one.
+/// Connecting early saves time when a failure is suspected. A healthy server needs no second connection.
 #[tokio::test]
-async fn the_connection_for_operations_is_made_when_it_is_asked_for() {
+async fn prepare_opens_the_command_connection() {
     let (fake, link, _reports) = world().await;
     link.prepare();
     let mut peer = fake.accept_named("cmd").await;
@@ -299,7 +299,7 @@ async fn the_connection_for_operations_is_made_when_it_is_asked_for() {
 }
 
 #[tokio::test]
-async fn a_link_that_rests_has_no_connection_and_no_task_and_gets_both_again() {
+async fn an_idle_link_drops_its_connection_and_task_until_needed() {
     let (fake, link, _reports) = world().await;
     link.publish(text("hello"));
     let mut peer = fake.accept_named("cmd").await;
@@ -316,9 +316,9 @@ async fn a_link_that_rests_has_no_connection_and_no_task_and_gets_both_again() {
     operation.abort();
 }
 
-/// The receipt shows the server as it was before the order. A user who may not see that gives the order without it.
+/// The receipt is the server's `INFO` from just before the role change. It is omitted if the user may not run `INFO`.
 #[tokio::test]
-async fn the_order_to_follow_brings_its_receipt_or_goes_without() {
+async fn follow_returns_a_receipt_unless_info_is_denied() {
     const QUEUED: &str = "+QUEUED\r\n";
     const ROLE: &str = "*5\r\n$5\r\nslave\r\n$8\r\n10.0.0.9\r\n:6379\r\n$7\r\nconnect\r\n:-1\r\n";
     let order: [&[&str]; 7] = [

@@ -1,10 +1,10 @@
-//! Why connecting failed at this end: no evidence against the server.
+//! Recognizes connection errors that this host caused, which are no evidence that the server is down.
 
 use std::io;
 
 use rustix::io::Errno;
 
-/// What to do about an error that says nothing of the other end; `None` = it does.
+/// Returns the remedy for a local error, or `None` if the error may be the server's.
 pub(super) fn remedy(error: &io::Error) -> Option<&'static str> {
     use io::ErrorKind as Kind;
     let by_number = Errno::from_io_error(error).and_then(|errno| match errno {
@@ -18,7 +18,7 @@ pub(super) fn remedy(error: &io::Error) -> Option<&'static str> {
         Errno::AFNOSUPPORT => Some("this host does not support that address family"),
         _ => None,
     });
-    // Of an error with a text of ours only the kind is left.
+    // An error that this crate has wrapped keeps its kind but loses its errno.
     by_number.or_else(|| match error.kind() {
         Kind::AddrNotAvailable | Kind::AddrInUse => Some("bind-source-addr must be an address of this host"),
         Kind::PermissionDenied => Some("a rule of this host (firewall, SELinux, sandbox) forbids it"),
@@ -32,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_of_this_host_are_told_from_those_of_the_other_end() {
+    fn local_errors_are_distinguished_from_remote_ones() {
         for errno in [
             Errno::MFILE,
             Errno::NFILE,

@@ -1,9 +1,8 @@
-//! Connections to Redis servers: connect, authenticate, probe, command. No decisions.
+//! Connects to Redis servers, probes them and sends commands. This module makes no decisions.
 //!
-//! Each instance has a connection for its [`probe::Probe`], which its monitor polls, and where something is done to it another
-//! one for commands, with a task from then on until the [`link::LinkHandle`] is dropped; all on the thread of the actors. The
-//! probe connection also brings the hellos of other sentinels, where the server can (RESP3); where none of a group's servers can, one more
-//! connection does ([`hello_link::HelloLink`]).
+//! Each server has a [`probe::Probe`] connection, which its monitor polls. Its [`link::LinkHandle`] starts a task with a second
+//! connection when commands have to be sent. Both run on the actors' thread. With RESP3, the probe connection also receives other
+//! sentinels' hellos. If no server of a group allows that, a [`hello_link::HelloLink`] subscribes to them.
 
 mod channel;
 mod command;

@@ -90,7 +90,7 @@ async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, what: &Oper
     };
     let receipt = report_in(results);
     if let Some(master) = strict_role {
-        // This report follows the kills and shows the new role, so it is a valid receipt even if `MULTI` was not possible.
+        // This report follows the kills and shows the new role, so it proves the change even if `MULTI` was not possible.
         return Ok(
             match receipt.filter(|report| report.master().as_ref() == master) {
                 Some(report) => OperationResult::Done {
@@ -158,7 +158,7 @@ async fn read_replication(channel: &mut Channel, settings: &LinkSettings) -> Ans
     Ok(result)
 }
 
-/// Closes the command connections of a former executor, or former ones of this node: not the one that this is sent over.
+/// Closes the command connections of a former failover leader, which may be this node, except for the current connection.
 async fn cut(channel: &mut Channel, settings: &LinkSettings, short_id: &str) -> Answer {
     let client = settings.name("CLIENT");
     let mut pipe = redis::pipe();

@@ -1,8 +1,7 @@
-//! One connection whose replies come in the order of the questions, with messages between them.
+//! A pipelined RESP connection, on which replies arrive in request order, interleaved with push messages.
 //!
-//! Both ends are served by one future ([`Dialogue::next`]), so there is no task beside that of the owner. A message on the
-//! channel of hellos always begins with the same bytes and is taken out before anything is decoded: it costs one copy, and
-//! one that is too long is dropped as it arrives, whatever its length.
+//! One future ([`Dialogue::next`]) both reads and writes, so the connection needs no task of its own. Hello messages are
+//! recognized by their fixed prefix and bypass the decoder. Each costs one copy, and an oversized one is dropped as it arrives.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -19,7 +18,7 @@ use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 use super::hello::{MAX_PAYLOAD, payload};
 use crate::net::stream::Stream;
 
-/// What fits ROLE and INFO of a master with some ten thousand replicas.
+/// Large enough for the ROLE and INFO replies of a master with about ten thousand replicas.
 const LIMITS: Limits = Limits {
     max_args: 64 * 1024,
     max_bulk_bytes: 8 * 1024 * 1024,
@@ -27,33 +26,33 @@ const LIMITS: Limits = Limits {
     max_depth: 8,
     max_total: 16 * 1024 * 1024,
 };
-/// Bytes read at once, at most.
+/// The size of the read buffer.
 const ROOM: usize = 16 * 1024;
-/// Room for more than a probe is not kept: a hello or a login needed it.
+/// Enough for a probe. An output buffer that grew to this size, for a hello or a login, is freed afterwards.
 const PROBE_BYTES: usize = 128;
 
 thread_local! {
-    /// Where all connections of a thread read to. With a buffer of its own each would keep the room for its longest answer.
+    /// The read buffer that a thread's connections share. Separate buffers would each stay as large as their longest reply.
     static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
 }
 
 const PONG: &[u8] = b"+PONG\r\n";
-/// How a push on the channel of hellos begins.
+/// The prefix of a push message on the hello channel.
 const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
-/// Digits of the longest length, and its end.
+/// The maximum size of a length field, including its CRLF.
 const LENGTH: usize = 12;
 
-/// Why a connection is of no use, for the judge and for the log.
+/// Why a connection failed: the category for the monitor, and a text for the log.
 pub(crate) type Failure = (LinkFailure, String);
 
-/// What arrived.
+/// A message from the server.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Incoming {
-    /// The answer to the oldest question without one.
+    /// The reply to the oldest unanswered command.
     Reply(Frame),
-    /// What the server says by itself. Never an answer.
+    /// An unsolicited message, which never counts as a reply.
     Push(Frame),
-    /// The text of a message on the channel of hellos.
+    /// The payload of a message on the hello channel.
     Hello(String),
 }
 
@@ -66,11 +65,11 @@ pub(crate) struct Dialogue {
     unflushed: bool,
 }
 
-/// Bytes that arrived, and where in them a value begins.
+/// Received bytes and the state of the parser.
 #[derive(Debug, Default)]
 struct Inbox {
     bytes: BytesMut,
-    /// What there is of a value that was begun and is not complete.
+    /// The decoder of a partly received value.
     begun: Option<Box<FrameDecoder>>,
     /// Bytes to be dropped.
     skip: usize,
@@ -96,19 +95,19 @@ impl Dialogue {
         self.stream.local_addr().map(|end| end.ip().to_canonical())
     }
 
-    /// Asks something; it is sent by the next call of [`Self::next`].
+    /// Queues a command, which the next call of [`Self::next`] sends.
     pub(crate) fn say(&mut self, words: &[&str]) {
         encode_command(words, &mut self.output);
         self.unflushed = true;
     }
 
-    /// The same, with the bytes of a request.
+    /// Queues an already encoded request.
     pub(crate) fn say_encoded(&mut self, request: &[u8]) {
         self.output.extend_from_slice(request);
         self.unflushed = true;
     }
 
-    /// Asks something and waits for its answer; nothing else may be unanswered.
+    /// Sends a command and waits for its reply. No other command may be outstanding.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
         self.say(words);
         self.answer().await
@@ -123,7 +122,7 @@ impl Dialogue {
         }
     }
 
-    /// The next thing that arrives; meanwhile what was said is sent. Nothing is lost when it is dropped.
+    /// Sends the queued commands and returns the next message. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Incoming, Failure> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
@@ -131,7 +130,7 @@ impl Dialogue {
     /// See [`Self::next`].
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming, Failure>> {
         let closed = |error: io::Error| (LinkFailure::Closed, error.to_string());
-        // Without room in the socket there may still be something to read.
+        // Keep reading even if the send buffer is full.
         if let Poll::Ready(Err(error)) = self.poll_send(cx) {
             return Poll::Ready(Err(closed(error)));
         }
@@ -154,7 +153,7 @@ impl Dialogue {
         }
     }
 
-    /// Returns whether the next thing is a PONG. That is most of what ever comes, and is copied nowhere.
+    /// Returns whether it consumed a leading PONG. That is the most common reply, so it is not copied.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         READ.with_borrow_mut(|room| {
             let mut room = ReadBuf::new(room);
@@ -240,15 +239,15 @@ impl Inbox {
     }
 }
 
-/// What some bytes are the beginning of.
+/// The kind of message with which a buffer starts.
 enum Begun {
-    /// A message on the channel of hellos: the bytes before its text, and those of its text.
+    /// A message on the hello channel, with the lengths of its header and payload.
     Hello {
         header: usize,
         length: usize,
     },
     Other,
-    /// Too few to tell.
+    /// More bytes are needed to decide.
     Unclear,
 }
 

@@ -11,7 +11,7 @@ async fn pair() -> (Dialogue, TcpStream) {
     (Dialogue::new(stream.into()), listener.accept().await.unwrap().0)
 }
 
-/// What comes out when `text` arrives in pieces of `size` bytes.
+/// Decodes `text` as it arrives in pieces of `size` bytes.
 fn in_pieces(text: &[u8], size: usize) -> Result<Vec<Incoming>, ProtocolError> {
     let (mut inbox, mut all) = (Inbox::default(), Vec::new());
     for piece in text.chunks(size) {
@@ -24,7 +24,7 @@ fn in_pieces(text: &[u8], size: usize) -> Result<Vec<Incoming>, ProtocolError> {
 }
 
 #[test]
-fn messages_are_told_from_replies_however_they_are_cut() {
+fn pushes_and_replies_are_separated_however_the_input_is_split() {
     let long = "x".repeat(MAX_PAYLOAD);
     let too_long = "x".repeat(MAX_PAYLOAD + 1);
     let role = Frame::Array(vec![
@@ -46,7 +46,7 @@ fn messages_are_told_from_replies_however_they_are_cut() {
     text.extend_from_slice(pushed(&long).as_bytes());
     text.extend_from_slice(pushed("a\r\n+PONG\r\n").as_bytes());
     text.extend_from_slice(b">3\r\n$7\r\nmessage\r\n$5\r\nother\r\n$3\r\nyes\r\n-LOADING x\r\n");
-    // The same in another spelling goes through the decoder, and is bound by the same length.
+    // A differently encoded hello goes through the general decoder, with the same length limit.
     text.extend_from_slice(b">3\r\n+message\r\n$18\r\n__sentinel__:hello\r\n$3\r\ntwo\r\n+PONG\r\n");
     let expected = [
         Incoming::Reply(Frame::simple("PONG")),
@@ -66,7 +66,7 @@ fn messages_are_told_from_replies_however_they_are_cut() {
 }
 
 #[test]
-fn a_message_of_any_length_is_dropped_without_being_kept() {
+fn an_oversized_message_is_dropped_without_buffering() {
     let mut inbox = Inbox::default();
     let header = pushed("").replace("$0\r\n\r\n", "$100000000\r\n");
     inbox.bytes.extend_from_slice(header.as_bytes());
@@ -82,7 +82,7 @@ fn a_message_of_any_length_is_dropped_without_being_kept() {
 }
 
 #[test]
-fn what_is_no_text_is_dropped_and_what_is_no_resp_ends_it() {
+fn invalid_utf8_is_dropped_and_invalid_resp_is_an_error() {
     let mut text = pushed("xx").into_bytes();
     let at = text.len() - 4;
     text[at] = 0xff;
@@ -99,7 +99,7 @@ fn what_is_no_text_is_dropped_and_what_is_no_resp_ends_it() {
 }
 
 #[tokio::test]
-async fn a_question_gets_its_answer_and_what_comes_between_is_passed_over() {
+async fn ask_skips_pushes_until_the_reply() {
     let (mut dialogue, mut server) = pair().await;
     server.write_all(pushed("x").as_bytes()).await.unwrap();
     server.write_all(b">1\r\n$1\r\ny\r\n+PONG\r\n").await.unwrap();
@@ -110,7 +110,7 @@ async fn a_question_gets_its_answer_and_what_comes_between_is_passed_over() {
 }
 
 #[tokio::test]
-async fn the_end_of_the_connection_and_nonsense_are_told_apart() {
+async fn eof_and_protocol_errors_are_distinguished() {
     let (mut dialogue, server) = pair().await;
     drop(server);
     assert_eq!(soon(dialogue.next()).await.unwrap_err().0, LinkFailure::Closed);

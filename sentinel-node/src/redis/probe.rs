@@ -1,20 +1,19 @@
-//! The probe: one connection that carries PING, ROLE and INFO, and brings the hellos of other sentinels where the server
-//! can push them (RESP3). As long as nothing is to be done to a server there is no other: it serves one request after the
-//! other, so a second connection would not be answered sooner.
+//! The connection over which a monitor sends PING, ROLE and INFO, and receives other sentinels' hellos as RESP3 pushes.
+//! One connection suffices: Redis handles requests one at a time, so a second would not be answered sooner.
 //!
-//! It has no task of its own. Its monitor asks it and polls it: a probe and its answer wake one task once each, and nothing
-//! is sent from one to another. With thousands of instances that is most of what a probe costs beside the system's part.
+//! The probe has no task of its own. Its monitor polls it, so a request and a reply each wake one task, and no message passes
+//! between tasks. With thousands of servers, wake-ups are most of a probe's cost outside the kernel.
 //!
 //! ```text
-//! connected --> first probe answered --> HELLO 3 --map--> SUBSCRIBE --push--> hears
+//! connected --> first probe answered --> HELLO 3 --map--> SUBSCRIBE --push--> subscribed
 //!                                           |                 | error: HELLO 2
-//!                                           +-----error-------+----> probes as before, tried again after a while
+//!                                           +-----error-------+----> keep probing, retry later
 //! ```
 //!
-//! * A probe is judged by its replies alone. A push is never one.
+//! * Only replies show that the server is alive. Pushes never count.
 //! * A PING does not wait for earlier replies, so a busy server answers it in its next turn.
-//! * HELLO 3 is tried on a connection that is known to work, so a server (or what stands before it) that closes the
-//!   connection for it, or falls silent, is not asked on the next one, and its probes are judged as without.
+//! * HELLO 3 is tried only on a connection that is known to work. If it repeatedly makes the server, or a proxy, disconnect or
+//!   go silent, the next connection skips it, so that probing is unaffected.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -41,13 +40,13 @@ use super::pipeline::{Dialogue, Failure, Incoming};
 use super::reply;
 use super::warnings::Complaint;
 
-/// When hellos are asked for again.
+/// The delays before subscribing to hellos is tried again.
 struct Waits {
-    /// A server without RESP3 may be replaced, and rights may be given.
+    /// After a refusal. The server may be upgraded, or the user may be granted permission.
     refused: Duration,
-    /// The connection ended with the question, and not for the first time.
+    /// After the connection has repeatedly ended during the attempt.
     unanswered: Duration,
-    /// It is busy, or loads.
+    /// After a transient error such as BUSY or LOADING.
     busy: Duration,
 }
 
@@ -60,7 +59,7 @@ const WAITS: Waits = Waits {
 /// DNS may lag behind a restart, so the name of a connection is looked up more often for this many probes.
 const NEW_FOR_PROBES: u32 = 30;
 
-/// A question without an answer.
+/// A command that is waiting for its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Asked {
     Ping { with_role: bool },
@@ -76,20 +75,20 @@ enum Asked {
 struct Present {
     generation: u64,
     settings: Arc<LinkSettings>,
-    /// Some command has another name. Said here, too: a probe would find nothing of the settings in the caches.
+    /// Whether any command is renamed. Copied here, because reading the settings would cost each probe a cache miss.
     has_renamed: bool,
     dialogue: Dialogue,
     unanswered: VecDeque<Asked>,
-    /// The answer to PING, while that to ROLE is missing.
+    /// The reply to PING, kept until the reply to ROLE arrives.
     ping: Option<PingAnswer>,
-    /// Hellos were asked for on this connection.
+    /// A subscription has been attempted on this connection.
     listens: bool,
     relayed: Option<Box<Relayed>>,
     /// Where the address is a host name: the IP that answered, and the number of probes sent.
     named: Option<Box<(std::net::IpAddr, u32)>>,
 }
 
-/// Hellos are not asked for again until then.
+/// A failed subscription, and the timer for retrying it.
 struct Refusal {
     settings: Arc<LinkSettings>,
     hearing: Hearing,
@@ -98,35 +97,35 @@ struct Refusal {
 
 type Connecting = BoxFuture<'static, (u64, Arc<LinkSettings>, Result<Conversation, Failure>)>;
 
-/// What the probe is asked for.
+/// A request from the monitor.
 #[derive(Debug)]
 pub enum ProbeRequest {
-    /// A connection. Answered with `LinkUp` or `LinkFailed`, unless the present one is probed again first.
+    /// Connects. Answered with `LinkUp` or `LinkFailed`, unless the current connection is probed again first.
     Connect {
-        /// To be repeated in the answers.
+        /// Identifies the connection in later reports.
         generation: u64,
-        /// Deadline.
+        /// The connect timeout.
         timeout_ms: u64,
     },
-    /// No connection any more.
+    /// Closes the connection.
     Disconnect,
-    /// PING, and ROLE when asked.
+    /// Sends PING, and optionally ROLE.
     Probe {
-        /// Of the connection.
+        /// The connection to use.
         generation: u64,
         /// Ask for the role too.
         with_role: bool,
     },
-    /// INFO, unless one is on its way already; `full` = all sections, else `replication` only.
+    /// Sends INFO, unless one is already outstanding.
     Info {
-        /// All sections.
+        /// Request all sections, instead of only `replication`.
         full: bool,
     },
-    /// A hello. What becomes of it goes to the port.
+    /// Publishes a hello, and reports the result to the `HelloPort`.
     Publish(Arc<str>),
 }
 
-/// See the module's description.
+/// The probe connection of one server.
 pub struct Probe {
     settings: Arc<ArcSwap<LinkSettings>>,
     hellos: Arc<HelloPort>,
@@ -134,19 +133,18 @@ pub struct Probe {
     present: Option<Present>,
     connecting: Option<Connecting>,
     refusal: Option<Box<Refusal>>,
-    /// The last connection ended while hellos were asked for. Once that is chance (a repair ends the connections of all
-    /// clients with its REPLICAOF), and who is then not asked again would hear nobody for a minute.
+    /// The last connection ended during the subscription. Once may be a coincidence, since reconfiguring a server kills its
+    /// clients, and backing off then would lose a minute of hellos.
     ended_unanswered: bool,
     complaint: Complaint,
     waits: &'static Waits,
-    /// The generation of a connection that was asked for a probe, and is gone.
+    /// The generation of a closed connection on which a probe was requested.
     gone: Option<u64>,
     info: Option<InfoText>,
     relayed: Option<mpsc::Receiver<Box<Relayed>>>,
 }
 
 impl Probe {
-    /// Without a connection.
     pub(super) fn new(
         settings: Arc<ArcSwap<LinkSettings>>,
         hellos: Arc<HelloPort>,
@@ -181,7 +179,7 @@ impl Probe {
         relay
     }
 
-    /// The next thing that it learns. What was asked for before is sent meanwhile, so it has to be polled after each request.
+    /// Sends queued requests and returns the next observation. Must be called after each request.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<MonitorInput> {
         if self.present.as_ref().is_some_and(Present::has_moved) {
             self.close();
@@ -227,7 +225,7 @@ impl Probe {
         }
     }
 
-    /// Asks for something; nothing is sent before the next poll.
+    /// Queues a request. Nothing is sent until the next poll.
     pub fn request(&mut self, request: ProbeRequest) {
         match request {
             ProbeRequest::Connect {
@@ -261,7 +259,7 @@ impl Probe {
                 }
             }
             ProbeRequest::Publish(text) => match &mut self.present {
-                // The next one says the same.
+                // Skip this hello, because the next one repeats it.
                 Some(present) if present.unanswered.contains(&Asked::Publish) => {}
                 Some(present) => {
                     let settings = self.settings.load();
@@ -326,7 +324,7 @@ impl Probe {
     fn replied(&mut self, reply: &Frame) -> Option<MonitorInput> {
         let present = self.present.as_mut()?;
         match present.unanswered.pop_front() {
-            // Nobody asked: what a server says before it closes.
+            // An unsolicited reply is a server's last message before it closes the connection.
             None | Some(Asked::Resp2) => {}
             Some(Asked::Ping { with_role: true }) => present.ping = Some(reply::ping(reply)),
             Some(Asked::Ping { with_role: false }) => {
@@ -388,7 +386,7 @@ impl Probe {
         self.hellos.published(&self.settings.load().address, result);
     }
 
-    /// Asks for hellos, once for each connection and once more after a refusal.
+    /// Starts the subscription to hellos, unless this connection has one already.
     fn listen(&mut self) {
         if let Some(present) = self.present.as_mut().filter(|p| !p.listens) {
             present.listens = true;
@@ -412,7 +410,7 @@ impl Probe {
         self.show(hearing);
     }
 
-    /// Remembers a refusal; on this connection, too, it is asked again afterwards.
+    /// Records a refusal and schedules the retry, which may use the same connection.
     fn wait(&mut self, hearing: Hearing, wait: Duration) {
         if let Some(present) = &mut self.present {
             present.listens = false;
@@ -511,7 +509,7 @@ impl Present {
         }
     }
 
-    /// `usual`: its bytes where no command is renamed.
+    /// `usual` is the encoded command, for use when no command is renamed.
     fn ask_word(&mut self, what: Asked, command: &str, usual: &[u8]) {
         match self.has_renamed {
             true => self.dialogue.say(&[self.settings.name(command)]),

@@ -13,7 +13,7 @@ const SUBSCRIBED: &str = ">3\r\n$9\r\nsubscribe\r\n$18\r\n__sentinel__:hello\r\n
 const RESP3: &str = "%2\r\n$6\r\nserver\r\n$5\r\nredis\r\n$5\r\nproto\r\n:3\r\n";
 const ROLE: &str = "*3\r\n$6\r\nmaster\r\n:7\r\n*0\r\n";
 
-/// A probe, asked and polled as by a monitor.
+/// A probe that is driven as a monitor would drive it, and its fake server.
 struct World {
     fake: Fake,
     requests: mpsc::Sender<ProbeRequest>,
@@ -91,7 +91,7 @@ impl World {
         .await;
     }
 
-    /// The answer to PING and that to ROLE, of the next probe reported.
+    /// The PING and ROLE replies of the next probe.
     async fn probed(&mut self) -> (PingAnswer, RoleAnswer) {
         match self.reports.input().await {
             MonitorInput::Probed {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// A probe that the server answers with `answer`; what was asked before it is given back.
+    /// Runs one probe, to which the server replies with `answer`.
     async fn probe(&mut self, peer: &mut Peer, answer: &str) -> PingAnswer {
         self.ask_probe(false).await;
         peer.expect(&["PING"]).await;
@@ -133,14 +133,14 @@ impl World {
         .await;
     }
 
-    /// Nothing but this probe reaches the server.
+    /// Asserts that the server receives nothing but probes.
     async fn is_not_asked(&mut self, peer: &mut Peer) {
         for _ in 0..2 {
             assert_eq!(self.probe(peer, "+PONG\r\n").await, Ok("PONG".into()));
         }
     }
 
-    /// A connection that hears hellos.
+    /// Opens a connection that is subscribed to hellos.
     async fn listening(&mut self) -> Peer {
         let mut peer = self.connect().await;
         self.probe(&mut peer, "+PONG\r\n").await.unwrap();
@@ -184,7 +184,7 @@ async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
 }
 
 #[tokio::test]
-async fn hellos_come_between_the_replies_and_are_none() {
+async fn interleaved_hellos_are_not_taken_for_replies() {
     let mut world = World::new().await;
     let mut peer = world.listening().await;
     peer.say(&pushed("a")).await;
@@ -199,7 +199,7 @@ async fn hellos_come_between_the_replies_and_are_none() {
     world.ask_probe(true).await;
     peer.expect(&["PING"]).await;
     peer.expect(&["ROLE"]).await;
-    // A push is no answer, not even one that looks like that to SUBSCRIBE.
+    // A push is never a reply, even if it looks like the confirmation of SUBSCRIBE.
     peer.say(&(pushed("b") + SUBSCRIBED)).await;
     peer.say(&("+PONG\r\n".to_owned() + &pushed("c") + ROLE + &pushed("d")))
         .await;
@@ -248,7 +248,7 @@ async fn a_probe_waits_for_the_answer_to_role_and_errors_are_handed_on() {
             Some(error) => assert_eq!(answered.0, Err(error.trim_end().to_owned())),
             None => assert_eq!(answered.0, Ok("PONG".into())),
         }
-        // Between the first two: HELLO, which this server does not know.
+        // HELLO follows the first probe, and this server does not support it.
         if ping == "+PONG\r\n" {
             peer.expect(&["HELLO", "3"]).await;
             peer.say("-ERR unknown command 'HELLO'\r\n").await;
@@ -297,7 +297,7 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
     peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
     peer.say("-NOPERM No permissions to access a channel\r\n").await;
     peer.expect(&["HELLO", "2"]).await;
-    // Its answer is none to the next probe.
+    // The reply to HELLO 2 must not be taken for the next probe's.
     world.ask_probe(false).await;
     peer.expect(&["PING"]).await;
     peer.say("*2\r\n$5\r\nproto\r\n:2\r\n+PONG\r\n").await;
@@ -307,7 +307,7 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
 }
 
 #[tokio::test]
-async fn it_is_asked_again_later_on_the_same_connection() {
+async fn a_refused_hello_is_retried_on_the_same_connection() {
     let short = Duration::from_millis(20);
     for (refusal, snapshot) in [
         ("-BUSY x\r\n", Hearing::Unknown),
@@ -332,7 +332,7 @@ async fn it_is_asked_again_later_on_the_same_connection() {
     }
 }
 
-/// The connection ends while HELLO 3 has no answer; `silent`: the monitor gives it up.
+/// Ends a connection while HELLO 3 is unanswered. If `silent`, the monitor closes it instead of the server.
 async fn ends_unanswered(world: &mut World, silent: bool) {
     let mut peer = world.connect().await;
     world.probe(&mut peer, "+PONG\r\n").await.unwrap();
@@ -347,7 +347,7 @@ async fn ends_unanswered(world: &mut World, silent: bool) {
 }
 
 #[tokio::test]
-async fn who_ends_the_connection_for_hello_again_is_not_asked_on_the_next() {
+async fn hello_is_skipped_after_it_ended_the_connection_twice() {
     for silent in [false, true] {
         let mut world = World::new().await;
         ends_unanswered(&mut world, silent).await;
@@ -358,9 +358,9 @@ async fn who_ends_the_connection_for_hello_again_is_not_asked_on_the_next() {
     }
 }
 
-/// A repair ends all connections of clients with its REPLICAOF: at any moment, and more than once.
+/// Reconfiguring a server kills all of its client connections. That can happen at any time, and repeatedly.
 #[tokio::test]
-async fn a_connection_that_ends_by_chance_while_hellos_are_asked_for_makes_nobody_deaf() {
+async fn one_disconnect_during_hello_does_not_stop_subscribing() {
     let mut world = World::new().await;
     for text in ["a", "b"] {
         ends_unanswered(&mut world, false).await;
@@ -373,7 +373,7 @@ async fn a_connection_that_ends_by_chance_while_hellos_are_asked_for_makes_nobod
 }
 
 #[tokio::test]
-async fn a_lost_connection_is_made_again_and_hears_again() {
+async fn a_new_connection_subscribes_again() {
     let mut world = World::new().await;
     for text in ["a", "b"] {
         let mut peer = world.listening().await;
@@ -385,7 +385,7 @@ async fn a_lost_connection_is_made_again_and_hears_again() {
     }
 }
 
-/// A connection with credentials, of which AUTH is answered so.
+/// Opens a connection with credentials, and replies to AUTH with `answer`.
 async fn logging_in(world: &mut World, answer: &str) -> Peer {
     let mut settings = world.fake.settings();
     (settings.user, settings.password) = (Some("u".to_owned()), Some("p w".to_owned()));
@@ -399,7 +399,7 @@ async fn logging_in(world: &mut World, answer: &str) -> Peer {
 }
 
 #[tokio::test]
-async fn what_answers_auth_otherwise_is_no_server_or_takes_no_client() {
+async fn an_unexpected_auth_reply_fails_the_connection() {
     for (answer, failure) in [
         ("$2\r\nOK\r\n", LinkFailure::Protocol),
         ("nonsense\r\n", LinkFailure::Protocol),
@@ -420,7 +420,7 @@ async fn what_answers_auth_otherwise_is_no_server_or_takes_no_client() {
 }
 
 #[tokio::test]
-async fn credentials_that_a_server_does_not_take_matter_where_it_asks_for_some() {
+async fn rejected_credentials_matter_only_if_the_server_requires_auth() {
     for refused in [
         "-WRONGPASS invalid username-password pair\r\n",
         "-ERR Client sent AUTH, but no password is set\r\n",
@@ -461,7 +461,7 @@ async fn a_server_without_users_gets_the_password_alone() {
 }
 
 #[tokio::test]
-async fn the_answer_to_the_name_tells_who_takes_no_client() {
+async fn the_setname_reply_shows_whether_the_server_accepts_clients() {
     for (answer, failure) in [
         ("-NOAUTH Authentication required.\r\n", Some(LinkFailure::Auth)),
         ("-WRONGPASS x\r\n", Some(LinkFailure::Auth)),
@@ -495,7 +495,7 @@ async fn the_answer_to_the_name_tells_who_takes_no_client() {
 }
 
 #[tokio::test]
-async fn no_connection_and_a_silent_one_are_told_apart() {
+async fn closed_silent_and_refused_connections_are_distinguished() {
     let mut world = World::new().await;
     world.ask_probe(false).await;
     assert_eq!(world.failed().await, LinkFailure::Closed);

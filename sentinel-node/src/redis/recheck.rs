@@ -1,7 +1,7 @@
-//! The look at a server before an order: only what was chosen is promoted, and only what was judged is made a replica. A process that
-//! is started again has another connection, so what INFO shows here still holds for the order behind it.
+//! Rechecks a server with `INFO` just before its role is changed, to ensure that it is still the server that the decision was
+//! based on. A restart would break the connection, so the command that follows reaches the same process.
 //!
-//! In a planned failover clients wait for each round trip, so both servers are looked at before the pause begins.
+//! In a planned failover, paused clients wait for every round trip, so both servers' `INFO` is prefetched before the pause.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ use super::link::LinkSettings;
 use super::operate::read_all;
 use crate::clock::Moment;
 
-/// What is this old is as good as asked for right before an order.
+/// A recheck or lease up to this old counts as obtained immediately before the command.
 pub(super) const AT_ONCE: Duration = Duration::from_millis(LEASE_MS / 2);
 
-/// What a server showed on this connection.
+/// An `INFO` reply that was prefetched on this connection.
 #[derive(Debug)]
 pub(super) struct Ahead {
     snapshot: Box<InstanceReport>,
-    /// Afterwards it only says which process that is.
+    /// After this, the reply serves only to identify the process.
     fresh_until: Moment,
 }
 
-/// Looks now, for an order that is to come. Where nothing comes of it, that order looks by itself.
+/// Fetches `INFO` for an upcoming command. If that fails, the command fetches its own.
 pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSettings) {
     let fresh_until = Moment::now().plus(AT_ONCE);
     connection.ahead = match read_all(&mut connection.commands, settings).await {
@@ -36,7 +36,7 @@ pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSe
     };
 }
 
-/// An error is what the operation comes to instead.
+/// Runs the operation's recheck. An error becomes the result of the operation.
 pub(super) async fn look(
     connection: &mut Connection,
     settings: &LinkSettings,
@@ -54,7 +54,7 @@ pub(super) async fn look(
         OperationResult::Done {
             report: Some(report), ..
         } => recheck.judge(&report).map_err(OperationResult::Unfit),
-        // Without the right to INFO there is nothing to be judged.
+        // The recheck is skipped if the user may not run INFO.
         OperationResult::Refused(error)
             if error.starts_with("NOPERM") && recheck.condition != Condition::Strict =>
         {

@@ -1,4 +1,4 @@
-//! From the client library's values, and from frames, to ours.
+//! Converts `redis` crate values and RESP frames to the monitor's reply types.
 
 use bytes::Bytes;
 use redis::Value;
@@ -28,7 +28,7 @@ pub(super) fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// The parts of a value that a ROLE answer can consist of.
+/// Converts only the types that can occur in a ROLE reply.
 fn frame(value: &Value) -> Frame {
     match value {
         Value::Int(number) => Frame::Integer(*number),
@@ -62,7 +62,7 @@ pub(super) fn role(value: &Value) -> RoleAnswer {
     role_of(&frame(value))
 }
 
-/// The same, without the client library.
+/// Like `role`, for a frame.
 pub(super) fn role_of(frame: &Frame) -> RoleAnswer {
     if let Some(error) = frame_error(frame) {
         let refused = error.starts_with("NOPERM") || error.contains("unknown command");

@@ -1,5 +1,5 @@
-//! Asks a server, over a connection of its own, what a failover will need of it. Nothing is changed: the orders are put into a
-//! transaction that is thrown away. A server checks rights and names of commands when it takes them in.
+//! Checks, over a new connection, that a server allows everything that a failover needs. Nothing is changed: the commands are
+//! queued in a transaction that is then discarded. Redis checks command names and permissions when it queues them.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::reply::frame_error;
 
 use crate::deadlines::{CONNECT, STEP, TASK};
 
-/// What a failover says to a server.
+/// The commands that a failover sends.
 const ORDERS: &[&[&str]] = &[
     &["SLAVEOF", "NO", "ONE"],
     &["CONFIG", "REWRITE"],
@@ -30,7 +30,7 @@ const ORDERS: &[&[&str]] = &[
     &["PUBLISH", sentinel_proto::hello::HELLO_CHANNEL, ""],
 ];
 
-/// ... and a coordinated one, to a server that knows the command.
+/// The additional command of a coordinated failover, tested only on servers that support it.
 const HAND_OVER: &[&str] = &["FAILOVER", "ABORT"];
 
 const OPTIONS: &[&str] = &[
@@ -50,7 +50,7 @@ const OPTIONS: &[&str] = &[
     "dual-channel-replication-enabled",
 ];
 
-/// Never fails: what went wrong is part of the answer. `wall` is the time now.
+/// Surveys one server. Failures are reported in the result. `wall` returns the current time.
 pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
@@ -136,7 +136,7 @@ fn is_denied(answer: &Frame) -> bool {
     frame_error(answer).is_some_and(|error| error.starts_with("NOPERM"))
 }
 
-/// `None` = this user may not read them.
+/// Returns `None` if the user may not run `CONFIG GET`.
 async fn options(
     settings: &LinkSettings,
     dialogue: &mut Dialogue,
@@ -157,7 +157,7 @@ async fn options(
     Ok((!is_withheld).then_some(options))
 }
 
-/// Who may not begin a transaction is not asked further: without one an order would be carried out.
+/// Returns the refused commands with their errors. Stops if `MULTI` fails, because the commands would then be executed.
 async fn refused(
     settings: &LinkSettings,
     dialogue: &mut Dialogue,
@@ -168,7 +168,7 @@ async fn refused(
         let error = frame_error(&begun).unwrap_or_else(|| "an answer that is not OK".to_owned());
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
-    // A proxy may say OK to MULTI and carry out what follows: something harmless shows whether it waits.
+    // A proxy may accept MULTI and still execute what follows, so test with a harmless command.
     let held = dialogue.ask(&[settings.name("PING")]).await?;
     // Over `maxmemory`, old servers queue nothing. A failover then does without the transaction.
     if frame_error(&held).is_some_and(|error| error.starts_with("OOM")) {
@@ -197,7 +197,7 @@ async fn refused(
     Ok(refused)
 }
 
-/// TIME says seconds and microseconds.
+/// The offset of the server's clock, from a TIME reply of seconds and microseconds.
 fn clock_off_ms(time: &Frame, wall: WallTime) -> Option<i64> {
     let Frame::Array(words) = time else { return None };
     let mut numbers = words.iter().map(|word| word.as_str()?.parse::<i64>().ok());
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_read() {
+    fn the_clock_offset_is_read_from_the_time_reply() {
         let time = Frame::Array(vec![Frame::bulk("5"), Frame::bulk("250999")]);
         assert_eq!(clock_off_ms(&time, WallTime(5_000)), Some(250));
         assert_eq!(clock_off_ms(&Frame::OK, WallTime(5_000)), None);

@@ -1,20 +1,20 @@
-//! Says once why a server that is there cannot be watched: wrong credentials, no free client, no disk to save to, no
-//! descriptor of our own to connect with; and where credentials are not taken, though it is watched without.
+//! Produces one warning when a running server cannot be monitored: wrong credentials, `maxclients`, a failing disk, or a local
+//! lack of descriptors. It also warns when a server rejects the credentials but can be monitored without them.
 //!
-//! Sentinel shows such a server as down without a word. What is judged by it is decided in `sentinel_core::observe::monitor`.
+//! Redis Sentinel silently marks such a server as down. Here, `sentinel_core::observe::monitor` decides whether it is.
 
 use sentinel_core::observe::monitor::{LinkFailure, PingAnswer};
 
-/// What a server complained of last, until it no longer does.
+/// The last warning about a server, kept to suppress repeats until the problem is resolved.
 #[derive(Debug, Default)]
 pub(super) struct Complaint {
     said: Option<Box<str>>,
-    /// The same of the credentials, where the server serves all the same.
+    /// The last `AUTH` error of a server that is usable despite it.
     said_of_login: Option<Box<str>>,
 }
 
 impl Complaint {
-    /// A connection could not be used; the line to be logged, if that is news.
+    /// Returns the warning for a failed connection, unless it is a repeat.
     pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
         if failure == LinkFailure::OurFault {
             return self.notice(format!(
@@ -40,7 +40,7 @@ impl Complaint {
         self.notice(format!("refuses this sentinel: {text}{remedy}"))
     }
 
-    /// A connection was made; `refused`: what the server said against the credentials, and serves it all the same.
+    /// Returns the warning for a connection that works despite the `AUTH` error `refused`, unless it is a repeat.
     pub(super) fn of_login(&mut self, refused: Option<String>) -> Option<String> {
         let is_change = self.said_of_login.as_deref() != refused.as_deref();
         self.said_of_login = refused.map(Into::into);
@@ -52,7 +52,7 @@ impl Complaint {
         ))
     }
 
-    /// PING was answered; the line to be logged, if that is news. A server that is busy or loads is waited for.
+    /// Returns the warning for a PING reply, unless it is a repeat. Transient errors such as BUSY and LOADING are ignored.
     pub(super) fn of_ping(&mut self, ping: &PingAnswer) -> Option<String> {
         let error = ping.as_ref().err().filter(|error| {
             let code = error.split([' ', ':']).next().unwrap_or_default();
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_complaint_is_said_once_until_it_is_over() {
+    fn each_warning_is_given_once_until_the_problem_is_resolved() {
         let mut complaint = Complaint::default();
         let refused = complaint.of_connect(LinkFailure::Auth, "WRONGPASS");
         assert!(refused.is_some_and(|line| line.contains("WRONGPASS") && line.contains("auth-pass")));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn credentials_that_are_not_taken_are_said_once_until_they_are() {
+    fn rejected_credentials_are_reported_once_until_accepted() {
         let mut complaint = Complaint::default();
         let refused = || Some("ERR AUTH <password> called without any password. Are you sure?".to_owned());
         let said = complaint.of_login(refused());
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_of_this_host_is_said_once_with_its_remedy() {
+    fn a_local_fault_is_reported_once_with_its_remedy() {
         let mut complaint = Complaint::default();
         let text = "Too many open files (os error 24): raise the limit of open files";
         let said = complaint.of_connect(LinkFailure::OurFault, text).unwrap();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_by_itself_or_is_down_anyhow_is_not_complained_of() {
+    fn transient_errors_and_down_servers_give_no_warning() {
         let mut complaint = Complaint::default();
         for text in ["LOADING x", "BUSY x", "MASTERDOWN x"] {
             assert_eq!(complaint.of_ping(&Err(text.to_owned())), None);

@@ -1,4 +1,4 @@
-//! Where a peer is reached when it moved, or announces another address than the one that works.
+//! Tests how a peer is reached after it moves, or when it announces an address that does not work.
 
 use super::*;
 
@@ -69,7 +69,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
 }
 
 #[tokio::test]
-async fn a_new_announced_address_is_told_to_peers_that_are_connected() {
+async fn connected_peers_learn_a_new_announced_address() {
     let (stacks, addresses) = group().await;
     let parameters = crate::config::Parameters {
         announce_ip: Some("127.0.0.9".to_owned()),
@@ -96,7 +96,7 @@ async fn a_new_announced_address_is_told_to_peers_that_are_connected() {
 }
 
 #[tokio::test]
-async fn our_own_address_is_told_once_and_left_alone() {
+async fn our_own_address_is_reported_once_and_not_redialed() {
     let (mut doors, addresses) = listeners(2).await;
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
@@ -113,7 +113,7 @@ async fn our_own_address_is_told_once_and_left_alone() {
     })
     .await;
     assert_eq!(one.seen.borrow().line_count, 2);
-    // But who asks again is told again.
+    // The result is reported again when the address returns to the targets.
     one.seen.send_modify(|seen| seen.lines.clear());
     let mut is_asked = true;
     wait_for("told again", || {

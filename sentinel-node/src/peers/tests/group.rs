@@ -1,4 +1,4 @@
-//! Who is listened to: the roll, statements, and questions to be let in.
+//! Tests the allowlist, the delivery of statements (peers' descriptions of themselves), and join requests.
 
 use raft_store::transport::TransportError;
 use sentinel_proto::KeyHash;
@@ -6,7 +6,7 @@ use sentinel_proto::peer::JoinRefusal;
 
 use super::*;
 
-/// Both are connected, and each is on the other's roll if it is named here.
+/// Two connected nodes. The second always allows the first, and the first allows the second if `one_knows_two`.
 async fn pair_of(cluster_ids: (u64, u64), one_knows_two: bool) -> (Stack, Stack) {
     let (one, two, addresses) = two(cluster_ids.0, cluster_ids.1).await;
     let both = [(1, &addresses[0]), (2, &addresses[1])];
@@ -16,7 +16,7 @@ async fn pair_of(cluster_ids: (u64, u64), one_knows_two: bool) -> (Stack, Stack)
     (one, two)
 }
 
-/// Whatever was sent before this has arrived by then.
+/// Waits until a new statement arrives, which implies that all earlier messages have.
 async fn statement_arrives(from: &Stack, to: &Stack, cluster_id: u64, rank: u64) {
     let mut new = statement(from.n, cluster_id);
     new.rank = rank;
@@ -31,7 +31,7 @@ async fn statement_arrives(from: &Stack, to: &Stack, cluster_id: u64, rank: u64)
 }
 
 #[tokio::test]
-async fn opinions_and_raft_requests_of_whoever_is_not_on_the_roll_are_not_delivered() {
+async fn opinions_and_raft_requests_from_unlisted_peers_are_dropped() {
     let (one, two) = pair_of((7, 7), false).await;
     assert_eq!(two.call(1, b"ab").await, Err(TransportError::Unreachable));
     two.peers.broadcast(&[opinion("m", true)]);
@@ -39,7 +39,7 @@ async fn opinions_and_raft_requests_of_whoever_is_not_on_the_roll_are_not_delive
     assert!(one.seen.borrow().opinions.is_empty());
     assert!(one.view.peers.load().is_empty());
 
-    // Taken at its word: now they are, under the id that the roll gives it.
+    // Once the peer is listed in `extra`, its messages are delivered under that Raft ID.
     let mut trusting = Allowlist::clone(&allowlist(1, &[]));
     trusting.extra.insert(key(2), NodeId(5));
     one.peers.set_allowlist(Arc::new(trusting));
@@ -56,7 +56,7 @@ async fn opinions_and_raft_requests_of_whoever_is_not_on_the_roll_are_not_delive
 }
 
 #[tokio::test]
-async fn a_member_that_says_it_is_elsewhere_has_no_voice() {
+async fn a_member_that_claims_another_cluster_is_ignored() {
     let (one, two) = pair_of((7, 8), true).await;
     assert_eq!(two.call(1, b"ab").await, Err(TransportError::Unreachable));
     two.peers.broadcast(&[opinion("m", true)]);
@@ -73,7 +73,7 @@ async fn a_member_that_says_it_is_elsewhere_has_no_voice() {
 }
 
 #[tokio::test]
-async fn statements_arrive_each_time_they_change_and_the_last_one_always() {
+async fn statements_are_coalesced_and_the_last_always_arrives() {
     let (one, two, _) = two(0, 0).await;
     for rank in 1..=300 {
         let mut new = statement(2, 0);
@@ -90,7 +90,7 @@ async fn statements_arrive_each_time_they_change_and_the_last_one_always() {
 }
 
 #[tokio::test]
-async fn a_statement_of_hundreds_of_kilobytes_arrives_first_and_later() {
+async fn a_large_statement_arrives_during_and_after_the_handshake() {
     let (mut doors, addresses) = listeners(2).await;
     let large = |rank: u64| {
         let mut large = statement(2, 0);
@@ -119,7 +119,7 @@ async fn a_statement_of_hundreds_of_kilobytes_arrives_first_and_later() {
 }
 
 #[tokio::test]
-async fn a_lone_node_asks_to_join_and_is_answered() {
+async fn a_join_request_and_its_answer_are_delivered() {
     let (one, two, _) = two(7, 0).await;
     two.peers.ask_join(key(1), 7);
     wait_for("asked", || one.seen.borrow().asked == [(key(2), 7)]).await;
@@ -129,7 +129,7 @@ async fn a_lone_node_asks_to_join_and_is_answered() {
         two.seen.borrow().answers == [(key(1), 7, answer.clone())]
     })
     .await;
-    two.peers.ask_join(key(9), 7); // Nobody there.
+    two.peers.ask_join(key(9), 7); // No such peer.
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn a_closed_connection_says_why_and_is_made_again() {
 }
 
 #[tokio::test]
-async fn who_asks_all_the_time_is_heard_now_and_then_and_stays_connected() {
+async fn join_requests_are_rate_limited_without_disconnecting() {
     let (one, two, _) = two(7, 0).await;
     let started = two.peers.shared.clock.mono();
     while one.seen.borrow().asked.len() < 25 {
@@ -163,13 +163,13 @@ async fn who_asks_all_the_time_is_heard_now_and_then_and_stays_connected() {
     let took = two.peers.shared.clock.mono().ms_since(started);
     let asked = one.seen.borrow().asked.len() as u64;
     assert!(asked <= 20 + 1 + took / 100, "{asked} in {took} ms");
-    // What it says is not lost over that.
+    // The rate limit does not drop its statements.
     statement_arrives(&two, &one, 0, 5).await;
     assert!(one.is_connected(2) && one.seen.borrow().lost.is_empty());
 }
 
 #[tokio::test]
-async fn members_that_were_never_seen_are_shown_where_they_are_committed() {
+async fn a_member_that_never_connected_has_its_committed_address() {
     let (mut doors, addresses) = listeners(2).await;
     let one = start(1, settings(1, addresses[0].port), 7, doors.remove(0));
     one.peers

@@ -1,4 +1,4 @@
-//! The handshake as seen by somebody who does not keep to it.
+//! Tests the handshake against peers that violate the protocol.
 
 use sentinel_proto::peer::{PEER_VERSION, PeerBody, PeerFrame, PeerHello};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -9,11 +9,11 @@ use super::super::frame::{Encoded, FrameReader, encode};
 use super::super::keys::{Role, transcript};
 use super::*;
 
-/// A client that speaks frames by hand.
+/// A client that sends raw frames.
 struct Raw {
     reader: FrameReader<OwnedReadHalf>,
     write: OwnedWriteHalf,
-    /// What the other side said first.
+    /// The hello of the node under test.
     hello: PeerHello,
 }
 
@@ -75,7 +75,7 @@ impl Raw {
             .map(|frame| frame.body)
     }
 
-    /// Until it is told why not, or closed without a word.
+    /// Returns the reason in the `Goodbye`, or an empty string if the connection closes without one.
     async fn goodbye(mut self) -> String {
         while let Some(body) = self.hear().await {
             if let PeerBody::Goodbye(reason) = body {
@@ -85,7 +85,7 @@ impl Raw {
         String::new()
     }
 
-    /// Says hello under a key and signs with another, in a role.
+    /// Sends a hello with the key `claimed`, and a proof signed by `signs` as `role`.
     async fn claims(&mut self, claimed: PublicKey, signs: &KeyPair, role: Role) {
         let hello = hello(claimed);
         let signed = transcript(role, &hello, &self.hello).unwrap();
@@ -93,7 +93,7 @@ impl Raw {
         self.say(PeerBody::Proof(signs.sign(&signed))).await;
     }
 
-    /// All that is to be said, rightly.
+    /// Performs a correct handshake.
     async fn greets(&mut self, n: u8) {
         self.claims(key(n), &pair(n), Role::Dialer).await;
         self.say(PeerBody::Statement(Box::new(statement(n, 0)))).await;
@@ -143,12 +143,12 @@ async fn hello_proof_and_statement_make_a_connection() {
 }
 
 #[tokio::test]
-async fn whoever_has_not_the_key_is_told_so_and_is_nobody() {
+async fn a_peer_that_cannot_prove_its_key_is_refused() {
     let (one, address) = node().await;
     for (claimed, signs, role) in [
         (key(2), pair(3), Role::Dialer),
         (key(2), pair(2), Role::Acceptor),
-        // Ours: neither this node nor a copy of it.
+        // The node's own key, unproved, must not be taken for the node itself or a copy.
         (key(1), pair(3), Role::Dialer),
         (PublicKey::default(), pair(3), Role::Dialer),
     ] {
@@ -157,7 +157,7 @@ async fn whoever_has_not_the_key_is_told_so_and_is_nobody() {
         let reason = raw.goodbye().await;
         assert!(reason.contains("could not prove its key"), "{reason}");
     }
-    // Our own words, sent back.
+    // Reflect the node's own hello and proof.
     let mut raw = Raw::start(&address).await;
     raw.say(PeerBody::Hello(raw.hello.clone())).await;
     let Some(PeerBody::Proof(proof)) = raw.hear().await else {
@@ -170,7 +170,7 @@ async fn whoever_has_not_the_key_is_told_so_and_is_nobody() {
 }
 
 #[tokio::test]
-async fn recorded_frames_are_worth_nothing_on_another_connection() {
+async fn a_replayed_handshake_is_refused() {
     let (one, address) = node().await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let recorder = HostPort::from(listener.local_addr().unwrap());
@@ -206,7 +206,7 @@ async fn recorded_frames_are_worth_nothing_on_another_connection() {
 }
 
 #[tokio::test]
-async fn nothing_is_taken_before_its_turn() {
+async fn frames_out_of_order_are_refused() {
     let (one, address) = node().await;
     one.peers.set_allowlist(allowlist(1, &[(2, &address)]));
     let early = || PeerBody::Opinions(vec![opinion("m", true)]);
@@ -241,7 +241,7 @@ async fn garbage_and_silence_close_that_connection_only() {
     let (stacks, addresses) = group().await;
     for garbage in [
         &b"\xff\xff\xff\xff"[..],
-        // More than a hello may have.
+        // Larger than the limit for a hello.
         b"\x00\x00\x20\x00",
         b"\x00\x00\x00\x05hello",
         b"\x00\x00\x00\x00",
@@ -250,14 +250,14 @@ async fn garbage_and_silence_close_that_connection_only() {
     ] {
         let mut stream = upgraded(&addresses[0]).await;
         stream.write_all(garbage).await.unwrap();
-        // Ends when the node closes: by the error, or by its patience with the silent one.
+        // Returns when the node closes the connection, after an error or a timeout.
         rest(stream).await;
     }
     stacks[1].is_served_by(1).await;
 }
 
 #[tokio::test]
-async fn another_version_is_refused_by_name_and_so_is_a_strange_group() {
+async fn a_wrong_version_or_malformed_cluster_id_is_refused() {
     let (_one, address) = node().await;
     let text = rest(ask(&address, "999", "-").await).await;
     let text = String::from_utf8_lossy(&text);
@@ -276,14 +276,14 @@ async fn another_version_is_refused_by_name_and_so_is_a_strange_group() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_said_nothing_yet_lets_others_wait() {
+async fn peers_wait_until_a_node_has_a_statement() {
     let (mut doors, addresses) = listeners(2).await;
     let silent = start_without_handshake_limit(1, settings(1, addresses[0].port));
     let handshake_limit = tokio::spawn(front_handshake_limit(doors.remove(0), silent.peers.clone()));
     let silent = replace_handshake_limit(silent, handshake_limit);
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     two.dial(&addresses[..1]);
-    // Both wait equally long: the one gives up, or hears the other one say why it does.
+    // Both sides have the same timeout, so either may give up first.
     wait_for("told so", || {
         let problem = two.problem(&addresses[0]);
         problem.contains("no statement in time") || problem.contains("still starting")
@@ -294,7 +294,7 @@ async fn a_node_that_has_said_nothing_yet_lets_others_wait() {
 }
 
 #[tokio::test]
-async fn another_nodes_id_under_another_key_is_refused_and_said() {
+async fn the_same_id_under_another_key_is_refused_with_a_remedy() {
     let (mut doors, addresses) = listeners(2).await;
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
@@ -310,7 +310,7 @@ async fn another_nodes_id_under_another_key_is_refused_and_said() {
         .await;
     }
     assert!(one.seen.borrow().met.is_empty());
-    // The same when it comes later.
+    // A conflict that arises after the handshake is refused too.
     two.peers.say(Arc::new(statement(2, 0)));
     wait_for("another id is welcome", || one.is_connected(2)).await;
     two.peers.say(Arc::new(same));
@@ -347,7 +347,7 @@ async fn a_copied_data_directory_is_seen_on_both_sides() {
 }
 
 #[tokio::test]
-async fn two_places_under_one_key_do_not_take_each_others_connections() {
+async fn a_second_process_with_the_same_key_does_not_evict_the_first() {
     let (mut doors, addresses) = listeners(3).await;
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
@@ -396,7 +396,7 @@ async fn a_flood_of_half_open_handshakes_keeps_nobody_out() {
 }
 
 #[tokio::test]
-async fn invented_keys_keep_no_member_out_and_go_when_there_are_too_many() {
+async fn unknown_keys_are_evicted_and_cannot_lock_out_a_member() {
     let (mut doors, mut addresses) = listeners(2).await;
     let address = addresses.remove(0);
     let mut patient = settings(1, address.port);

@@ -1,4 +1,4 @@
-//! Connections of members: who is reached how, and what happens when the network or a node goes away.
+//! Tests routing between members, and recovery from network and node failures.
 
 use raft_store::transport::{Transport as _, TransportError};
 use sentinel_proto::{HostPort, NodeId};
@@ -68,7 +68,7 @@ async fn two_nodes_that_dial_each_other_have_both_connections_and_lose_each_othe
 }
 
 #[tokio::test]
-async fn an_address_that_is_not_to_be_dialed_any_more_is_left() {
+async fn removing_a_dial_target_closes_its_connection() {
     let (one, two, addresses) = two(0, 0).await;
     two.dial(&[]);
     wait_for("left", || !one.is_connected(2) && !two.is_connected(1)).await;
@@ -114,7 +114,7 @@ async fn opinions_reach_every_member_and_only_the_latest_counts() {
 }
 
 #[tokio::test]
-async fn a_restarted_node_is_in_touch_at_once_and_one_that_stays_away_is_down() {
+async fn a_stopped_node_is_marked_down_and_reconnects_after_a_restart() {
     let (mut stacks, addresses) = group().await;
     drop(stacks.remove(2));
     wait_for("the loss is seen", || !stacks[0].connected_to(3)).await;

@@ -1,4 +1,4 @@
-//! Several peer layers in one process, over loopback with real sockets.
+//! Helpers for tests that run several peer layers in one process, over loopback sockets.
 
 mod address;
 mod group;
@@ -83,7 +83,7 @@ fn parse(buf: &mut BytesMut) -> Option<Vec<Bytes>> {
     Some(words)
 }
 
-/// What the ports were told.
+/// The events reported through `PeerPorts`.
 #[derive(Debug, Default)]
 struct Seen {
     met: Vec<PeerConnected>,
@@ -247,7 +247,7 @@ fn statement(n: u8, cluster_id: u64) -> Statement {
     }
 }
 
-/// Group 7 as node `me` knows it.
+/// The allowlist of node `me` in cluster 7.
 fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
     let entry = |(n, address): &(u8, &HostPort)| {
         let entry = AllowlistEntry {
@@ -265,7 +265,7 @@ fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
     })
 }
 
-/// Starts node `n`, which says that it is of group `gid`; with [`front_handshake_limit`] in front.
+/// Starts node `n` in `cluster_id`, with [`front_handshake_limit`] as its client port.
 fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
     let stack = start_without_handshake_limit(n, settings);
     stack.peers.say(Arc::new(statement(n, cluster_id)));
@@ -300,13 +300,13 @@ impl Stack {
         self.peers.dial(addresses.iter().cloned().collect());
     }
 
-    /// A member of the roll is connected.
+    /// Whether the view shows member `n` as connected.
     fn connected_to(&self, n: u8) -> bool {
         let peers = self.view.peers.load();
         peers.get(&NodeId(n.into())).is_some_and(|p| p.connected)
     }
 
-    /// Somebody is connected, on the roll or not.
+    /// Whether node `n` is connected, even if it is not on the allowlist.
     fn is_connected(&self, n: u8) -> bool {
         self.peers
             .shared
@@ -338,7 +338,7 @@ impl Stack {
             .await
     }
 
-    /// A request is served there in our name.
+    /// Asserts that node `n` serves a request under this node's Raft ID.
     async fn is_served_by(&self, n: u8) {
         let expected = format!("{}ba", self.n);
         let reply = self.call(n, b"ab").await;
@@ -361,7 +361,7 @@ fn opinion(master: &str, down: bool) -> Opinion {
     }
 }
 
-/// Three members of one group that dial the addresses of all three.
+/// Three members of one cluster, each of which dials all three addresses.
 async fn group() -> (Vec<Stack>, Vec<HostPort>) {
     let (doors, addresses) = listeners(3).await;
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];

@@ -1,4 +1,4 @@
-//! Passwords and users: who is let in, and whom that proves.
+//! Tests peer authentication with passwords and ACL users.
 
 use super::*;
 use crate::acl::{Acl, AclSettings};
@@ -13,14 +13,14 @@ fn with_pass(n: u8, port: u16, user: Option<&str>, pass: Option<&str>) -> PeerSe
 }
 
 #[tokio::test]
-async fn without_a_secret_everybody_may_prove_a_key_and_nothing_else() {
+async fn without_a_secret_peers_connect_unauthenticated() {
     let (one, two, _) = two(0, 0).await;
     assert!(!one.last_connected(2).unwrap().secret);
     assert!(!two.last_connected(1).unwrap().secret);
 }
 
 #[tokio::test]
-async fn with_a_secret_it_is_needed_and_whoever_presented_it_is_marked() {
+async fn a_configured_secret_is_required_and_authenticates_the_dialer() {
     let (mut doors, addresses) = listeners(4).await;
     let mut start = |n: u8, pass: Option<&str>| {
         let port = addresses[usize::from(n) - 1].port;
@@ -56,7 +56,7 @@ async fn with_a_secret_it_is_needed_and_whoever_presented_it_is_marked() {
 }
 
 #[tokio::test]
-async fn only_a_user_that_may_be_a_peer_is_one() {
+async fn only_users_with_the_peer_permission_are_accepted() {
     let (mut doors, addresses) = listeners(7).await;
     let mut config = Config::new();
     for (name, rules) in [

@@ -1,4 +1,4 @@
-//! `tls-replication yes`: connections in TLS, where a verified certificate stands for the secret.
+//! Tests peer connections under `tls-replication yes`, where a verified certificate replaces the password.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn ca() -> Issuer {
     CertifiedIssuer::self_signed(params, rcgen::KeyPair::generate().unwrap()).unwrap()
 }
 
-/// Certificate and rules of one node.
+/// The certificate and TLS configuration of one node.
 fn tls(folder: &Path, name: &str, issuer: &Issuer, auth_clients: AuthClients) -> Tls {
     let key = rcgen::KeyPair::generate().unwrap();
     let params = CertificateParams::new(vec![format!("{name}.invalid")]).unwrap();
@@ -95,7 +95,7 @@ async fn where_clients_show_no_certificate_tls_proves_nothing() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_ca_and_plain_text_are_no_way_in() {
+async fn a_certificate_of_another_ca_and_plain_text_are_refused() {
     let (mut doors, addresses) = listeners(3).await;
     let folder = tempfile::tempdir().unwrap();
     let (ours, theirs) = (ca(), ca());
