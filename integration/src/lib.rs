@@ -1,19 +1,19 @@
-//! What tests, benchmarks and the demonstration share: real `redis-server` and sentinel processes,
-//! started on free ports in directories of their own, watched with deadlines, and ended for sure.
+//! Shared code for the integration tests, the benchmarks and the demo. It runs real `redis-server` and sentinel processes on
+//! free ports in temporary directories, polls them with deadlines, and kills them on drop.
 //!
-//! The programs are chosen by the environment:
+//! These environment variables control a run:
 //!
 //! | Variable | Meaning |
 //! |---|---|
-//! | `SENTINEL_PROGRAM` | `stock` = the system's `redis-sentinel`; else the path of a `sentinel-node`. Unset: the one beside the test's own binary |
-//! | `REDIS_SERVER` | the data server, default `redis-server` |
-//! | `SENTINEL_TEST_RUNS` | repetitions of the tests that repeat (each has a small default) |
-//! | `SENTINEL_TEST_SOAK` | set: full numbers of repetitions (`make soak`) |
-//! | `SENTINEL_TEST_LATENCY` | a file to which tests append the durations that they observe |
-//! | `SENTINEL_TEST_SEED` | the seed of a test that draws: only that one is run |
-//! | `SENTINEL_TEST_ONLY` | of a test that runs several cases side by side, the only one that is wanted |
-//! | `SENTINEL_TEST_EARLIER` | a `sentinel-node` of the build before groups formed by themselves, to take its directories over |
-//! | `SENTINEL_TEST_KEEP` | keep the directories of a run and print where they are |
+//! | `SENTINEL_PROGRAM` | The path of a `sentinel-node`, or `stock` for `redis-sentinel`. Default: the one built with the test |
+//! | `REDIS_SERVER` | The data server. Default: `redis-server` |
+//! | `SENTINEL_TEST_RUNS` | The repetition count of tests that repeat. Each has a small default |
+//! | `SENTINEL_TEST_SOAK` | If set, use the full repetition counts (`make soak`) |
+//! | `SENTINEL_TEST_LATENCY` | A file to which tests append the durations that they measure |
+//! | `SENTINEL_TEST_SEED` | The only seed that a randomized test runs |
+//! | `SENTINEL_TEST_ONLY` | The only case to run, in a test that has several concurrent cases |
+//! | `SENTINEL_TEST_EARLIER` | A `sentinel-node` of release 1247ca4, for testing upgrades of its data directories |
+//! | `SENTINEL_TEST_KEEP` | If set, keep the directories of a run and print their paths |
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
 
 pub mod bench;

@@ -1,4 +1,4 @@
-//! ACL rules: what is printed of a user means the same when it is read again, from an ACL file and from sentinel.conf.
+//! Fuzzes the ACL parser. A printed user must parse back to the same permissions, from an ACL file and from `sentinel.conf`.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -7,7 +7,7 @@ use sentinel_fuzz::within;
 use sentinel_proto::command::TABLE;
 use sentinel_proto::conf::tokenize;
 
-/// Not SHA-256: only different for most passwords.
+/// A stand-in for SHA-256. It only needs to distinguish most passwords.
 fn hash(password: &[u8]) -> Digest {
     let mut digest = [0u8; 32];
     for (at, byte) in password.iter().enumerate() {
@@ -17,7 +17,7 @@ fn hash(password: &[u8]) -> Digest {
     digest
 }
 
-/// What a user may do.
+/// The user's access decisions for logins and for every command.
 fn decisions(user: &User) -> Vec<bool> {
     let mut all = vec![
         user.is_enabled(),
@@ -51,7 +51,7 @@ fuzz_target!(|data: &[u8]| {
     let again = users.get(user.name()).expect("the same name");
     assert_eq!(again.line(), printed);
     assert_eq!(decisions(again), decisions(&user));
-    // sentinel.conf is text.
+    // `sentinel.conf` can hold only text.
     if std::str::from_utf8(&printed).is_err() || printed.contains(&0) {
         return;
     }

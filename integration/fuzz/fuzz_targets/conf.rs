@@ -1,12 +1,12 @@
-//! `sentinel.conf`, with the files that it includes.
+//! Fuzzes the `sentinel.conf` parser, including the `include` directive.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
 use sentinel_fuzz::within;
 use sentinel_node::config::{Includes, NoIncludes, parse};
 
-/// The input cut at NUL: the first text is the file, `include 1` is the second, and so on.
-/// A hundred files are enough: `include` has a limit for depth, and an administrator writes the rest.
+/// The input, split at NUL bytes: the first part is the main file, `include 1` reads the second, and so on. Reads are capped
+/// at 100, because `include` limits only the depth, and real files come from a trusted administrator.
 struct Texts<'d> {
     texts: Vec<&'d str>,
     left: usize,
@@ -41,7 +41,7 @@ fuzz_target!(|data: &[u8]| {
                 config.admin_port(),
                 config.data_dir().display()
             ));
-            // What a node remembers of the file says the same as the file.
+            // The lines that a node stores must parse back to the same masters.
             let lines = sentinel_node::config::seed::to_lines(&config.masters);
             let again = parse("seed", &lines, &mut NoIncludes).expect("own lines can be read");
             assert_eq!(sentinel_node::config::seed::to_lines(&again.masters), lines);

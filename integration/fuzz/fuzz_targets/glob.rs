@@ -1,4 +1,4 @@
-//! Patterns of clients (PSUBSCRIBE, CONFIG GET, RESET) against an implementation that tries everything.
+//! Fuzzes glob matching (PSUBSCRIBE, CONFIG GET, RESET) against an exhaustive reference implementation.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -10,7 +10,7 @@ enum Part<'p> {
     One(&'p [u8]),
 }
 
-/// Cuts a pattern at its stars; everything else is left to `matches` for one byte.
+/// Splits a pattern into stars and elements that match one byte. `matches` itself evaluates the latter.
 fn elements(mut pattern: &[u8]) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     while let Some(first) = pattern.first() {
@@ -26,7 +26,7 @@ fn elements(mut pattern: &[u8]) -> Vec<Part<'_>> {
     parts
 }
 
-/// Bytes of the set at the start of `pattern`, with both brackets.
+/// The length of the character class at the start of `pattern`, including both brackets.
 fn set_length(pattern: &[u8]) -> usize {
     let mut at = if pattern.get(1) == Some(&b'^') { 2 } else { 1 };
     loop {

@@ -1,4 +1,4 @@
-//! What a data node says as text: INFO, and the payload of `__sentinel__:hello`.
+//! Fuzzes the parsers for INFO replies and `__sentinel__:hello` messages.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -16,7 +16,7 @@ fuzz_target!(|data: &[u8]| {
     }
     drop((report.priority(), report.master(), report.offset()));
 
-    // Each line stands for itself: blank lines and other line ends say nothing.
+    // Blank lines and different line endings must not change the result.
     let mut spaced = Vec::new();
     for line in data.split(|byte| *byte == b'\n') {
         spaced.extend_from_slice(line);

@@ -1,5 +1,5 @@
-//! Entries of the log and snapshots, which come from other sentinels and from the disk: whatever a command says, `apply`
-//! takes it or refuses it, keeps its invariants, and its state is the same after it was written and read.
+//! Fuzzes Raft log entries and snapshots, which come from peers and from disk. For any command, `apply` must keep its
+//! invariants, and a rejected command must change nothing. The resulting state must survive encoding and decoding.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -11,7 +11,7 @@ use sentinel_core::commit::{
 use sentinel_fuzz::offer_seeds;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, WallTime};
 
-/// The life of a group, each command with the byte of length that the target expects.
+/// A seed that covers a group's whole lifecycle. Each command has a one-byte length prefix.
 fn seeds() -> Option<Vec<u8>> {
     let mut seed = Vec::new();
     for command in &commands(&MasterName::new("m").ok()?) {
@@ -78,7 +78,7 @@ fn commands(master: &MasterName) -> Vec<Command> {
     commands
 }
 
-/// From `Open` to `Close`: first `a` is chosen, then `b`, which becomes the master.
+/// From `OpenFailover` to `Close`: first `a` is chosen, then `b`, which becomes the master.
 fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [Command; 5] {
     let (master, at, failover_epoch) = (master.clone(), WallTime(2), 1);
     let refused = vec![Refusal {
@@ -166,7 +166,7 @@ fuzz_target!(init: offer_seeds(seeds().map(|seed| ("life", seed))), |data: &[u8]
         drop(format!("{state:?}"));
     }
     let mut state = State::default();
-    // Commands with a byte of length before each; each as `codec` writes it.
+    // The input is a sequence of `codec`-encoded commands, each with a one-byte length prefix.
     let mut rest = data;
     let mut index = 0;
     while let Some((length, later)) = rest.split_first() {

@@ -1,4 +1,4 @@
-//! What another sentinel sends: frames in pieces, their content, and the Raft requests and answers inside.
+//! Fuzzes the protocol between sentinels: frame reassembly, frame decoding, and the Raft messages inside frames.
 #![no_main]
 
 use bytes::BytesMut;
@@ -13,7 +13,7 @@ use sentinel_proto::peer::{
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
-/// One connection that says everything once, and each of its frames by itself.
+/// One seed for each sample frame, and one with all of them in a single stream.
 fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
     let address = HostPort::new("10.0.0.1", 26379);
     let key = PublicKey([7; 32]);
@@ -51,7 +51,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 holds_candidate: false,
             }]),
         ),
-        // Version, group, sender, and a pre-vote, a forwarded question, and the answer to it.
+        // Encoded Raft messages (version, cluster ID, sender, body): a pre-vote, a forwarded read, and its reply.
         ("vote", PeerBody::Raft(vec![1, 5, 7, 2, 2, 7, 0, 0, 0])),
         ("read", PeerBody::Raft(vec![1, 5, 7, 6, 100])),
         ("reply", PeerBody::RaftReply(vec![1, 5, 0, 100])),
@@ -91,7 +91,7 @@ fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {
     }
 }
 
-/// A statement with something in most places.
+/// A statement, in which a sentinel describes its membership and masters to a peer, with most fields populated.
 fn statement(master: &MasterName, address: &HostPort) -> Statement {
     let key = PublicKey([7; 32]).fingerprint();
     let name = MasterStatement {
@@ -146,7 +146,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
     }
 }
 
-/// serde reserves up to a megabyte for a list, or a list in it, before its first element.
+/// serde preallocates up to a megabyte for each list, including nested ones, before it reads an element.
 const RESERVE: usize = 4 * 1024 * 1024;
 
 /// The frame in pieces of `size` bytes.
@@ -162,7 +162,7 @@ fn in_pieces(body: &[u8], size: usize) -> BytesMut {
 }
 
 fn check(frame: &PeerFrame, seed: u8) {
-    // As the log would show it.
+    // Formatting the frame for the log must not panic.
     drop(format!("{frame:?}"));
     let body = codec::encode_frame(frame).expect("what was read can be written");
     let mut decoder = FrameDecoder::new();
@@ -198,7 +198,7 @@ fuzz_target!(init: offer_seeds(seeds().unwrap_or_default()), |data: &[u8]| {
     for frame in &frames {
         check(frame, seed);
     }
-    // Also without the frames around them: a fuzzer should not have to find a whole valid frame first.
+    // Also decode the raw input, so that the fuzzer need not find valid framing first.
     if let Ok(frame) = codec::decode_frame(data) {
         check(&frame, seed);
     }

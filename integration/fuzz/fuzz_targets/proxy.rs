@@ -1,4 +1,4 @@
-//! The proxy's connection: any requests and replies, cut anywhere.
+//! Fuzzes the proxy's connection tracking. The result must not depend on how requests and replies are split into chunks.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -11,7 +11,7 @@ use sentinel_proto::resp::{FrameDecoder, Limits, ReplyScanner};
 fn relay(requests: &[u8], replies: &[u8], size: usize) -> (Vec<u8>, Option<(Vec<u8>, Option<Reason>)>) {
     let (mut connection, mut memory) = (Connection::default(), Memory::default());
     let (mut to_server, mut to_client) = (Vec::new(), Vec::new());
-    // The proxy asks for the client's ID once. Whether it can do so before a long request depends on where that is cut.
+    // Trigger the proxy's one query for the client ID now. Before a long request, its timing would depend on the chunking.
     connection.client_sent(&mut &b"BLPOP k 0\r\n"[..], false, MonoTime(0), &memory, &mut to_server);
     connection.server_sent(b":1\r\n*-1\r\n", MonoTime(0), &mut memory, &mut to_client).unwrap();
     for mut chunk in requests.chunks(size) {

@@ -1,4 +1,4 @@
-//! What a server answers: any RESP2 or RESP3 value, and the answer to ROLE.
+//! Fuzzes the RESP2 and RESP3 reply decoder, and the parser for ROLE replies.
 #![no_main]
 
 use bytes::BytesMut;
@@ -39,12 +39,12 @@ fuzz_target!(|data: &[u8]| {
         let mut decoder = FrameDecoder::new(Limits::REPLY);
         decode_all(data, seed, |input| decoder.decode(input))
     };
-    // A value of two bytes on the wire costs a hundred and more as a `Frame`, and twice that while a list grows.
+    // Two bytes on the wire can take over 100 bytes as a `Frame`, and twice that while a list grows.
     let whole = within(500 * data.len() + 8_192, || decode(0));
     assert_eq!(decode(seed), whole, "cut with {seed}");
     for frame in &whole.0 {
         assert!(depth(frame) <= Limits::REPLY.max_depth + 1);
-        // RESP3 writes both absences alike, and RESP2 has fewer types: the same from the second time on.
+        // The first round trip can be lossy, because RESP3 has only one null and RESP2 has fewer types. The second must not be.
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
             let once = again(frame, protocol);
             assert_eq!(again(&once, protocol), once);

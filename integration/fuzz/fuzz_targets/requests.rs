@@ -1,4 +1,4 @@
-//! What a client sends: the request decoder, then the commands.
+//! Fuzzes the client request decoder and the command parser.
 #![no_main]
 
 use bytes::BytesMut;
@@ -7,7 +7,7 @@ use sentinel_fuzz::{decode_all, split_seed, within};
 use sentinel_proto::command::{Request, closes_connection, lookup};
 use sentinel_proto::resp::{Frame, Limits, Protocol, RequestDecoder, encode};
 
-/// So small that inputs of a fuzzer reach them.
+/// Limits small enough for fuzz inputs to reach.
 const SMALL: Limits = Limits {
     max_args: 20,
     max_bulk_bytes: 200,
@@ -26,7 +26,7 @@ fuzz_target!(|data: &[u8]| {
                 let mut decoder = RequestDecoder::new(limits, authenticated);
                 decode_all(data, seed, |input| decoder.decode(input))
             };
-            // Words, their list and the buffers; nothing by what a header promises.
+            // Memory use must follow the bytes received, not the lengths that headers declare.
             let whole = within(200 * data.len() + 4_096, || decode(0));
             assert_eq!(decode(seed), whole, "cut with {seed}");
             for words in &whole.0 {

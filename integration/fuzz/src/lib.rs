@@ -1,8 +1,7 @@
-//! What the fuzz targets share: a limit on memory, and input cut into parts.
+//! Helpers for the fuzz targets, which limit memory use and split input into chunks.
 //!
-//! A target gets arbitrary bytes and calls one parser. Besides a panic, these are findings: a result that depends on
-//! how the bytes were cut ([`parts`]), more memory than the input justifies ([`within`]), and a value that is not the
-//! same after it was written and read again.
+//! Each target feeds arbitrary bytes to a parser. It fails on a panic, on a result that depends on how the input was split
+//! ([`parts`]), on memory use out of proportion to the input ([`within`]), or on a value that does not survive a round trip.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +11,7 @@ use bytes::BytesMut;
 static HELD: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
-/// The system's allocator, counting.
+/// Wraps the system allocator to track current and peak usage.
 struct Counting;
 
 // SAFETY: every call is passed on unchanged; the counters do not touch memory.
@@ -32,7 +31,7 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// Runs `work` and fails when it held more than `bytes` at any time, beyond what was held before.
+/// Runs `work`, and panics if its peak additional allocation exceeds `bytes`.
 pub fn within<R>(bytes: usize, work: impl FnOnce() -> R) -> R {
     let before = HELD.load(Ordering::Relaxed);
     PEAK.store(before, Ordering::Relaxed);
@@ -42,13 +41,13 @@ pub fn within<R>(bytes: usize, work: impl FnOnce() -> R) -> R {
     result
 }
 
-/// The first byte of the input decides how the rest is cut; 0 = not at all.
+/// Splits off the first byte, which is the seed for `parts`.
 pub fn split_seed(data: &[u8]) -> Option<(u8, &[u8])> {
     let (seed, rest) = data.split_first()?;
     Some((*seed, rest))
 }
 
-/// `data` in parts of 1 to `seed` bytes, of changing sizes.
+/// Splits `data` into pseudorandom chunks of 1 to `seed` bytes. A seed of 0 leaves it whole.
 pub fn parts(data: &[u8], seed: u8) -> Vec<&[u8]> {
     if seed == 0 {
         return vec![data];
@@ -66,8 +65,7 @@ pub fn parts(data: &[u8], seed: u8) -> Vec<&[u8]> {
     parts
 }
 
-/// What a decoder makes of `data` when it arrives in parts: all values, and the error that ended them. What is left of
-/// the input must never be more than what came.
+/// Feeds `data` to a decoder in chunks. Returns the decoded values, and the error that stopped decoding, if any.
 pub fn decode_all<T, E>(
     data: &[u8],
     seed: u8,
@@ -88,7 +86,7 @@ pub fn decode_all<T, E>(
     (values, None)
 }
 
-/// Seeds in a format that changes with the code are written by their target, into the folder that `FUZZ_SEEDS` names.
+/// Writes generated seeds to the directory in `FUZZ_SEEDS`. Targets use this for formats that change with the code.
 pub fn offer_seeds<'n>(seeds: impl IntoIterator<Item = (&'n str, Vec<u8>)>) {
     let Some(folder) = std::env::var_os("FUZZ_SEEDS").map(std::path::PathBuf::from) else {
         return;

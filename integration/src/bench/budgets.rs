@@ -1,4 +1,4 @@
-//! Budgets are ratios to Redis Sentinel in the same run.
+//! Checks benchmark results against budgets. A budget is the highest allowed ratio to Redis Sentinel's result in the same run.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    /// A figure that could not be measured is NaN, and misses its budget.
+    /// Adds a row. A figure that could not be measured is NaN, and misses its budget.
     pub fn judge(&mut self, what: &str, ours: f64, stock: f64, budget: f64) {
         let ratio = ours / stock;
         let is_connected = ratio <= budget;

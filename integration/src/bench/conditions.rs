@@ -1,4 +1,4 @@
-//! Failover times by network and disk condition, with the implementations taking turns.
+//! Measures failover times under each network and disk condition, with the implementations taking turns.
 
 use serde::Serialize;
 
@@ -10,13 +10,13 @@ use crate::parity::{Persistence, Setup, Timing, time_failovers};
 /// The runs of one implementation under one condition.
 #[derive(Debug, Serialize)]
 pub struct Row {
-    /// As on the command line.
+    /// The conditions, in command-line syntax.
     pub conditions: String,
     /// The implementation.
     pub program: String,
     /// The runs in which all three failovers worked.
     pub runs: Vec<Timing>,
-    /// The others.
+    /// The number of runs that failed.
     pub failed_runs: usize,
 }
 

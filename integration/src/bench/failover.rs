@@ -1,11 +1,11 @@
-//! One failover by `kill -9`, timed from outside.
+//! Kills a master with `kill -9`, and times each phase of the failover from outside.
 //!
 //! ```text
 //! kill -9 -- detection --> +odown -- decision --> replica chosen -- promotion --> role:master -- publication --> all answer
 //! ```
 //!
-//! All instants are taken in the measuring process: events as they arrive over pub/sub, roles and addresses by polling
-//! without a pause longer than a millisecond.
+//! The measuring process takes all timestamps: events as they arrive over Pub/Sub, and roles and addresses by polling every
+//! millisecond.
 
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ pub struct Run {
     pub detection: f64,
     /// `+odown` to `+selected-slave`.
     pub decision: f64,
-    /// `+selected-slave` to the first ROLE of the new master that says so.
+    /// `+selected-slave` until the replica's ROLE reports `master`.
     pub promotion: f64,
     /// The new master's role to the new address on all sentinels.
     pub publication: f64,
@@ -39,7 +39,7 @@ pub struct Run {
     pub total: f64,
     /// Kill to the first write of a client that asks the sentinels for the master.
     pub first_write: f64,
-    /// `+switch-master` events at the node that saw most of them: more than 1 = it was failed over again.
+    /// The most `+switch-master` events on any node. More than one means that a second failover followed.
     pub switches: usize,
 }
 
@@ -115,9 +115,9 @@ pub struct Summary {
     pub p50_ms: f64,
     /// 99th percentile (nearest rank) in milliseconds.
     pub p99_ms: f64,
-    /// Least, in milliseconds.
+    /// Minimum in milliseconds.
     pub min_ms: f64,
-    /// Most, in milliseconds.
+    /// Maximum in milliseconds.
     pub max_ms: f64,
 }
 

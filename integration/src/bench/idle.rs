@@ -1,4 +1,4 @@
-//! What sentinels cost while nothing happens. All clusters are sampled during the same seconds.
+//! Measures the CPU time and wakeups of idle sentinels. All clusters are sampled over the same period.
 
 use anyhow::Result;
 use serde::Serialize;
@@ -11,16 +11,16 @@ const SAMPLES: usize = 5;
 /// One period of `INFO`.
 const SAMPLE_S: u32 = 10;
 
-/// The mean of a cluster's sentinels, as the median of the samples.
+/// The cost per sentinel: the mean over a cluster, then the median over the samples.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub struct Idle {
     /// Milliseconds of CPU a second.
     pub cpu_ms: f64,
-    /// How often a second a thread is scheduled.
+    /// Thread wakeups per second.
     pub wakeups: f64,
 }
 
-/// Takes the process IDs of each cluster.
+/// Measures each cluster, given as a list of process IDs.
 pub fn measure(clusters: &[Vec<u32>]) -> Result<Vec<Idle>> {
     let mut readings = vec![Vec::new(); clusters.len()];
     for _ in 0..=SAMPLES {

@@ -1,4 +1,4 @@
-//! Measurements: failovers split into their parts, and address queries.
+//! Benchmarks failover times, outages, queries, idle cost and scaling against Redis Sentinel.
 
 pub mod budgets;
 pub mod conditions;

@@ -1,4 +1,4 @@
-//! The table of outages, by the kind of death and the timeouts.
+//! Tabulates client outages for each kind of master failure and each timeout setting.
 
 use anyhow::{Result, anyhow};
 use serde::Serialize;
@@ -19,7 +19,7 @@ const CONTENDERS: [(bool, u64, u64); 6] = [
     (true, 5_000, 100),
     (false, 100, 0),
 ];
-/// The contenders of one sample mostly wait, so they run side by side, this far apart.
+/// The runs of one sample mostly wait, so they run concurrently and start this far apart.
 const STAGGER_MS: u64 = 2_000;
 
 /// One implementation with its timeouts.

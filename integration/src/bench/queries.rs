@@ -1,4 +1,4 @@
-//! Address queries by `redis-benchmark`: answers a second, and what an answer costs the server.
+//! Uses `redis-benchmark` to measure a sentinel's query throughput and its CPU time per query.
 
 use std::process::Command;
 
@@ -17,18 +17,18 @@ pub struct Queries {
     pub pipeline: u32,
     /// Answered requests a second: median of the rounds.
     pub per_second: f64,
-    /// CPU time of the server for one of them in microseconds, all its threads: median of the rounds.
+    /// CPU microseconds per request, over all the server's threads: median of the rounds.
     pub cpu_us: f64,
     /// Answered requests a second of each round.
     pub rounds: Vec<f64>,
 }
 
-/// A server to be asked.
+/// A server under test.
 #[derive(Debug, Clone, Copy)]
 pub struct Server {
     /// Its port on 127.0.0.1.
     pub port: u16,
-    /// Its process.
+    /// Its process ID.
     pub pid: u32,
 }
 
@@ -43,7 +43,7 @@ pub const SETTINGS: [(u32, u32, u32); 4] = [
     (50, 16, 1_600_000),
 ];
 
-/// Measures all settings; the servers take turns, so that whatever else the machine does meets them alike.
+/// Measures all settings. The servers take turns, so that background load affects them equally.
 pub fn measure(
     servers: &[Server],
     command: &[&str],
@@ -104,7 +104,7 @@ fn scheduler_statistic(pid: u32, field: usize) -> Result<u64> {
     Ok(sum)
 }
 
-/// Runs `redis-benchmark` with these last arguments.
+/// Runs `redis-benchmark` with `command` as its final arguments.
 pub fn requests_per_second(
     port: u16,
     connections: u32,

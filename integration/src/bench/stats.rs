@@ -1,6 +1,6 @@
-//! Medians and percentiles of small samples.
+//! Computes medians and percentiles of small samples.
 
-/// The value below which a share of `percent` lies (nearest rank); NaN for an empty sample.
+/// The nearest-rank percentile, or NaN for an empty sample.
 #[must_use]
 pub fn percentile(values: &[f64], percent: u32) -> f64 {
     let mut sorted = values.to_vec();

@@ -31,7 +31,7 @@ const CASES: [(u32, u32, Option<f64>); 4] = [
 const SAMPLE_SECONDS: f64 = 0.4;
 const IDLE_CONNECTIONS: u64 = 10_000;
 const CROWD: u64 = 2_000;
-/// Clients that write every millisecond during a switchover, and their longest pause relative to that with `--before`.
+/// Clients that write every millisecond during a switchover. `PAUSE_BUDGET` limits their pause relative to the `--before` build.
 const BUSY_CLIENTS: usize = 50;
 const PAUSE_BUDGET: f64 = 3.0;
 const IDLE_MIB: f64 = 200.0;

@@ -1,11 +1,20 @@
-//! `make bench-scale`: hundreds of masters with two replicas each (model servers) under three sentinels, ours and the
-//! `redis-sentinel` in `PATH`, in turns with the same settings. Exits with 1 if the medians at 500 masters miss a budget.
+//! Implements `make bench-scale`. Three sentinels monitor hundreds of simulated masters with two replicas each. `sentinel-node`
+//! and the `redis-sentinel` in `PATH` take turns with the same settings. Exits with 1 if a median at 500 masters misses its budget.
 //!
-//! Options: `--masters N,...` (default 10,100,500,1000,2000; a size may be named again), `--only ours|stock`, `--down-after MS` (default 2000), `--rest S` (how long
-//! they are watched at rest, default 10), `--deaths one,tenth,all|none` (default: all three), `--patience S` (default 120),
-//! `--json FILE`, `--known yes|no` (the files of stock sentinels name all replicas and sentinels from the start; default yes,
-//! for else they need minutes to find hundreds), `--alone-from N` (default 2000: from so many masters on three stock sentinels and their
-//! servers need more than two cores, so one runs, at rest, and the model servers play the other two; its rows have a `*`).
+//! | Option | Default | Meaning |
+//! |---|---|---|
+//! | `--masters N,...` | 10,100,500,1000,2000 | The sizes to measure. Repeat a size for more samples |
+//! | `--only ours\|stock` | both | Measures one implementation only |
+//! | `--down-after MS` | 2000 | `down-after-milliseconds` |
+//! | `--rest S` | 10 | How long idle cost is measured |
+//! | `--deaths one,tenth,all\|none` | all three | How many masters to kill at once |
+//! | `--patience S` | 120 | The timeout for startup and for failovers |
+//! | `--json FILE` | `target/bench/scale.json` | The report |
+//! | `--known yes\|no` | yes | Lists all replicas and sentinels in Redis Sentinel's files, since discovery takes minutes |
+//! | `--alone-from N` | 2000 | From this size on, runs only one Redis Sentinel |
+//!
+//! `--alone-from` exists because three Redis Sentinels and their servers need more than two cores at that size. The other two
+//! sentinels are then simulated, only idle cost is measured, and the rows are marked `*`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -58,7 +67,7 @@ fn run() -> Result<bool> {
     if wanted("stock") {
         sides.push(("redis-sentinel", Program::Stock));
     }
-    // Addresses of their own for each run: of the one before some connections may still be closing.
+    // Each run gets its own subnet, because connections from the previous run may still be closing.
     let mut net = u8::try_from(std::process::id() % 100).unwrap_or(0) + 100;
     let (mut figures, mut failed) = (Vec::new(), false);
     for masters in arguments.masters {
@@ -203,7 +212,7 @@ fn print(all: &[Figures]) {
     }
 }
 
-/// Ours as a part of what the stock sentinel takes, for each size that both were measured at.
+/// Prints the ratio of `sentinel-node` to Redis Sentinel for each size at which both were measured.
 fn print_ratios(all: &[Figures]) {
     let is_pair = |(one, next): &(&Figures, &Figures)| {
         one.masters == next.masters && one.program == OURS && next.program != OURS

@@ -1,4 +1,5 @@
-//! `make bench`: outages, failover steps, queries and idle cost, beside the `redis-sentinel` in `PATH`. Exits with 1 if a budget is missed.
+//! Implements `make bench`, which compares outages, failover phases, queries and idle cost with the `redis-sentinel` in `PATH`.
+//! Exits with 1 if a budget is missed.
 //!
 //! | Option | Meaning |
 //! |---|---|
@@ -179,7 +180,7 @@ fn measure_outages(arguments: &Arguments) -> Result<Vec<outage::Row>> {
     outage::measure(&Program::built_here()?, arguments.outage_runs)
 }
 
-/// The sides take turns, so that whatever else the machine does meets them alike.
+/// The implementations take turns, so that background load affects them equally.
 fn measure_failovers(arguments: &Arguments, sides: &[(&str, Program, u64)]) -> Vec<Side> {
     let mut failovers: Vec<Side> = sides
         .iter()

@@ -1,4 +1,4 @@
-//! `make cluster`: one master, two replicas, three nodes, left running until Ctrl-C.
+//! Implements `make cluster`, which runs one master, two replicas and three sentinels until Ctrl-C.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! `make demo`: starts a deployment, kills its master, shows the failover as it happens, brings the old master back,
-//! and switches over under a plain client. Exit status 0 only if everything that it shows was checked and held.
+//! Implements `make demo`. It starts a deployment, kills the master, shows the failover and restarts the old master. Then it runs
+//! a planned failover while a plain client writes through the proxy. Exits with 0 only if every check passes.
 
 use std::io::IsTerminal;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use integration::harness::writer::Writer;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Colours, when a person looks.
+/// Colours the output if stdout is a terminal.
 struct Paint {
     on: bool,
 }
@@ -124,7 +124,7 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     switch_over(paint, cluster, new)
 }
 
-/// A client without Sentinel support, reconnection or retries.
+/// Shows a planned failover with a client that has no Sentinel support, reconnection or retries.
 fn switch_over(paint: &Paint, cluster: &mut Cluster, old: u16) -> Result<()> {
     paint.title("A planned failover, under a plain client that sends INCR through the proxy");
     cluster.wait_ready()?;
@@ -309,11 +309,11 @@ fn check_counts(paint: &Paint, cluster: &mut Cluster, events: &mut Events) -> Re
     Ok(())
 }
 
-/// What a master has not sent yet when it dies is lost, whoever watches it, and a busy machine may be a second behind: the
-/// demonstration is about the failover, so it kills once both replicas have what was written until now.
+/// Waits until both replicas have all writes so far. Unreplicated writes are lost under any sentinel, and a busy machine can
+/// lag by a second, which would distract from the failover.
 fn replicas_acknowledge(cluster: &Cluster, master: u16) -> Result<()> {
     let mut client = cluster.server_at(master)?.client()?;
-    // WAIT waits for writes of its own connection.
+    // WAIT covers only writes made on the same connection.
     ensure!(client.command(&["SET", "demo:last", "write"])?.is_ok());
     let count = client.command(&["WAIT", "2", "10000"])?;
     ensure!(
@@ -323,7 +323,7 @@ fn replicas_acknowledge(cluster: &Cluster, master: u16) -> Result<()> {
     Ok(())
 }
 
-/// What the log says was lost, beside what is missing.
+/// Compares the loss bound in the failover history with the writes that are actually missing.
 fn check_loss(paint: &Paint, cluster: &Cluster, missing: usize) -> Result<()> {
     let path = format!("/v1/masters/{GROUP}");
     let master = get_json(cluster.node(0)?.admin_port(), &path)?;

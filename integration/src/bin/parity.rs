@@ -1,4 +1,5 @@
-//! `make parity`: prints a Markdown table, and exits 1 if we do worse than Redis Sentinel where no rule intends it.
+//! Implements `make parity`, which prints a Markdown table that compares `sentinel-node` with Redis Sentinel. Exits with 1 if
+//! `sentinel-node` does worse, unless the difference is intended, as for the data rules in `docs/DATA.md`.
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -259,7 +260,7 @@ fn compare_mishaps(seed: u64, program: &Program) -> bool {
     is_good
 }
 
-/// Checks so many items at a time, and returns how many failed.
+/// Checks `jobs` items concurrently, and returns how many failed.
 fn count_failures<T: Sync>(items: &[T], jobs: usize, is_good: impl Fn(&T) -> bool + Sync) -> usize {
     let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
     std::thread::scope(|scope| {

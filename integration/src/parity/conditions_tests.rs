@@ -1,4 +1,4 @@
-//! Failovers across regions, on slow and hung disks, with stalling servers and under TLS. `make soak` runs the long variants.
+//! Tests failovers over slow links, on slow and hung disks, with stalling servers and with TLS. `make soak` runs longer variants.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ fn of_members(d: &Topology, sentinel: usize, field: &str) -> Result<Vec<serde_js
     Ok(members.iter().map(|member| member[field].clone()).collect())
 }
 
-/// No election, no failover, and no sentinel that is not ready or names no master.
+/// Checks that no election or failover happens, and that every sentinel stays ready and names the master.
 fn stays_calm(d: &Topology) -> Result<()> {
     let look = |sentinel| {
         let (status, body) = d.http(sentinel, "/readyz")?;
@@ -152,7 +152,7 @@ fn a_hung_disk_is_reported_and_its_sentinel_gives_up_the_lead() -> Result<()> {
 }
 
 #[test]
-fn a_slow_link_that_prevents_commits_is_named() -> Result<()> {
+fn a_slow_link_that_prevents_commits_is_reported() -> Result<()> {
     let mut d = Topology::without_sentinels(setup("rtt=1000")?, &Program::from_environment()?)?;
     for sentinel in ALL {
         d.write_sentinel_file(sentinel, 0)?;
@@ -198,7 +198,7 @@ fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result
     })
 }
 
-/// How every server must start under `durability sync`.
+/// Parks a server: it starts as a replica of an unreachable address, as `durability sync` requires.
 pub(super) const PARKED: &str = "replicaof 127.0.0.1 0\n";
 
 pub(super) fn enable_sync(d: &mut Topology) -> Result<()> {
@@ -275,7 +275,7 @@ fn sync_switches_over_under_tls_and_no_server_connects_to_itself() -> Result<()>
 }
 
 #[test]
-fn servers_that_start_parked_in_either_way_are_attached() -> Result<()> {
+fn servers_parked_on_port_0_or_on_themselves_are_attached() -> Result<()> {
     deployed(setup("none")?, |d| {
         enable_sync(d)?;
         let [_, one, other] = d.roles()?;

@@ -1,4 +1,4 @@
-//! `crash-down-after-milliseconds 100`: a crash is detected, and nothing else is taken for one. `make soak` repeats each case 20 times.
+//! Tests that `crash-down-after-milliseconds 100` detects crashes without false positives. `make soak` repeats cases up to 20 times.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -139,7 +139,7 @@ fn kill_clients(d: &Topology, server: usize, then: &[&str]) -> Result<crate::har
 }
 
 #[test]
-fn a_stall_is_no_crash() -> Result<()> {
+fn a_stall_is_not_a_crash() -> Result<()> {
     is_no_crash("tls", |d, _, master| {
         stall(&d.network, master, 3_000)?;
         d.await_stable();
@@ -148,14 +148,14 @@ fn a_stall_is_no_crash() -> Result<()> {
 }
 
 #[test]
-fn killing_all_clients_and_replicas_is_no_crash() -> Result<()> {
+fn killing_all_clients_and_replicas_is_not_a_crash() -> Result<()> {
     is_no_crash("none", |d, _, master| {
         kill_clients(d, master, &["PING"]).map(drop)
     })
 }
 
 #[test]
-fn reaching_maxclients_is_no_crash() -> Result<()> {
+fn reaching_maxclients_is_not_a_crash() -> Result<()> {
     ["none", "tls"].into_iter().try_for_each(|conditions| {
         is_no_crash(conditions, |d, _, master| {
             let mut client = kill_clients(d, master, &["CONFIG", "SET", "maxclients", "1"])?;
@@ -169,7 +169,7 @@ fn reaching_maxclients_is_no_crash() -> Result<()> {
 }
 
 #[test]
-fn a_firewall_between_the_sentinels_and_the_master_is_no_crash() -> Result<()> {
+fn a_firewall_between_the_sentinels_and_the_master_is_not_a_crash() -> Result<()> {
     is_no_crash("none", |d, firewall, master| {
         let ip = d.network.ip(master);
         let reset = "meta l4proto tcp reject with tcp reset";
@@ -192,7 +192,7 @@ fn a_firewall_between_the_sentinels_and_the_master_is_no_crash() -> Result<()> {
 }
 
 #[test]
-fn packet_loss_on_a_slow_link_is_no_crash() -> Result<()> {
+fn packet_loss_on_a_slow_link_is_not_a_crash() -> Result<()> {
     is_no_crash("rtt=300,loss=2", |d, _, master| {
         d.tell(master, &["CLIENT", "KILL", "TYPE", "pubsub"])?;
         stays(d, 5)
@@ -200,7 +200,7 @@ fn packet_loss_on_a_slow_link_is_no_crash() -> Result<()> {
 }
 
 #[test]
-fn a_thousand_tls_clients_at_a_new_master_are_no_crash() -> Result<()> {
+fn a_thousand_tls_clients_at_a_new_master_are_not_a_crash() -> Result<()> {
     detecting(setup("tls")?, |d, _| {
         for round in 1..=runs(1, 20) {
             let [old, new, _] = d.roles()?;

@@ -1,4 +1,4 @@
-//! Celery, RQ and BullMQ workers through failovers, beside two plain clients that report the errors that frameworks hide.
+//! Runs Celery, RQ and BullMQ workers through failovers. Two plain clients run alongside, to count errors that frameworks hide.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::harness::wait::wait_for;
 
 const FRAMEWORKS: [&str; 3] = ["celery", "rq", "bullmq"];
 
-/// What the workers go through.
+/// A workload and a series of failovers.
 #[derive(Debug, Clone, Copy)]
 pub struct JobScenario {
     /// The row's name.
@@ -92,7 +92,7 @@ impl fmt::Display for JobOutcome {
 struct Framework {
     name: &'static str,
     folder: PathBuf,
-    /// The arguments of `env`, up to the role.
+    /// The arguments of `env`, to which `spawn` appends the role.
     command: Vec<String>,
     sentinels: Vec<String>,
     worker: Option<Process>,

@@ -1,4 +1,5 @@
-//! `make parity`: the same operations on real servers, once under our sentinels and once under Redis Sentinel.
+//! Implements `make parity`, which runs the same operations on real servers under `sentinel-node` and under Redis Sentinel, and
+//! compares the outcomes. Some differences are intended: see the numbered data rules in `docs/DATA.md`.
 
 #[cfg(test)]
 mod conditions_tests;
@@ -84,7 +85,8 @@ impl Outcome {
         self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
     }
 
-    /// Whether a data rule did its job: it saved the data that Redis Sentinel destroys, and only rule 2 waited for that.
+    /// Whether data rule `rule` kept the loss and the outage within bounds. Only rule 2 may wait for `data-grace`, and only
+    /// rule 4 may need an operator.
     #[must_use]
     pub fn follows_rule(&self, rule: u8, other: &Self, conditions: Conditions) -> bool {
         let slowness_ms = 8 * (conditions.rtt_ms + conditions.fsync_ms) + conditions.stall_ms;

@@ -1,4 +1,4 @@
-//! What people, their tools and their hardware do to a running deployment.
+//! Defines the operations of the parity scenarios: crashes, restarts, upgrades, restores and operator commands.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -253,7 +253,7 @@ pub(super) fn restart_sentinels(d: &mut Topology) -> Result<()> {
         .try_for_each(|sentinel| d.start_sentinel(sentinel))
 }
 
-/// Stops everything, does something, and starts the servers, master first, and then the sentinels.
+/// Stops everything and applies `change`. Then starts the master, the replicas and the sentinels, in that order.
 fn while_stopped(d: &mut Topology, change: Operation) -> Result<()> {
     let servers = d.roles()?;
     d.kill_all_sentinels();
@@ -319,7 +319,7 @@ pub(super) fn lose_master_and_replica(d: &mut Topology) -> Result<()> {
     d.start_from_template(replica, Some(master))
 }
 
-/// Starts the outside server, and leaves a snapshot of its data in its directory.
+/// Starts the unrelated server, and saves a snapshot of its data in its directory.
 fn start_outsider(d: &mut Topology) -> Result<()> {
     d.start_from_template(OUTSIDER, None)?;
     d.tell(OUTSIDER, &["SET", "theirs", "1"])?;
@@ -383,7 +383,7 @@ pub(super) fn fill_master_disk(d: &mut Topology) -> Result<()> {
     std::fs::create_dir(d.dir(master).join("dump.rdb"))?;
     d.tell(master, &["BGSAVE"])?;
     d.await_failover(master);
-    // A replica that cannot save ends itself at the first write, so the repair includes a restart.
+    // A replica that cannot save exits at the first write, so the repair includes a restart.
     d.kill(master)?;
     d.wipe(master)?;
     d.start_server(master)

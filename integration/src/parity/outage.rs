@@ -1,4 +1,4 @@
-//! The outage that clients feel when a master dies: from its death to the first successful write.
+//! Measures the outage that clients see, from a master's failure to the first successful write.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ pub enum Death {
 }
 
 impl Death {
-    /// Returns the time of death.
+    /// Kills the server in this way, and returns the time of the kill.
     pub(super) fn strike(self, d: &mut Topology, firewall: &Firewall, server: usize) -> Result<Instant> {
         let (ip, sentinel) = (d.network.ip(server), d.network.sentinel_ip(server));
         firewall.set(&match self {
@@ -79,12 +79,12 @@ impl Contender {
                 ],
             )?;
         }
-        // Deaths must not fall on the same phase of the probes.
+        // Randomize the kill's phase relative to the probes.
         pause_ms(rand::random_range(1_000..2_000));
         Ok(d)
     }
 
-    /// Milliseconds until a client can write that asks the two other hosts' sentinels every millisecond.
+    /// Milliseconds until a client can write again. It polls the sentinels on the other two hosts every millisecond.
     pub fn outage_ms(&self, death: Death) -> Result<f64> {
         let firewall = Firewall::enter()?;
         let mut d = self.start()?;

@@ -1,4 +1,4 @@
-//! Which operation runs on which servers.
+//! Lists the scenarios of `make parity`. Each pairs an operation with a server version and a configuration.
 
 use super::operations::{self as op, Operation};
 use super::topology::{Persistence as P, Setup};
@@ -15,7 +15,7 @@ pub struct Scenario {
     pub name: &'static str,
     /// What it runs on.
     pub setup: Setup,
-    /// The data safety rule that departs from Sentinel here on purpose.
+    /// The data rule (see `docs/DATA.md`) that intentionally differs from Redis Sentinel here.
     pub rule: Option<u8>,
     /// A planned failover, which pauses writes where Redis Sentinel would risk them.
     pub is_planned: bool,

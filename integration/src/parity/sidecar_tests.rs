@@ -1,4 +1,5 @@
-//! Sentinels under other people's scripts: without volumes, with regenerated files, shared between masters and half migrated.
+//! Tests sentinels that third-party scripts such as Helm charts manage: without volumes, with regenerated files, shared between
+//! masters, or partly migrated from Redis Sentinel.
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -105,7 +106,7 @@ fn needs_recover(d: &mut Topology) -> Result<()> {
         "no new cluster starts",
         std::time::Duration::from_secs(18),
         || {
-            // A survivor that has not yet noticed its loss admits the newcomer, which then waits for a log.
+            // A survivor that has not yet noticed the lost majority admits the new sentinel, which then waits for a log.
             let (survivor, newcomer) = (d.raft_status(0)?, d.raft_status(1)?);
             ensure!(survivor["gid"] == old, "{survivor:?}");
             ensure!(
@@ -407,7 +408,7 @@ fn boot_role_parks_unknown_servers_beside_an_empty_master() -> Result<()> {
 }
 
 #[test]
-fn the_cli_passes_over_a_sentinel_without_a_majority() -> Result<()> {
+fn the_cli_skips_a_sentinel_without_a_majority() -> Result<()> {
     deployed(
         Setup {
             has_names: true,

@@ -15,10 +15,10 @@ use crate::harness::time::{now, pause, pause_ms};
 use crate::harness::wait::wait_for_every;
 
 const POLL: Duration = Duration::from_millis(100);
-/// From a pod's end to its successor's start script.
+/// The delay between a pod's termination and its successor's start script.
 const SCHEDULING_MS: u64 = 1_000;
 
-/// Whose scripts run.
+/// The Helm chart whose scripts are modelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scripts {
     /// Bitnami's `redis` chart: stable names, new IPs and passwords.
@@ -30,7 +30,7 @@ pub enum Scripts {
 /// How the pods are managed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Chart {
-    /// Whose scripts run.
+    /// The start and stop scripts.
     pub scripts: Scripts,
     /// The sentinel's file and directory are on a volume.
     pub has_sentinel_volume: bool,
@@ -171,7 +171,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Ends pods at the same time, and deletes what is on no volume.
+    /// Terminates pods together, and deletes the files that are not on a volume.
     fn end_pods(&mut self, pods: &[usize], is_graceful: bool) -> Result<()> {
         if is_graceful {
             // Replicas have no hook to wait for.
@@ -183,7 +183,7 @@ impl Topology {
             });
             for pod in sentinel_command {
                 self.run_stop_hook(pod)?;
-                // A server that is writing its first AOF refuses to end, and is killed after the grace period.
+                // A server that is writing its first AOF refuses to exit, and is killed after the grace period.
                 let _ = self.process(pod)?.terminate();
                 self.kill(pod)?;
                 self.stop_sentinel(pod)?;
@@ -200,7 +200,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Ends pods, and starts their successors in the order of a `StatefulSet`.
+    /// Terminates pods, and starts their successors in the order of a `StatefulSet`.
     fn replace_pods(&mut self, pods: &[usize], is_graceful: bool) -> Result<()> {
         self.end_pods(pods, is_graceful)?;
         pause_ms(SCHEDULING_MS);

@@ -1,4 +1,4 @@
-//! Servers that stop answering for a while, as they do in a fork.
+//! Stalls servers with `DEBUG SLEEP`, to imitate a slow fork.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};

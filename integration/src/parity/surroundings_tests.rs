@@ -1,4 +1,5 @@
-//! What workers, operators' scripts and monitors see of a deployment.
+//! Tests how a deployment behaves towards the software around it: job workers, clients during planned failovers, scripts that
+//! edit files or ACLs, and monitoring.
 
 use std::time::Duration;
 
@@ -57,7 +58,7 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
     })
 }
 
-/// Load can only lengthen the time that this checks.
+/// Checks that a grace period precedes the write pause. This is a lower bound, so machine load cannot make it fail.
 fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
     loses_nothing(d, |d| {
         let old = d.master()?;
@@ -325,7 +326,7 @@ fn a_sentinel_that_stopped_while_joining_does_not_undo_an_edit() -> Result<()> {
 }
 
 #[test]
-fn an_edit_before_joining_is_brought_along() -> Result<()> {
+fn an_edit_before_joining_is_merged_into_the_cluster() -> Result<()> {
     let mut d = Topology::without_sentinels(setup("none")?, &Program::from_environment()?)?;
     d.write_sentinel_file(2, 0)?;
     let file = d.file("sentinel", 2, "conf");
@@ -426,7 +427,7 @@ fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Resul
     })
 }
 
-/// Under `sync`, a replica takes a slow full copy over two connections.
+/// Runs a slow full sync with Valkey's dual-channel replication, under `durability sync`.
 fn copy_over_two_channels(server: &'static str) -> Result<()> {
     let mut setup = setup("none")?;
     setup.server = Some(server);
@@ -460,7 +461,7 @@ fn copy_over_two_channels(server: &'static str) -> Result<()> {
                 super::conditions_tests::PARKED
             ),
         )?;
-        // The copy's connection shows its source address, and not the announced one.
+        // The master lists the RDB channel under its source address, not the announced one.
         d.tell(
             replica,
             &[

@@ -1,4 +1,4 @@
-//! Timed failovers under [`Conditions`](crate::harness::conditions::Conditions), for `make bench`.
+//! Times failovers under [`Conditions`](crate::harness::conditions::Conditions), for `make bench`.
 
 use std::time::{Duration, Instant};
 

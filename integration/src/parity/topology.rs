@@ -1,4 +1,5 @@
-//! Three servers and three sentinels on loopback addresses, with the steps that operations are made of.
+//! Runs the deployment of the parity scenarios: three servers and three sentinels, each on its own loopback address. It provides
+//! the basic steps, such as starting, killing and waiting, from which operations are built.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -47,7 +48,7 @@ pub enum Persistence {
 /// What a scenario runs on.
 #[derive(Debug, Clone, Copy)]
 pub struct Setup {
-    /// A folder of `integration/install-servers`; `None` is the system's server.
+    /// A version that `integration/install-servers` installs, or `None` for the system's server.
     pub server: Option<&'static str>,
     /// How data is kept.
     pub persistence: Persistence,
@@ -62,7 +63,7 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// The same under other conditions, with the `down-after-milliseconds` that they need.
+    /// Applies `conditions`, and raises `down-after-milliseconds` to the 5 s that adverse conditions need.
     #[must_use]
     pub fn under(mut self, conditions: Conditions) -> Self {
         if conditions != Conditions::NONE {
@@ -171,7 +172,7 @@ impl Network {
     }
 }
 
-/// The running processes. All end when it is dropped.
+/// The running deployment. Dropping it kills all processes.
 #[derive(Debug)]
 pub(super) struct Topology {
     pub(super) client: Writer,
@@ -181,7 +182,7 @@ pub(super) struct Topology {
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
     pub(super) is_stuck: bool,
-    /// The address at which an unrelated server answers.
+    /// The index of the server whose address an unrelated server has taken.
     pub(super) unrelated: Option<usize>,
     pub(super) deployment: Deployment,
     pub(super) program: Program,
@@ -422,7 +423,7 @@ impl Topology {
         std::fs::create_dir_all(self.dir(server))?;
         let ip = self.network.ip(server);
         let mut options = vec!["--bind".to_owned(), ip.clone()];
-        // Redis 6.2 knows neither option, and behaves so without them.
+        // Redis 6.2 lacks both options, but behaves this way by default.
         if self.setup.server != Some("redis-6.2") {
             options.extend(["--bind-source-addr", &ip, "--enable-debug-command", "yes"].map(str::to_owned));
         }
@@ -488,7 +489,7 @@ impl Topology {
         self.deployment.servers[server].process()
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL. Without persistence, also empties the server's directory.
     pub(super) fn kill(&mut self, server: usize) -> Result<()> {
         self.deployment.servers[server].discard();
         if self.setup.persistence == Persistence::None {
@@ -498,7 +499,7 @@ impl Topology {
         }
     }
 
-    /// SIGTERM, on which a persistent server saves.
+    /// Sends SIGTERM, on which a persistent server saves.
     pub(super) fn stop(&mut self, server: usize) -> Result<()> {
         self.process(server)?.terminate()?;
         self.kill(server)
@@ -548,7 +549,7 @@ impl Topology {
         Ok(ALL.map(|step| (master + step) % ALL.len()))
     }
 
-    /// Those whose disk works.
+    /// Excludes a sentinel whose disk hangs.
     pub(super) fn running_sentinels(&self) -> impl Iterator<Item = usize> {
         (0..SLOTS)
             .filter(|sentinel| self.deployment.nodes[*sentinel].is_started() && self.hung != Some(*sentinel))
@@ -616,7 +617,7 @@ impl Topology {
         wait_for_every(Duration::from_millis(100), what, patience, look)
     }
 
-    /// Takes the result of waiting for the sentinels. If they did not act, an operator is needed.
+    /// Marks the run as needing an operator if `recovery` failed. Returns whether it succeeded.
     fn note(&mut self, recovery: Result<()>) -> bool {
         if let Err(why) = &recovery {
             eprintln!(

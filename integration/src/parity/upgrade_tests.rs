@@ -1,4 +1,4 @@
-//! Upgrades from the released commits. `make upgrade-test` builds them.
+//! Tests upgrades from earlier releases, which are identified by commit. `make upgrade-test` builds them.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -22,7 +22,7 @@ fn restart_as(d: &mut Topology, sentinel: usize, program: &Program) -> Result<()
     d.start_sentinel(sentinel)
 }
 
-/// The HTTP status of a request without a token, by a host name.
+/// The HTTP status of a request that has no token, and a host name in its `Host` header.
 fn status_by_name(d: &Topology, port: u16, path: &str) -> Result<String> {
     let mut stream = std::net::TcpStream::connect((d.network.sentinel_ip(0), port))?;
     write!(
@@ -62,7 +62,7 @@ fn make_leader(d: &mut Topology, wanted: usize, programs: &[&Program; 3]) -> Res
         if leading == wanted {
             return Ok(());
         }
-        // A handover goes to any voter that answers, so the third one is frozen meanwhile. Only a vote of the leader can then elect.
+        // Leadership may pass to any voter that replies, so freeze the third. `wanted` then needs the old leader's vote.
         let third = ALL.len() - leading - wanted;
         d.deployment.nodes[third].process()?.freeze()?;
         d.wait("it is missed", || {

@@ -1,4 +1,4 @@
-//! What people and their tools do to the sentinels themselves.
+//! Defines maintenance operations on the sentinels themselves, such as replacing, moving, scaling and restoring them.
 
 use std::collections::BTreeMap;
 use std::path::Path;

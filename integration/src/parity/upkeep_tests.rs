@@ -1,4 +1,4 @@
-//! Sentinels are replaced, moved, damaged, recovered and exported.
+//! Tests sentinel maintenance: replacement, address changes, damaged storage, recovery from a lost majority, and export.
 
 use std::fs;
 use std::process::Command;
@@ -24,7 +24,7 @@ pub(super) fn with_servers(steps: impl FnOnce(&mut Topology) -> Result<()>) -> R
     steps(&mut d).with_context(|| d.logs())
 }
 
-/// Afterwards a setting made before is still there, and a failover works.
+/// Runs `steps`, then checks that failover works and that an earlier setting is preserved.
 fn survives(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     with_servers(|d| {
         d.start_sentinels()?;
@@ -176,7 +176,7 @@ fn a_damaged_sentinel_rejoins_and_keeps_the_old_files() -> Result<()> {
         ("identity", scramble),
     ];
     survives(|d| {
-        // A cluster that formed at the first attempt has one generation; a fresh member always does.
+        // The cases assume `gen-1`. A fresh member always uses it, but an original member may have needed several attempts.
         d.stop_sentinel(0)?;
         d.add_sentinel(0)?;
         d.await_voters()?;
@@ -199,7 +199,7 @@ fn a_damaged_sentinel_rejoins_and_keeps_the_old_files() -> Result<()> {
 }
 
 #[test]
-fn damaged_sentinels_start_no_cluster_until_told() -> Result<()> {
+fn damaged_sentinels_wait_for_a_manual_bootstrap() -> Result<()> {
     with_servers(|d| {
         d.start_sentinels()?;
         d.kill_all_sentinels();
@@ -225,7 +225,7 @@ fn damaged_sentinels_start_no_cluster_until_told() -> Result<()> {
     })
 }
 
-/// `status`, `members`, `check`, `why` and `CKQUORUM` all refuse, and the first four name this remedy.
+/// Waits until `status`, `members`, `check`, `why` and `CKQUORUM` all fail, and the first four suggest `remedy`.
 fn all_say(d: &Topology, remedy: &str) -> Result<()> {
     d.wait("all agree", || {
         for verb in ["status", "members", "check", "why"] {

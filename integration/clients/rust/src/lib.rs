@@ -1,14 +1,14 @@
-//! What the drivers share: their settings, and what they print. See `../README.md`.
+//! Settings and JSON output for the Rust drivers, the programs that test client libraries. See `integration/clients/README.md`.
 
 use std::io::Read;
 
 use serde_json::{Value, json};
 
-/// The JSON document of the command line.
+/// The settings, passed as JSON in the first argument.
 pub struct Settings {
-    /// Addresses.
+    /// The sentinels' hosts and ports.
     pub sentinels: Vec<(String, u16)>,
-    /// Name.
+    /// The master's name.
     pub master: String,
     /// The set to write to.
     pub key: String,
@@ -16,12 +16,12 @@ pub struct Settings {
     pub sentinel: (Option<String>, Option<String>),
     /// User and password at the servers.
     pub server: (Option<String>, Option<String>),
-    /// Certificate authority in PEM: TLS on all links.
+    /// The CA certificate in PEM. If set, all connections use TLS.
     pub ca: Option<Vec<u8>>,
 }
 
 impl Settings {
-    /// From the command line; also starts a thread that ends the process with its standard input.
+    /// Parses the command line. Also starts a thread that exits the process when stdin closes.
     pub fn read() -> Self {
         let document = std::env::args().nth(1).expect("a JSON document");
         let document: Value = serde_json::from_str(&document).expect("JSON");
@@ -29,7 +29,7 @@ impl Settings {
             let _ = std::io::stdin().read_to_end(&mut Vec::new());
             std::process::exit(0);
         });
-        // Two libraries, one process-wide choice.
+        // Both client libraries use the process-wide crypto provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let text = |name: &str| document[name].as_str().map(str::to_owned);
         Self {
@@ -52,22 +52,22 @@ impl Settings {
 
 }
 
-/// The version of the library.
+/// Reports the library's version.
 pub fn version(version: &str) {
     println!("{}", json!({"event": "version", "version": version}));
 }
 
-/// An acknowledged write.
+/// Reports an acknowledged write.
 pub fn write(n: u64) {
     println!("{}", json!({"event": "write", "n": n}));
 }
 
-/// What a replica said.
+/// Reports a read, with the server's role and the size of the set.
 pub fn read(role: &str, count: u64) {
     println!("{}", json!({"event": "read", "role": role, "count": count}));
 }
 
-/// What went wrong.
+/// Reports a failed operation.
 pub fn error(doing: &str, error: impl std::fmt::Display) {
     println!("{}", json!({"event": "error", "while": doing, "error": error.to_string()}));
 }

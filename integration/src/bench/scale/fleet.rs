@@ -1,14 +1,14 @@
-//! What the model servers are and say: masters with two replicas each, in one process. No sockets, no clock.
+//! Simulates many Redis replication groups, each a master with two replicas. It has no sockets or clock; `serve` adds those.
 //!
-//! Just enough of Redis that a sentinel watches it and fails it over: roles, replication ids and offsets, INFO of the size
-//! that the real one has. Masters are written to, so offsets grow; a replica has what its master has while the link is up.
+//! It models just enough for monitoring and failover: roles, replication IDs, offsets, and an INFO reply of realistic size.
+//! A master's offset grows steadily, and a replica has its master's offset while its link is up.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
-/// Servers of a group, the first master among them.
+/// Servers per group, including the master.
 pub(super) const SERVERS: usize = 3;
-/// Port of every model server: each has an address of its own.
+/// All simulated servers use this port, each on its own IP address.
 pub(super) const PORT: u16 = 6379;
 /// Bytes a second that clients write to each master.
 const WRITTEN: u64 = 1_000;
@@ -21,23 +21,22 @@ const UNREAD: &str = include_str!("info.txt");
 pub(super) fn address(net: u8, group: usize, index: usize) -> Ipv4Addr {
     let number = group * SERVERS + index;
     let [.., high, low] = u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes();
-    // The highest byte of the number is never needed: 65,536 servers are enough.
+    // Two bytes suffice for 65,536 servers.
     Ipv4Addr::new(127, net, high, low)
 }
 
-/// One server.
 #[derive(Debug, Clone)]
 pub(super) struct Server {
     address: Ipv4Addr,
     run_id: String,
-    /// Whom it was told to follow; `None` = it is a master.
+    /// The configured master, or `None` if this server is a master.
     follows: Option<Ipv4Addr>,
     id: String,
     former: Option<(String, u64)>,
     /// Its offset at `since_ms`.
     offset: u64,
     since_ms: u64,
-    /// Since when its link to the master is down.
+    /// When its link to the master went down.
     unlinked_ms: Option<u64>,
     alive: bool,
 }
@@ -46,13 +45,13 @@ pub(super) struct Server {
 #[derive(Debug)]
 pub(super) struct Fleet {
     servers: Vec<Server>,
-    /// Number of the first one among those of all processes.
+    /// The index of this fleet's first server among the servers of all processes.
     first: usize,
     ids: u64,
 }
 
 impl Fleet {
-    /// So many groups, from number `first` on.
+    /// Creates `groups` groups, numbered from `first`.
     #[must_use]
     pub(super) fn new(net: u8, first: usize, groups: usize) -> Self {
         let mut fleet = Self {
@@ -80,7 +79,7 @@ impl Fleet {
         fleet
     }
 
-    /// How many servers there are.
+    /// The number of servers.
     #[must_use]
     pub(super) fn count(&self) -> usize {
         self.servers.len()
@@ -94,7 +93,7 @@ impl Fleet {
 
     fn fresh_id(&mut self) -> String {
         self.ids += 1;
-        // Spread over all digits, as the real ones are.
+        // Vary the leading digits too, as real IDs do.
         let high = self.ids.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         format!("{high:016x}{:024x}", self.ids)
     }
@@ -104,7 +103,7 @@ impl Fleet {
         first..first + SERVERS
     }
 
-    /// The living servers that stream from `server`.
+    /// The live replicas that are connected to `server`.
     pub(super) fn replicas(&self, server: usize) -> impl Iterator<Item = usize> + '_ {
         let address = self.address_of(server);
         Self::group_of(server).filter(move |other| {
@@ -134,7 +133,7 @@ impl Fleet {
         }
     }
 
-    /// Position, standing still from now on if it is a replica.
+    /// Stores the server's current offset, so that it survives a change of role or link.
     fn settle(&mut self, server: usize, now_ms: u64) {
         let Some(offset) = self.servers.get(server).map(|s| self.offset(s, now_ms)) else {
             return;
@@ -144,7 +143,7 @@ impl Fleet {
         }
     }
 
-    /// `kill -9`.
+    /// Simulates `kill -9`.
     pub(super) fn kill(&mut self, server: usize, now_ms: u64) {
         for replica in self.replicas(server).collect::<Vec<_>>() {
             self.settle(replica, now_ms);
@@ -158,7 +157,7 @@ impl Fleet {
         }
     }
 
-    /// Started again, as a master with the data that it had: the ones that followed it do so again.
+    /// Restarts a dead server as a master with its old data. Replicas that still point to it reconnect.
     pub(super) fn revive(&mut self, server: usize, now_ms: u64) {
         let (run_id, id) = (self.fresh_id(), self.fresh_id());
         let Some(revived) = self.servers.get_mut(server).filter(|s| !s.alive) else {
@@ -171,7 +170,7 @@ impl Fleet {
         self.relink(server, now_ms);
     }
 
-    /// Whoever follows a server that is there, and a master, has its data.
+    /// If `server` is a live master, reconnects and syncs the replicas that point to it.
     fn relink(&mut self, server: usize, now_ms: u64) {
         let Some(master) = self.servers.get(server).cloned() else {
             return;
@@ -187,7 +186,7 @@ impl Fleet {
         }
     }
 
-    /// SLAVEOF; `None` = NO ONE.
+    /// Applies `REPLICAOF`. `None` means `NO ONE`.
     pub(super) fn follow(&mut self, server: usize, master: Option<Ipv4Addr>, now_ms: u64) {
         self.settle(server, now_ms);
         let id = self.fresh_id();
@@ -204,7 +203,7 @@ impl Fleet {
         self.relink(followed.unwrap_or(server), now_ms);
     }
 
-    /// The servers that are masters now and live.
+    /// The indices of the live masters.
     #[must_use]
     pub(super) fn masters(&self) -> Vec<usize> {
         let servers = self.servers.iter().enumerate();
@@ -212,7 +211,7 @@ impl Fleet {
         masters.map(|(server, _)| server).collect()
     }
 
-    /// The elements of ROLE's answer: what is a number there is one here.
+    /// The contents of the ROLE reply.
     #[must_use]
     pub(super) fn role(&self, server: usize, now_ms: u64) -> Role {
         let Some(this) = self.servers.get(server) else {
@@ -228,7 +227,7 @@ impl Fleet {
         }
     }
 
-    /// INFO; `all` = not the replication section alone.
+    /// The INFO reply. Unless `all` is set, it has only the replication section.
     #[must_use]
     pub(super) fn info(&self, server: usize, all: bool, now_ms: u64) -> String {
         let mut text = String::with_capacity(if all { 5_000 } else { 800 });
@@ -333,10 +332,10 @@ fn write_head(text: &mut String, this: &Server, now_ms: u64) -> std::fmt::Result
     Ok(())
 }
 
-/// What ROLE answers.
+/// The contents of a ROLE reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Offset, and who streams from it.
+    /// The offset and the connected replicas.
     Master(u64, Vec<Ipv4Addr>),
     /// Its master, whether the link is up, and offset.
     Replica(Ipv4Addr, bool, u64),
@@ -347,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_promoted_replica_is_followed_and_the_old_master_comes_back_as_one() {
+    fn roles_and_offsets_track_a_failover_and_the_old_masters_return() {
         let mut fleet = Fleet::new(9, 0, 2);
         let at = |index| address(9, 0, index);
         assert_eq!(fleet.masters(), [0, 3]);

@@ -1,4 +1,4 @@
-//! Sentinels that share their machine with processes that take all the CPU they can get.
+//! Checks that sentinels that compete with busy loops for the CPU start no false failover, and still complete a real one.
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -16,22 +16,22 @@ use super::sentinels::{House, Watched, name};
 use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause_ms};
 
-/// What is tried.
+/// The parameters of a CPU contention run.
 #[derive(Debug, Clone)]
 pub struct Crowd {
     /// Masters, with two replicas each.
     pub masters: usize,
     /// `down-after-milliseconds`.
     pub down_after_ms: u64,
-    /// Busy loops.
+    /// The number of busy threads.
     pub hogs: usize,
-    /// For how long nothing dies.
+    /// How long all masters stay healthy before one is killed.
     pub length: Duration,
-    /// A start, and the failover at the end, may take so long.
+    /// The timeout for startup and for the final failover.
     pub patience: Duration,
 }
 
-/// Busy loops until it is dropped.
+/// Threads that spin until this is dropped.
 struct Hogs(Arc<AtomicBool>, Vec<JoinHandle<()>>);
 
 impl Hogs {
@@ -62,11 +62,11 @@ impl Drop for Hogs {
     }
 }
 
-/// Watches healthy masters beside the hogs, then kills one. Returns after how many milliseconds two of three sentinels had
-/// replaced it. `bench_scale` is the path of that program, which serves the models.
+/// Monitors healthy masters under CPU contention, then kills one. Returns the milliseconds until two of three sentinels
+/// announce its replacement. `bench_scale` is the path of the binary that runs the simulated servers.
 ///
 /// # Errors
-/// A master was called down, or replaced, that had not died; or the one that had was not replaced.
+/// Fails if a healthy master reaches ODOWN or is replaced, or if the killed master is not replaced.
 pub fn crowd(bench_scale: &Path, net: u8, plan: &Crowd) -> Result<f64> {
     let mut models = Models::start(bench_scale, net, plan.masters)?;
     let program = Program::built_here()?;

@@ -1,4 +1,4 @@
-//! Houses with many masters: what watching them costs, and how many failovers at once go.
+//! Benchmarks deployments with many masters, using simulated servers: the cost of monitoring, and the speed of mass failovers.
 
 mod fleet;
 mod hogs;

@@ -1,5 +1,5 @@
-//! A stock sentinel that the model servers play, as far as another one notices it at rest: for each of that one's hellos it says its own,
-//! on the servers and to the sentinel itself.
+//! Simulates an idle peer of a real Redis Sentinel. For each hello from the real one, it sends a matching hello, both through
+//! the servers and directly to that sentinel.
 
 use std::net::Ipv4Addr;
 
@@ -12,11 +12,11 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
-/// See the module's description.
+/// A simulated Redis Sentinel.
 pub(super) struct Played {
-    /// How its hellos begin: `ip,port,id`.
+    /// The prefix of its hellos: `ip,port,id`.
     head: String,
-    /// To the real one, from its first hello on.
+    /// Sends hellos to the real sentinel. Opened when the first hello from that sentinel arrives.
     line: Option<mpsc::UnboundedSender<String>>,
 }
 
@@ -28,18 +28,18 @@ impl Played {
         }
     }
 
-    /// Of the model server that answers for it.
+    /// The address of the simulated server that replies on its behalf.
     pub(super) fn address(&self) -> Option<Ipv4Addr> {
         self.head.split(',').next()?.parse().ok()
     }
 
-    /// Its hello about the master of that one.
+    /// Builds this sentinel's hello for the same master as `hello`.
     pub(super) fn hello_like(&self, hello: &str) -> String {
         let about = hello.splitn(4, ',').nth(3).unwrap_or_default();
         format!("{},{about}", self.head)
     }
 
-    /// Says its own to the sentinel that has sent it this hello.
+    /// Sends a matching hello directly to the sender of `hello`.
     pub(super) fn greet_back(&mut self, hello: &str) {
         let own = self.hello_like(hello);
         let line = self.line.get_or_insert_with(|| {
@@ -48,12 +48,12 @@ impl Played {
             spawn_local(publish_to(address, hellos));
             line
         });
-        // It ends with the sentinel.
+        // The channel closes when the real sentinel exits.
         let _ = line.send(own);
     }
 }
 
-/// All that wait in one write, as a sentinel does it once in a turn of its loop.
+/// Batches all pending hellos into one write, as Redis Sentinel does in each event loop iteration.
 async fn publish_to(address: String, mut hellos: mpsc::UnboundedReceiver<String>) -> Result<()> {
     let (mut answers, mut requests) = TcpStream::connect(address).await?.into_split();
     spawn_local(async move { tokio::io::copy(&mut answers, &mut tokio::io::sink()).await });

@@ -1,4 +1,4 @@
-//! The processes of the model servers, as the benchmark sees them.
+//! Starts and controls the child processes that host the simulated servers. `serve` defines the control protocol.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::Ipv4Addr;
@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 
 use super::fleet::{SERVERS, address};
 
-/// Groups in one process: each server has up to nine connections, and a process has so many descriptors.
+/// Groups per process, limited by file descriptors: each server has up to nine connections.
 const GROUPS: usize = 500;
 
-/// All model servers.
+/// A handle to all simulated servers.
 #[derive(Debug)]
 pub(super) struct Models {
     net: u8,
@@ -30,16 +30,14 @@ struct Shard {
 /// Commands that the servers received so far.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Counts {
-    /// PING.
     pub(super) ping: u64,
-    /// INFO.
     pub(super) info: u64,
     /// All commands.
     pub(super) all: u64,
 }
 
 impl Models {
-    /// Starts so many groups, with the `bench-scale` at that path. `net` keeps the addresses of two runs apart.
+    /// Starts `groups` groups with the `bench-scale` binary at `program`. `net` selects the subnet, which separates runs.
     pub(super) fn start(program: &Path, net: u8, groups: usize) -> Result<Self> {
         let mut shards = Vec::new();
         for first in (0..groups).step_by(GROUPS) {
@@ -65,13 +63,13 @@ impl Models {
         Ok(Self { net, shards })
     }
 
-    /// Where the first master of a group listens.
+    /// The address of a group's initial master.
     #[must_use]
     pub(super) fn master(&self, group: usize) -> Ipv4Addr {
         address(self.net, group, 0)
     }
 
-    /// Where its replicas listen at first.
+    /// The addresses of a group's initial replicas.
     pub(super) fn replicas(&self, group: usize) -> impl Iterator<Item = Ipv4Addr> + '_ {
         (1..SERVERS).map(move |index| address(self.net, group, index))
     }
@@ -106,7 +104,7 @@ impl Models {
             .try_for_each(|shard| shard.ask("revive").map(drop))
     }
 
-    /// Has the servers play sentinels whose hellos begin like this.
+    /// Makes the servers simulate one sentinel for each hello prefix (`ip,port,id`).
     pub(super) fn echo(&mut self, heads: &[String]) -> Result<()> {
         let order = format!("echo {}", heads.join(" "));
         self.shards
@@ -114,7 +112,6 @@ impl Models {
             .try_for_each(|shard| shard.ask(&order).map(drop))
     }
 
-    /// What was received so far.
     pub(super) fn counts(&mut self) -> Result<Counts> {
         let mut sum = Counts::default();
         for shard in &mut self.shards {
@@ -145,7 +142,7 @@ impl Shard {
 
 impl Drop for Shard {
     fn drop(&mut self) {
-        // Ends by itself when its input does; so no port stays taken if the benchmark is killed.
+        // The child also exits when its stdin closes, so its ports are freed even if the benchmark is killed.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

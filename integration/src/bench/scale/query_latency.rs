@@ -1,4 +1,4 @@
-//! How long clients wait for an address, while something else goes on.
+//! Measures the latency of master address queries in the background, for example during a mass failover.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,12 +8,12 @@ use std::time::Duration;
 use crate::harness::resp::Client;
 use crate::harness::time::{ms_since, now, pause_ms};
 
-/// Between two questions to one sentinel.
+/// The pause between queries to one sentinel.
 const GAP_MS: u64 = 20;
-/// Who waits for longer has no answer.
+/// The timeout of one query.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Asks every sentinel for one address after the other until it is stopped.
+/// Queries each sentinel from its own thread until stopped.
 #[derive(Debug)]
 pub(super) struct Asker {
     ends: Arc<AtomicBool>,
@@ -46,7 +46,7 @@ impl Asker {
         Self { ends, threads }
     }
 
-    /// The longest wait, in milliseconds.
+    /// Stops querying, and returns the highest latency in milliseconds.
     #[must_use]
     pub(super) fn worst_ms(self) -> f64 {
         self.ends.store(true, Ordering::Relaxed);

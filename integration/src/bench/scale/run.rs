@@ -1,4 +1,4 @@
-//! One side at one size: start, rest, and masters that die.
+//! Runs the scale benchmark for one implementation and one size. It measures startup, idle cost and simultaneous failovers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,26 +16,26 @@ use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause, pause_ms};
 use crate::harness::wait::wait_for;
 
-/// What is measured.
+/// The parameters of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// Masters, with two replicas each.
     pub masters: usize,
     /// `down-after-milliseconds`.
     pub down_after_ms: u64,
-    /// How long the rest is watched.
+    /// How long idle cost is measured.
     pub rest: Duration,
-    /// A start, and a failover of all that died, may take so long.
+    /// The timeout for startup, and for failing over all killed masters.
     pub patience: Duration,
-    /// The files of stock sentinels name all replicas and sentinels.
+    /// Redis Sentinel's files list all replicas and sentinels from the start.
     pub is_known: bool,
-    /// From so many masters on only one stock sentinel runs, at rest, and the other two are played: three need more than the machine has.
+    /// From this many masters on, three Redis Sentinels would overload the machine. One then runs idle, and two are simulated.
     pub alone_from: usize,
-    /// `one`, `tenth`, `all`: who dies.
+    /// How many masters to kill at once: any of `one`, `tenth` and `all`.
     pub deaths: BTreeSet<String>,
 }
 
-/// Figures of a sentinel at rest: the mean of the three.
+/// The idle cost. CPU, memory and descriptors are means per sentinel, and command rates are totals.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Rest {
     /// Per cent of a core.
@@ -46,43 +46,43 @@ pub struct Rest {
     pub descriptors: f64,
     /// Commands a second to all servers.
     pub commands_per_s: f64,
-    /// PINGs among them.
+    /// PINGs a second to all servers.
     pub pings_per_s: f64,
     /// CPU time for each PING answered, microseconds.
     pub us_per_ping: f64,
 }
 
-/// Masters that died at the same moment. A switch counts when two of three sentinels have said it; times in milliseconds.
+/// The results of killing masters simultaneously. A switch counts once two of three sentinels have announced it.
 #[derive(Debug, Clone, Serialize)]
 pub struct Deaths {
-    /// How many.
+    /// The number of masters killed.
     pub masters: usize,
-    /// Not switched in time. Where that is all of them, the times below are no numbers.
+    /// The number not replaced in time. If none was replaced, the switch times are NaN.
     pub left: usize,
-    /// From the death.
+    /// The median time from the kill to a switch.
     pub median_ms: f64,
-    /// From the death to the last switch.
+    /// The time from the kill to the last switch.
     pub last_ms: f64,
-    /// From the first ODOWN of each master to its switch, the longest.
+    /// The longest time from a master's first ODOWN to its switch.
     pub after_odown_ms: f64,
     /// The longest that a client waited for an address meanwhile.
     pub query_ms: f64,
-    /// Switches of masters that had not died, or a second time.
+    /// Switches of healthy masters and repeated switches, counted per sentinel.
     pub needless: usize,
 }
 
-/// One side at one size.
+/// The results for one implementation and one size.
 #[derive(Debug, Clone, Serialize)]
 pub struct Figures {
-    /// Which program; with `*` where one ran, and the other two were played.
+    /// The program's name, with `*` if two of the three sentinels were simulated.
     pub program: String,
-    /// Masters.
+    /// The number of masters.
     pub masters: usize,
     /// From the start until a failover would be allowed for every group, seconds.
     pub ready_s: f64,
-    /// At rest.
+    /// The idle cost.
     pub rest: Rest,
-    /// By who died.
+    /// The failover results, keyed by `one`, `tenth` or `all`.
     pub deaths: BTreeMap<String, Deaths>,
 }
 
@@ -125,7 +125,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
     house.wait_ready(plan.patience)?;
     let ready_s = ms_since(started) / 1_000.0;
     eprintln!("  ready after {ready_s:.1} s");
-    // What a start leaves to be done is not rest.
+    // Leftover startup work must not count as idle cost.
     house.wait_unhurried(plan.patience)?;
     pause(plan.rest.min(Duration::from_secs(10)));
     eprintln!("  at rest after {:.1} s", ms_since(started) / 1_000.0);
@@ -141,7 +141,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
         if plan.deaths.contains(who) {
             if !deaths.is_empty() {
                 match recover(house, models, plan) {
-                    // What was measured of a stock sentinel until then counts.
+                    // If Redis Sentinel does not recover, keep its results so far.
                     Err(why) if !house.is_ours => {
                         eprintln!("  no more deaths: {why:#}");
                         break;
@@ -154,7 +154,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
             let is_stuck = figures.left > 0;
             deaths.insert(who.to_owned(), figures);
             if is_stuck {
-                // The next deaths would begin with what is left of these.
+                // Unfinished failovers would distort the next round.
                 break;
             }
         }
@@ -164,7 +164,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
 
 fn recover(house: &House, models: &mut Models, plan: &Plan) -> Result<()> {
     models.revive()?;
-    // Until then a group has two masters, and its next failover is another matter.
+    // Until the old master is demoted, a group has two masters, which would change its next failover.
     wait_for("the old masters follow", plan.patience, || {
         let masters = models.count_masters()?;
         ensure!(masters == plan.masters, "{masters} masters");
@@ -233,7 +233,7 @@ fn strike(house: &House, models: &mut Models, doomed: &[usize], plan: &Plan) -> 
     })
 }
 
-/// What the sentinels said.
+/// The times of the sentinels' ODOWN and switch events.
 #[derive(Default)]
 pub(super) struct Seen {
     /// First ODOWN by group.
@@ -264,7 +264,7 @@ impl Seen {
         events.clear();
     }
 
-    /// When the second sentinel said it.
+    /// For each replaced master in `names`, when the second sentinel announced the switch.
     pub(super) fn switched<'a>(
         &'a self,
         names: &'a BTreeSet<String>,

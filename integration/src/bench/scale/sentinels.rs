@@ -1,4 +1,4 @@
-//! Three sentinels that watch all groups of the model servers.
+//! Starts the scale benchmark's sentinels, which monitor all simulated masters, and reads their resource use.
 
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
@@ -17,36 +17,35 @@ use crate::harness::process::tail;
 use crate::harness::sentinel::Program;
 use crate::harness::wait::wait_for_every;
 
-/// A look at all groups costs the sentinels as much as some seconds of rest.
+/// The polling interval. One query about all groups costs a sentinel as much as several idle seconds.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// The sentinels, and their files.
 #[derive(Debug)]
 pub(super) struct House {
-    /// The sentinels.
     pub(super) nodes: Vec<Daemon>,
     groups: usize,
     pub(super) is_ours: bool,
     folder: TempDir,
 }
 
-/// What the sentinels are told to watch.
+/// The sentinels' configuration.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Watched {
     /// Masters, with two replicas each.
     pub(super) groups: usize,
     /// `down-after-milliseconds`.
     pub(super) down_after_ms: u64,
-    /// They may take so long until they answer.
+    /// The startup timeout.
     pub(super) patience: Duration,
-    /// The files of stock sentinels name all replicas and sentinels, as after an earlier run. Who finds hundreds of them writes
-    /// and syncs its whole file for each.
+    /// Redis Sentinel's files list all replicas and sentinels, as after an earlier run. Otherwise it rewrites and syncs its
+    /// whole file for each of the hundreds that it discovers.
     pub(super) is_known: bool,
-    /// One stock sentinel runs. The other two are played by two more model servers, which answer its PINGs, and by the echo of its hellos.
+    /// Only one Redis Sentinel runs. Two extra simulated servers act as its peers: they answer its PINGs and echo its hellos.
     pub(super) is_alone: bool,
 }
 
-/// What a process uses.
+/// The resource use of one process.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Use {
     /// CPU time so far, nanoseconds.
@@ -63,19 +62,18 @@ pub(super) fn name(group: usize) -> String {
     format!("m{group}")
 }
 
-/// Of a stock sentinel that is known already.
+/// A predictable ID for a Redis Sentinel, so that its peers' files can list it.
 fn run_id(node: &Daemon) -> String {
     format!("{:040x}", node.port())
 }
 
-/// Addresses and ids of the sentinels that are played: the replicas of a group that nobody watches.
+/// The addresses and IDs of the simulated sentinels, which are the replicas of an extra, unmonitored group.
 fn stand_ins(models: &Models, watched: &Watched) -> impl Iterator<Item = (Ipv4Addr, String)> {
     let addresses = models.replicas(watched.groups).filter(|_| watched.is_alone);
     addresses.map(|ip| (ip, format!("{:040x}", ip.to_bits())))
 }
 
 impl House {
-    /// Starts the sentinels.
     pub(super) fn start(program: &Program, models: &mut Models, watched: &Watched) -> Result<Self> {
         let folder = tempfile::Builder::new()
             .prefix("sentinel-scale-")
@@ -115,7 +113,7 @@ impl House {
                 writeln!(text, "admin-port {}", node.admin_port())?;
             } else {
                 text.push_str("bind 127.0.0.1\nprotected-mode no\n");
-                // It reads nothing from a descriptor above `maxclients`, and calls that server down.
+                // Redis Sentinel does not read descriptors above `maxclients`, and reports those servers as down.
                 writeln!(text, "maxclients {}", (self.groups * 7).max(10_000))?;
             }
             let is_known = watched.is_known && !self.is_ours;
@@ -146,8 +144,7 @@ impl House {
         Ok(())
     }
 
-    /// Waits until every sentinel knows all servers and the other sentinels, and calls all masters healthy, and a failover
-    /// would be allowed.
+    /// Waits until every sentinel knows all servers and peers, reports all masters as healthy, and is able to fail over.
     pub(super) fn wait_ready(&self, patience: Duration) -> Result<()> {
         wait_for_every(LOOK, "all groups are whole", patience, || {
             self.nodes.iter().try_for_each(|node| self.is_whole(node))
@@ -155,7 +152,7 @@ impl House {
         wait_for_every(LOOK, "all groups may be acted on", patience, || self.may_act())
     }
 
-    /// Waits until none of ours is overloaded: one that is asks less, and would seem cheaper than it is.
+    /// Waits until no `sentinel-node` is overloaded. An overloaded node probes less, which would understate its cost.
     pub(super) fn wait_unhurried(&self, patience: Duration) -> Result<()> {
         let is_unhurried = |node: &Daemon| {
             let (_, metrics) = get(node.admin_port(), "/metrics")?;
@@ -203,7 +200,6 @@ impl House {
         Ok(())
     }
 
-    /// What each process uses.
     pub(super) fn uses(&mut self) -> Result<Vec<Use>> {
         let of = |node: &mut Daemon| {
             let process = node.process()?;
@@ -227,14 +223,14 @@ impl House {
         Ok(events)
     }
 
-    /// The ends of the logs.
+    /// The last lines of each log.
     #[must_use]
     pub(super) fn tails(&self) -> String {
         let tails = self.nodes.iter().map(|node| tail(&node.log_path(), 20));
         tails.collect::<Vec<_>>().join("\n---\n")
     }
 
-    /// Keeps the files, and says where they are.
+    /// Stops the sentinels, preserves their directory and returns its path.
     pub(super) fn keep(self) -> std::path::PathBuf {
         drop(self.nodes);
         self.folder.keep()

@@ -1,12 +1,12 @@
-//! The process of the model servers: their sockets, and the control of the benchmark over standard input and output.
+//! Serves the simulated Redis servers of `fleet` over TCP. The benchmark controls this process through stdin and stdout:
 //!
-//! | Line | Answer |
+//! | Command | Reply |
 //! |---|---|
-//! | `kill N ...` | `ok` when these servers accept nothing any more and all their connections are closed |
-//! | `revive` | `ok` when all dead ones are there again |
-//! | `masters` | the numbers of the masters that live |
-//! | `echo HEAD ...` | `ok`; from now on sentinels whose hellos have these beginnings (`ip,port,id`) are played ([`Played`]) |
-//! | `count` | commands so far: PING, ROLE, INFO, PUBLISH, all |
+//! | `kill N ...` | `ok`, after closing these servers' listeners and connections |
+//! | `revive` | `ok`, after restarting all dead servers |
+//! | `masters` | The indices of the live masters |
+//! | `echo HEAD ...` | `ok`, and starts simulating a sentinel ([`Played`]) for each hello prefix (`ip,port,id`) |
+//! | `count` | The number of commands received: PING, ROLE, INFO, PUBLISH and total |
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ struct Counts {
     all: u64,
 }
 
-/// A connection, as the others see it.
+/// The part of a connection's state that other connections need, for PUBLISH and CLIENT.
 struct Caller {
     task: Option<AbortHandle>,
     name: String,
@@ -60,7 +60,7 @@ struct World {
     start: Instant,
 }
 
-/// Serves so many groups, from number `first` on, until standard input ends.
+/// Serves `groups` groups, numbered from `first`, until stdin closes.
 pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -90,7 +90,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
     })
 }
 
-/// The lines of standard input; they end with it.
+/// Forwards the lines of stdin. The channel closes at EOF.
 fn orders() -> mpsc::UnboundedReceiver<String> {
     let (sender, receiver) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
@@ -207,7 +207,7 @@ impl World {
         self.with_door(server, |door| door.callers.insert(id, caller));
         let world = Rc::clone(self);
         let task = spawn_local(async move {
-            // A connection ends when either side closes it: nothing is lost by that.
+            // Either side may close the connection, so an error is harmless.
             let _ = Session::new(Rc::clone(&world), server, id).run(stream).await;
             world.with_door(server, |door| door.callers.remove(&id));
         });
@@ -222,7 +222,7 @@ impl World {
         self.with_door(server, |door| door.callers.get_mut(&id).map(what))?
     }
 
-    /// Everybody who listens at a server and its replicas; how many at the server itself.
+    /// Delivers a message to the subscribers of a server and its replicas. Returns the count for the server alone.
     fn publish(&self, server: usize, channel: &Bytes, text: &Bytes) -> i64 {
         let replicas: Vec<usize> = self.fleet.borrow().replicas(server).collect();
         let mut heard = 0;
@@ -245,7 +245,7 @@ impl World {
         heard
     }
 
-    /// Says a hello again as each sentinel that is played: spread over the two seconds until the next one, as real ones are.
+    /// Republishes a hello as each simulated sentinel. Like real hellos, these are spread over the two-second period.
     fn echo(self: &Rc<Self>, server: usize, channel: &Bytes, text: &Bytes) {
         let text = String::from_utf8_lossy(text);
         for (turn, played) in (1..).zip(self.played.borrow().iter()) {
@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    /// A hello that was said to a sentinel that this server plays is said back.
+    /// If this server acts as a simulated sentinel, answers the hello with its own.
     fn greet_back(&self, server: usize, text: &Bytes) {
         let address = self.fleet.borrow().address_of(server);
         let mut played = self.played.borrow_mut();
@@ -266,7 +266,7 @@ impl World {
         }
     }
 
-    /// CLIENT KILL TYPE: all but who asks.
+    /// Implements CLIENT KILL TYPE for subscribers (`listeners`) or normal clients, sparing the caller.
     fn send_away(&self, server: usize, asker: u64, listeners: bool) -> i64 {
         let mut killed = 0;
         self.with_door(server, |door| {

@@ -1,5 +1,6 @@
-//! Mishaps: mistakes, shortages, operators and returning hosts, drawn from a seed and applied under both implementations.
-//! Then the master is killed. Wherever Redis Sentinel ends with a working master, we must too.
+//! Compares `sentinel-node` with Redis Sentinel under random mishaps: configuration mistakes, resource shortages, operator
+//! commands, and replaced hosts that return. A seed determines the mishaps, and each run also kills the master. Whenever Redis
+//! Sentinel ends with a working master, `sentinel-node` must too.
 
 mod plan;
 mod site;
@@ -22,16 +23,16 @@ use steps::Aftermath;
 pub use verdict::{Comparison, Verdict, compare};
 use verdict::{Ending, Forecast};
 
-/// Both implementations have found each other and the replicas by then.
+/// Long enough for the sentinels of either implementation to discover each other and the replicas.
 const FORMING: Duration = Duration::from_secs(12);
-/// From the last mishap to the forecast and the kill.
+/// The quiet period before `why` is queried and the master is killed.
 const CALM: Duration = Duration::from_secs(15);
-/// A master works once it has accepted writes for this long. Whatever returned during the outage has had its effect by then.
+/// A master counts as working after accepting writes for this long, which gives returning hosts time to interfere.
 const WORKING: Duration = Duration::from_secs(8);
 /// A longer time without a write is an interruption.
 const GAP: Duration = Duration::from_millis(1_500);
 
-/// Applies a plan, kills the master, and waits this long for another. An error means that the steps could not be carried out.
+/// Applies a plan, kills the master, and waits up to `patience` for a new one. Fails only if the steps cannot be carried out.
 fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
     let mut site = Site::new(plan.setup, program)?;
     let mut after = Aftermath::default();
@@ -90,7 +91,7 @@ fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
     })
 }
 
-/// The start of the client's present run of writes, once that has lasted long enough after `from`.
+/// When the client's current run of writes began. Fails until the run has lasted for `WORKING` after `from`.
 fn working_since(site: &Site, from: Instant) -> Result<Instant> {
     let mut since = now();
     for write in site.client.written().acknowledged.iter().rev() {

@@ -1,4 +1,4 @@
-//! What a seed stands for: a set-up, and one to three mishaps with their times.
+//! Generates a test plan from a seed: a deployment configuration, and one to three timed mishaps (faults or operator actions).
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ pub(super) struct Setup {
     pub(super) is_apart: bool,
     pub(super) has_passwords: bool,
     pub(super) has_names: bool,
-    /// Only our sentinels have them.
+    /// The files have `sentinel peer` lines. Ignored for Redis Sentinel.
     pub(super) has_peer_lines: bool,
     /// Files and data survive a restart.
     pub(super) has_volumes: bool,
@@ -148,7 +148,7 @@ impl Dice {
         self.0.random()
     }
 
-    /// So many of the numbers below `limit`.
+    /// Picks `count` distinct numbers below `limit`, in ascending order.
     fn some(&mut self, count: usize, limit: usize) -> Vec<usize> {
         let mut all: Vec<usize> = (0..limit).collect();
         all.shuffle(&mut self.0);
@@ -236,7 +236,7 @@ impl Dice {
         ])
     }
 
-    /// No sentinel can replace a master that fails before they have found its replicas.
+    /// Spares the master during startup, because no sentinel can replace it before discovering its replicas.
     fn server(&mut self, stage: Stage) -> usize {
         self.pick(if stage == Stage::Forming {
             &[1, 2]
@@ -256,7 +256,7 @@ impl Dice {
 }
 
 impl Plan {
-    /// The plan of a seed.
+    /// Generates the plan for `seed`.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut dice = Dice(StdRng::seed_from_u64(seed));

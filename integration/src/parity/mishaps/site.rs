@@ -1,4 +1,5 @@
-//! A deployment on hosts of its own, with a client that writes through its sentinels. A second one may share the network.
+//! Builds the deployment for mishap tests on simulated hosts, with a client that finds the master through the sentinels and
+//! writes to it. A second deployment may share the network.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub(super) const SENTINEL_PORT: u16 = 26379;
 const ADMIN_PORT: u16 = 27379;
 pub(super) const PASSWORD: &str = "site-secret";
 pub(super) const DOWN_AFTER_MS: u64 = 3_000;
-/// The most sentinels that a site can ever have had.
+/// Limits the total number of sentinels, including replaced ones, because each needs a disk.
 const DISKS: usize = 20;
 
 /// A server or a sentinel. Its process is in the [`Deployment`], under the same index.
@@ -38,7 +39,7 @@ pub(super) struct Team {
     pub(super) sentinels: Vec<usize>,
 }
 
-/// What the client knows.
+/// The addresses that the client knows.
 #[derive(Debug, Default)]
 struct Directory {
     sentinels: Vec<String>,
@@ -48,7 +49,7 @@ struct Directory {
     master: Option<String>,
 }
 
-/// All processes end when it is dropped.
+/// The hosts, processes and client of one run. Dropping it kills all processes.
 #[derive(Debug)]
 pub(super) struct Site {
     pub(super) client: Writer,
@@ -161,7 +162,7 @@ impl Site {
         Ok(())
     }
 
-    /// The host name or IP under which files name a process.
+    /// The host name or IP that configuration files use for a process.
     pub(super) fn spelling(&self, place: &Host) -> String {
         match self.setup.has_names {
             true => format!("{}.test", place.name),
@@ -291,7 +292,7 @@ impl Site {
             .try_for_each(|sentinel| self.start_sentinel(*sentinel))
     }
 
-    /// Starts the sentinels and the client. Like a client library, that takes the first address at which a master answers.
+    /// Starts the sentinels and the client. Like a client library, the client uses the first address that replies as a master.
     pub(super) fn start(&mut self) -> Result<()> {
         self.start_sentinels(&self.team.sentinels.clone())?;
         self.publish_names()?;
@@ -346,7 +347,7 @@ impl Site {
         self.servers.iter().rposition(is_named).context(named)
     }
 
-    /// A document of a sentinel's admin API.
+    /// Fetches JSON from a sentinel's admin API.
     pub(super) fn admin(&self, sentinel: usize, path: &str) -> Result<serde_json::Value> {
         self.hosts
             .on(self.sentinels[sentinel].host, || http::get_json(ADMIN_PORT, path))

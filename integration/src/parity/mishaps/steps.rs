@@ -1,4 +1,4 @@
-//! Carries out the steps of a plan.
+//! Applies the steps of a mishap plan, such as faults, restarts and operator commands, to a running site.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -18,7 +18,7 @@ const TIMER: Duration = Duration::from_secs(2);
 /// A start script waits this long for the sentinels to name a running master.
 const SCRIPT_PATIENCE: Duration = Duration::from_secs(15);
 
-/// What earlier steps have left behind.
+/// State that later steps need from earlier ones.
 #[derive(Debug, Default)]
 pub(super) struct Aftermath {
     /// The servers and sentinels that were replaced.
@@ -26,7 +26,8 @@ pub(super) struct Aftermath {
     pub(super) second: Option<Team>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
-    /// The slot of the killed master. It keeps that role in later steps. Otherwise a step could hit the new master under the faster implementation only.
+    /// The slot of the killed master, which later steps still treat as the master. Otherwise a step could hit the new master
+    /// under the faster implementation only.
     pub(super) killed: Option<usize>,
     /// Each timer runs until its sender is dropped.
     timers: Vec<Sender<()>>,
@@ -174,7 +175,7 @@ fn close_port(
     Ok(())
 }
 
-/// It has room for one more pod, so that a majority of its sentinels runs without it.
+/// Starts the second deployment one pod short, which still leaves a majority. `reuse_address` adds the last pod.
 fn second_deployment(site: &mut Site, after: &mut Aftermath) -> Result<Team> {
     if after.second.is_none() {
         let team = site.add_team(2, site.setup.sentinels - 1, false)?;

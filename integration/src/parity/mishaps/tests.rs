@@ -1,4 +1,4 @@
-//! Mishaps that once switched failover off, and a few seeds of the search.
+//! Tests that specific faults and operator mistakes do not silently disable failover, and runs a few seeds of the random search.
 
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ impl Case {
         self.site.deployment.nodes[sentinel].do_it(&words)
     }
 
-    /// These sentinels are one cluster, and each foresees a failover.
+    /// Checks that these sentinels form one cluster, and that each reports that it could fail over.
     fn can_fail_over(&self, sentinels: &[usize]) -> Result<()> {
         self.site.deployment.acting(sentinels, GROUP)?;
         sentinels.iter().try_for_each(|sentinel| {
@@ -110,7 +110,7 @@ impl Case {
         Ok(old)
     }
 
-    /// The same, and the old master returns as a replica.
+    /// Like `fail_over`, and then restarts the old master as a replica.
     fn fail_over_and_back(&mut self) -> Result<usize> {
         let (old, master) = (self.fail_over()?, self.site.master());
         self.site.write_server_file(old, Some(master))?;
@@ -224,7 +224,7 @@ fn one_mistyped_password_does_not_lock_the_cluster_out() -> Result<()> {
 }
 
 #[test]
-fn a_mistaken_edit_of_one_file_waits() -> Result<()> {
+fn a_mistaken_edit_of_one_file_is_not_applied() -> Result<()> {
     running(PLAIN, |case| {
         for (sentinel, mistake) in [Mistake::Loopback, Mistake::UnusedAddress, Mistake::Quorum(5)]
             .into_iter()
@@ -286,7 +286,8 @@ fn deployments_that_form_at_a_reused_address_stay_apart() -> Result<()> {
     })
 }
 
-/// The others are learners then, or voters without a majority. Another deployment takes the address, and the master dies too.
+/// At that point the others are learners, or voters without a majority. Another deployment then takes the lost sentinel's
+/// address, and the master dies too.
 #[test]
 fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
     let setup = Setup {
@@ -325,7 +326,7 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
     })
 }
 
-/// The sentinel on the master's host still reaches it, and the replicas' links look up until `repl-timeout`.
+/// The sentinel on the master's host still reaches it, and the replicas report their links as up until `repl-timeout`.
 #[test]
 fn a_master_whose_writes_reach_no_replica_is_replaced() -> Result<()> {
     running(PLAIN, |case| {
@@ -378,7 +379,7 @@ fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
 }
 
 #[test]
-fn retired_sentinels_take_over_the_changes_that_they_missed() -> Result<()> {
+fn retired_sentinels_adopt_the_changes_that_they_missed() -> Result<()> {
     running(APART, |case| {
         case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;
         case.await_ready()?;
@@ -391,7 +392,7 @@ fn retired_sentinels_take_over_the_changes_that_they_missed() -> Result<()> {
         case.apply(&Step::Return)?;
         wait("all are one cluster with all changes", || {
             let nodes = &case.site.deployment.nodes;
-            // No client of the three may see an older configuration meanwhile.
+            // The three current sentinels must never report an older config epoch during the merge.
             for sentinel in &case.site.team.sentinels {
                 let shown = nodes[*sentinel].master_number(GROUP, "config-epoch");
                 assert!(
@@ -489,7 +490,7 @@ fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> 
         })?;
         case.await_why(0, "durability", "healthy")?;
         case.cut_raft_leader_from(&[0, 1, 2])?;
-        // A planned failover leaves them so if its leader is cut off halfway.
+        // A planned failover leaves the replicas fenced like this if its leader is cut off halfway.
         for replica in &case.site.deployment.servers[1..] {
             replica.do_it(&["REPLICAOF", "127.0.0.1", "0"])?;
         }
@@ -512,7 +513,7 @@ fn why_names_a_copied_myid() -> Result<()> {
 
 #[test]
 fn why_names_replicas_with_a_wrong_address() -> Result<()> {
-    // The first is what a master sees behind a mesh's proxy.
+    // 127.0.0.6 is the address that a master sees behind a service mesh proxy.
     for announced in ["127.0.0.6", "redis-0.test"] {
         prepared(
             Setup {

@@ -1,4 +1,5 @@
-//! Compares how a plan ended under the two implementations.
+//! Runs a mishap plan under `sentinel-node` and Redis Sentinel, and compares the outages and lost writes. Also checks that `why`
+//! predicted the outcome.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -19,7 +20,7 @@ const REPEATS: usize = 3;
 /// The commands that switch failover off wherever they apply.
 const HARMFUL: [&str; 3] = ["REMOVE $m", "SET $m quorum 9", "SET $m auth-pass mistyped"];
 
-/// What one sentinel's `why` says.
+/// One sentinel's prediction, from `why`, of whether a failover would work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Forecast {
     FailsOver,
@@ -56,8 +57,8 @@ pub(super) struct Ending {
 }
 
 impl Ending {
-    /// A sentinel that cannot take part speaks only for itself, so most of those that answer must foresee a failover. None may
-    /// promise one that does not come.
+    /// Whether `why` predicted the outcome. At least half of the replies must predict a failover that happens, since an excluded
+    /// sentinel reports only its own obstacle. None may predict a failover that does not happen.
     fn was_foreseen(&self) -> bool {
         let answers = self.before.iter().filter(|said| **said != Forecast::NoAnswer);
         let promises = answers
@@ -165,7 +166,7 @@ fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
         _ => Verdict::Ok,
     };
-    // A timer goes on removing the master during the outage, when its replicas cannot be found again.
+    // A timer keeps removing the master during the outage, when its replicas cannot be rediscovered.
     let keeps_removing = |timed: &Timed| matches!(timed.step, Step::Command { line, on_timer: true, .. } if line.starts_with("REMOVE"));
     let is_predictable =
         plan.during(Stage::Outage).next().is_none() && !plan.steps.iter().any(keeps_removing);
@@ -175,7 +176,7 @@ fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
     }
 }
 
-/// The row of the manual's table that explains why we have no master.
+/// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &Ending) -> Option<&'static str> {
     let says = |wanted: &str| {
         let mut answers = ours.afterwards.iter();

@@ -1,4 +1,5 @@
-//! The `redis` crate through a proxy: counts with every kind of request, and checks each result. It never reconnects.
+//! Drives the `redis` crate through a proxy with pipelines, transactions, scripts and blocking pops, and checks every result.
+//! It never reconnects.
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! fred.
+//! Drives the `fred` crate in Sentinel mode: writes to the master, tries to read from replicas, and reports each result.
 
 use std::time::Duration;
 

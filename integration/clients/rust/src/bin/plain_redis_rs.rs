@@ -1,4 +1,4 @@
-//! The `redis` crate's plain client, reconnected after an error. The only address in `sentinels` is a proxy.
+//! Drives the `redis` crate's plain client, and reconnects after each error. The only address in `sentinels` is a proxy.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The `redis` crate, its sentinel feature.
+//! Drives the `redis` crate's Sentinel client: writes to the master, reads from replicas, and reports each result.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ fn client(settings: &Settings, kind: SentinelServerType) -> RedisResult<Sentinel
     builder.build()
 }
 
-/// The open connection, or a new one to whom the sentinels name now.
+/// Returns the open connection, or connects to the server that the sentinels currently name.
 fn connected<'c>(
     connection: &'c mut Option<Connection>,
     client: &mut SentinelClient,
