@@ -1,4 +1,7 @@
-//! Application of commands: compare-and-set on epochs, generations and addresses.
+//! Applies committed commands to the replicated state.
+//!
+//! This file dispatches every command, and handles those that open, advance and close a plan (the log's record of one failover).
+//! Each is a compare-and-set on an epoch, a failover leader's generation or an address, so a stale proposal is rejected.
 
 use std::sync::Arc;
 
@@ -108,9 +111,9 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
     }
 }
 
-/// The group by name, private to this state (copied if a reader still shares it).
+/// Returns the group for writing, and copies it first if a reader still shares it.
 ///
-/// Callers that may still reject must not have changed it: see [`super::apply_group`] and the order of checks.
+/// A rejected command must change nothing, so callers must finish their checks before they modify the group.
 pub(super) fn group_mut<'a>(state: &'a mut State, master: &MasterName) -> Result<&'a mut Group, Rejection> {
     state
         .groups
@@ -127,7 +130,7 @@ fn open_plan(group: &mut Group, failover_epoch: u64) -> Result<&mut Plan, Reject
         .ok_or(Rejection::StalePlan)
 }
 
-/// Whether the group is still as the proposer saw it.
+/// Checks that the group is still as the proposer saw it.
 fn may_open(group: &Group, config_epoch: u64, chosen: Option<&HostPort>) -> Result<(), Rejection> {
     if group.plan.is_some() {
         return Err(Rejection::PlanOpen);
@@ -163,7 +166,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     if !state.monitors(*failover_leader, master) {
         return Err(Rejection::NotAMember(*failover_leader));
     }
-    // Epochs are one counter for all groups; gaps are harmless, so proposals for several groups may be on their way at once.
+    // All groups share one epoch counter. Gaps are harmless, so proposals for several groups may be in flight at once.
     if *failover_epoch <= state.current_epoch {
         return Err(Rejection::Stale(format!(
             "current epoch is {}",
@@ -224,8 +227,8 @@ fn choose(state: &mut State, command: &Command) -> Applied {
         return Err(Rejection::StalePlan);
     }
     let failed_before = plan.failed.contains(replica) || failed.as_ref() == Some(replica);
-    // The chosen one may have its orders already: another one is only named instead of it, never beside it, as a second
-    // proposal made before the first was answered would.
+    // The chosen replica may have been promoted already, so a new choice must name it as failed. This rejects a second
+    // proposal that was made before the first was answered.
     let stands = match &plan.phase {
         Phase::Opened => false,
         Phase::Chosen { replica } => failed.as_ref() != Some(replica),

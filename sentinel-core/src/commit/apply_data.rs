@@ -1,4 +1,7 @@
-//! Application of the commands about what a group's servers hold.
+//! Applies the commands that record what data a group's servers hold, for the data rules in docs/DATA.md.
+//!
+//! Most of them update the group's lineage: its replication history, the last record of each server, and which servers are
+//! parked (made read-only) or protected from being overwritten.
 
 use std::sync::Arc;
 
@@ -14,7 +17,6 @@ use crate::model::history::Lineage;
 use crate::model::history::Protection;
 use crate::model::history::{Branch, ChosenData, Record};
 
-/// See [`super::apply`].
 pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
     match command {
         Command::RecordLineage {
@@ -61,7 +63,7 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
     }
 }
 
-/// The group, if its master is the one that was meant.
+/// Returns the group if `address` is still its committed master.
 fn master_is<'a>(
     state: &'a State,
     master: &MasterName,
@@ -96,7 +98,7 @@ fn record_lineage(
         .retain(|server, _| known.replicas.contains_key(server));
     lineage.note_followers();
     if lineage != *known.lineage {
-        // A copy has no room to spare, and this had room for every server twice.
+        // Cloning drops the spare capacity: `extend` has reserved space for every server twice.
         group_mut(state, master)?.lineage = Arc::new(lineage.clone());
     }
     Ok(Vec::new())

@@ -1,4 +1,4 @@
-//! Application of the commands that concern a group's existence, options and replicas.
+//! Applies the commands that add or remove a master, or change its address, options or known replicas.
 
 use std::sync::Arc;
 
@@ -11,7 +11,6 @@ use super::limits;
 use super::options::{GroupOptions, OPTIONS, OptionChange};
 use super::state::{Group, KnownReplica, State};
 
-/// See [`super::apply`].
 pub(super) fn apply_group(
     state: &mut State,
     index: u64,
@@ -135,8 +134,8 @@ pub(super) fn check_options(options: &GroupOptions) -> Result<(), Rejection> {
     }
 }
 
-/// An operator's word. Another server of the group: its line goes on, and what each holds decides. Another address: whatever
-/// is there is this group's data now, and the servers of before are not its replicas.
+/// Applies an operator's change of address. If the address belongs to the group, the replication history stays and the data rules
+/// still apply. Otherwise the new server's data becomes the group's, and the old replicas and history are forgotten.
 fn move_to(
     state: &mut State,
     master: &MasterName,
@@ -193,7 +192,7 @@ fn set_address(
     ])
 }
 
-/// As [`set_address`], but a newcomer's word: it counts only while nobody may act on the name.
+/// Like [`set_address`], but for an address that a sentinel has discovered. It is rejected once failover is enabled.
 fn claim(
     state: &mut State,
     master: &MasterName,
@@ -223,7 +222,7 @@ fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
     let forgets_replicas = !state.reset_keeps_replicas();
     let mut changes = Vec::new();
     for master in masters {
-        // Not under an open plan: the chosen replica must stay known.
+        // Skip a group with a failover in progress, because the chosen replica must stay known.
         let Some(group) = state.groups.get_mut(master).filter(|g| g.plan.is_none()) else {
             continue;
         };
@@ -289,7 +288,7 @@ fn add_replicas(
         .collect())
 }
 
-/// Not under an open plan: the chosen one must stay known.
+/// Rejected during a failover, because the chosen replica must stay known.
 fn forget_aliases(
     state: &mut State,
     master: &MasterName,

@@ -1,15 +1,15 @@
-//! Taking over what a classic Sentinel learned: the address, epochs and replicas in a file that it rewrote.
+//! Imports the master address, epochs and replicas from a configuration file that Redis Sentinel has rewritten.
 //!
-//! | The group is | and the file's `config_epoch` | then |
+//! | Group | The file's `config_epoch` | Result |
 //! |---|---|---|
 //! | not known | any | it is monitored with the file's address, epoch and replicas |
-//! | untouched: no failover was ever opened for it here, and not settled | higher | address, epoch and replicas become the file's |
-//! | untouched | the same, and the same address | replicas that only this file knows are added |
+//! | no failover was ever opened, and failover is not enabled | higher | the file's address, epoch and replicas are used |
+//! | no failover was ever opened | equal, with the same address | replicas that only this file lists are added |
 //! | anything else | | only `current_epoch` may rise |
 //!
-//! Classic sentinels that were stopped together may have written different files; Sentinel resolves that by the
-//! highest config epoch (sentinel.c `sentinelProcessHelloMessage`), and so does this, in whatever order they come.
-//! Once the group may act on the name, the log knows better than any file: a newcomer only brings counters.
+//! Redis Sentinels that were stopped together may have written different files. As in sentinel.c
+//! `sentinelProcessHelloMessage`, the highest config epoch wins, whatever the order of the imports. Once failover is enabled
+//! for the master, the log is authoritative and no file changes the address.
 
 use std::sync::Arc;
 
@@ -31,11 +31,11 @@ pub enum ImportEffect {
     Moves,
     /// Replicas may be added.
     Completes,
-    /// Nothing but `current_epoch`.
+    /// Only `current_epoch` may change.
     Nothing,
 }
 
-/// See [`ImportEffect`].
+/// Returns what importing this address and config epoch would do to `group`.
 #[must_use]
 pub fn effect_of(state: &State, group: &Group, address: &HostPort, config_epoch: u64) -> ImportEffect {
     let untouched = group.plan.is_none() && group.history.is_empty();
@@ -49,7 +49,7 @@ pub fn effect_of(state: &State, group: &Group, address: &HostPort, config_epoch:
     }
 }
 
-/// Whether an import would change anything, if the group is known. Asked before proposing.
+/// Whether an import for a known group would change the state, and is therefore worth proposing.
 #[must_use]
 pub fn is_change<'a>(
     state: &State,
@@ -66,7 +66,6 @@ pub fn is_change<'a>(
     is_about_group || current_epoch.max(config_epoch) > state.current_epoch
 }
 
-/// See [`super::apply`].
 pub(super) fn apply_import(
     state: &mut State,
     index: u64,

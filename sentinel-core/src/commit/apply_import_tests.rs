@@ -41,7 +41,7 @@ fn replicas(state: &State) -> Vec<u16> {
 }
 
 #[test]
-fn an_unknown_group_comes_with_everything_that_was_learned() {
+fn an_unknown_master_is_imported_with_its_epochs_and_replicas() {
     let mut state = State::default();
     let changes = run(&mut state, &import(6380, 3, 5, &[6379, 6380, 6381]));
     assert_eq!(seen(&state), (at(6380), 3, 5));
@@ -149,7 +149,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
 }
 
 #[test]
-fn options_that_may_not_be_change_nothing() {
+fn an_import_with_invalid_options_changes_nothing() {
     let mut state = State::default();
     let mut command = import(6379, 4, 4, &[]);
     if let Command::Import { options, .. } = &mut command {
@@ -161,7 +161,7 @@ fn options_that_may_not_be_change_nothing() {
 }
 
 proptest! {
-    /// Whichever file comes first: the highest config epoch wins, and no epoch of any file can be used again.
+    /// In any import order, the highest config epoch wins and no file's epoch can be reused.
     #[test]
     fn the_order_of_files_does_not_matter(
         files in prop::collection::btree_map(0..9u64, (6379..6390u16, 0..9u64), 1..5)

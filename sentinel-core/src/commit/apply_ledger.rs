@@ -1,4 +1,6 @@
-//! Changes of the [`Ledger`]. The proposer applies the rules; the log checks that nothing has changed since it did.
+//! Applies changes to the [`Ledger`], which records the replicas that may have confirmed a write under `durability sync`.
+//!
+//! The proposer computes the new ledger by the rules in `model/durability.rs`. This module checks that the state has not changed since.
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use serde::{Deserialize, Serialize};
@@ -10,27 +12,27 @@ use super::{
     Change, Command, Conclusion, Group, KnownReplica, Phase, Refusal, Rejection, State, Step, limits,
 };
 
-/// See [`Command::Ledger`].
+/// The change that a [`Command::Ledger`] entry makes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LedgerChange {
-    /// Puts the guarantee in force at this config epoch. If it is in force already, clears the alarm.
+    /// Activates `durability sync` at this config epoch. If it is already active, clears the alarm.
     Enable(u64, Ledger),
     /// Between failovers: enrols or releases replicas, or raises the alarm.
     Maintain(Ledger),
     /// Releases all sync replicas, and names the server to promote.
     Choose {
-        /// With the choice.
+        /// The new ledger, which contains the choice.
         ledger: Ledger,
         /// The failover leader's generation.
         leader_generation: u32,
-        /// The other replicas.
+        /// The replicas that were not chosen, with reasons.
         refused: Vec<Refusal>,
         /// Proposer's clock.
         at: WallTime,
     },
     /// Commits the promoted process and its sync replicas.
     Conclude {
-        /// With those.
+        /// The new ledger, which lists the new master and its sync replicas.
         ledger: Ledger,
         /// The failover leader's generation.
         leader_generation: u32,
@@ -39,14 +41,15 @@ pub enum LedgerChange {
         /// Proposer's clock.
         at: WallTime,
     },
-    /// An operator introduces a parked server, which no master would list.
+    /// An operator adds a parked server. It replicates from no master, so it cannot be discovered.
     Add(HostPort, WallTime),
     /// An operator declares that a replica will never run again.
     Destroy(HostPort),
 }
 
 impl LedgerChange {
-    /// The log entry. The encoding of a ledger leaves its strays out, so they travel beside it.
+    /// Builds the log entry. A ledger's encoding omits its strays (replicas that were released while unreachable), so the entry
+    /// carries them separately.
     pub(crate) fn into_command(mut self, master: MasterName) -> Command {
         let strays = match &mut self {
             Self::Maintain(ledger) | Self::Choose { ledger, .. } | Self::Conclude { ledger, .. } => {

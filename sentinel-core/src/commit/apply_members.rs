@@ -1,4 +1,5 @@
-//! Application of the commands that concern the group of sentinels itself, and of its memberships.
+//! Applies the commands and Raft configurations that change the sentinel cluster: its members, the sentinels that it still
+//! expects, and the masters for which failover is enabled or suspended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +10,6 @@ use super::change::Change;
 use super::command::{Command, Rejection};
 use super::state::{Expected, FOR_MERGE, HISTORY_OF_VOTERS, Member, Membership, REMOVED_KEPT, State};
 
-/// See [`super::apply`].
 pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
     match command {
         Command::SetMember { node, myid, address } => {
@@ -46,14 +46,14 @@ fn of(state: &mut State) -> &mut Membership {
     Arc::make_mut(&mut state.membership)
 }
 
-/// Copies nothing where nobody is meant.
+/// Checks for a match first, to avoid copying the shared set needlessly.
 pub(super) fn stop_expecting(state: &mut State, is_meant: impl Fn(&Expected) -> bool) {
     if state.membership.expected.iter().any(&is_meant) {
         Arc::make_mut(&mut of(state).expected).retain(|e| !is_meant(e));
     }
 }
 
-/// Records a member; whoever was expected under its id or address has come.
+/// Records a member, and stops expecting any sentinel with its ID or address.
 pub(super) fn admit(state: &mut State, node: NodeId, member: &Member) -> Vec<Change> {
     stop_expecting(state, |e| e.is_met_by(&member.myid, &member.address));
     match state.members.insert(node, member.clone()) {
@@ -133,7 +133,7 @@ fn dissolve(state: &mut State, into: u64) -> Result<Vec<Change>, Rejection> {
     Ok(vec![Change::Dissolved(into)])
 }
 
-/// Its entry goes with the configuration: until then the word can be given again.
+/// Bans a key. The member's record stays until the Raft configuration drops it, so the removal can be retried.
 fn bar(state: &mut State, key: PublicKey) -> Vec<Change> {
     let removed = &mut of(state).removed;
     if !key.is_none() && !removed.contains(&key) {
@@ -176,8 +176,8 @@ fn gone(state: &mut State, is_gone: impl Fn(NodeId) -> bool) -> Vec<Change> {
         .collect()
 }
 
-/// Applies a membership of the log: `voters` are the voters of both halves of a joint configuration together, `learners` the
-/// rest. Who is in neither is no member any more.
+/// Applies a Raft configuration, and deletes the records of members that are not in it. In a joint configuration, `voters` is the
+/// union of both halves.
 pub fn configured(state: &mut State, voters: &BTreeSet<NodeId>, learners: &BTreeSet<NodeId>) -> Vec<Change> {
     if state.membership.dissolved.is_some() {
         return Vec::new();

@@ -27,7 +27,7 @@ fn refused(state: &mut State, command: &Command, why: Rejection) {
 }
 
 #[test]
-fn settle_is_never_taken_back_and_excludes_dissolve() {
+fn enabling_failover_is_permanent_and_prevents_dissolving() {
     let mut state = three_nodes(options());
     state.membership = Arc::default();
     refused(
@@ -90,7 +90,7 @@ fn nothing_is_applied_after_dissolve() {
 }
 
 #[test]
-fn who_is_expected_is_counted_once_until_it_comes() {
+fn an_expected_sentinel_is_counted_once_until_it_joins() {
     let mut state = three_nodes(options());
     let lines = vec![
         expected(1, None),
@@ -127,7 +127,7 @@ fn who_is_expected_is_counted_once_until_it_comes() {
 }
 
 #[test]
-fn who_is_in_no_configuration_is_no_member() {
+fn a_member_outside_the_raft_configuration_is_removed() {
     let mut state = three_nodes(options());
     let nodes = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<BTreeSet<_>>();
     let gone = configured(&mut state, &nodes(&[1]), &nodes(&[2]));
@@ -143,7 +143,7 @@ fn who_is_in_no_configuration_is_no_member() {
 }
 
 #[test]
-fn a_removed_key_is_remembered_for_long_but_not_for_ever() {
+fn the_list_of_banned_keys_is_bounded() {
     let mut state = three_nodes(options());
     for byte in 0..=u8::try_from(REMOVED_KEPT).unwrap() {
         let mut key = [byte; 32];
@@ -161,7 +161,7 @@ fn a_removed_key_is_remembered_for_long_but_not_for_ever() {
 }
 
 #[test]
-fn a_newcomers_word_moves_an_address_only_before_settle() {
+fn a_claim_moves_the_address_only_before_failover_is_enabled() {
     let claim = |expected: u16, config_epoch| Command::Claim {
         master: name(),
         address: at(6380),

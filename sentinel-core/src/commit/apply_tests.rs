@@ -101,7 +101,7 @@ fn a_second_plan_is_refused_while_one_is_open_and_epochs_are_not_reused() {
     assert_eq!(apply(&mut state, 14, &open(2, None)).0, Outcome::Done);
 }
 
-/// In the lineage, as a replica.
+/// Records the server as an in-sync replica in the group's lineage.
 fn remember(state: &mut State, port: u16) {
     let record = crate::model::history::Record {
         in_sync: true,
@@ -144,7 +144,7 @@ fn only_the_chosen_replica_can_become_the_master() {
     );
     assert_eq!(rejected(&mut state, &choose(6380, 2, None)), Rejection::StalePlan);
     apply(&mut state, 13, &choose(6380, 1, None));
-    // A second proposal that was on its way beside the first: the chosen one may have been promoted meanwhile.
+    // A concurrent second proposal is rejected, because the first choice may have been promoted meanwhile.
     assert_eq!(
         rejected(&mut state, &choose(6381, 1, None)),
         Rejection::WrongPhase
@@ -168,7 +168,7 @@ fn only_the_chosen_replica_can_become_the_master() {
 }
 
 #[test]
-fn a_reassigned_plan_refuses_choices_of_the_former_executor() {
+fn reassignment_needs_a_member_and_the_current_generation() {
     let mut state = group_of_three();
     apply(&mut state, 10, &open(1, None));
     let reassign = |generation, failover_leader| Command::Reassign {
@@ -348,7 +348,7 @@ fn any_command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
-    /// One open plan, and one address for each config epoch, over any order of commands.
+    /// For any sequence of commands, at most one plan is open and each config epoch has one address.
     #[test]
     fn epochs_never_fall_and_name_one_address(commands in prop::collection::vec(any_command(), 1..80)) {
         let mut state = group_of_three();
@@ -385,7 +385,7 @@ proptest! {
 }
 
 #[test]
-fn second_names_of_a_server_are_forgotten_but_not_in_a_plan() {
+fn aliases_are_forgotten_except_during_a_failover() {
     let mut state = group_of_three();
     let forget = |beside: u16| Command::ForgetAliases {
         master: name(),
@@ -409,7 +409,7 @@ fn second_names_of_a_server_are_forgotten_but_not_in_a_plan() {
 }
 
 #[test]
-fn the_lineage_grows_with_the_master_and_starts_anew_with_an_operators_address() {
+fn replication_history_accumulates_until_an_unknown_address_is_set() {
     let mut state = group_of_three();
     let record = |from: u16, id: &str| Command::RecordLineage {
         master: name(),
@@ -442,18 +442,18 @@ fn the_lineage_grows_with_the_master_and_starts_anew_with_an_operators_address()
         address: at(to),
         expected: at(from),
     };
-    // One of the group: what each of them holds still decides.
+    // Moving to a server of the group keeps the replication history.
     assert_eq!(apply(&mut state, 12, &move_to(6379, 6380)).0, Outcome::Done);
     assert_eq!(ids(&state), ["aaaa", "bbbb"]);
     assert_eq!(state.groups[&name()].replicas.len(), 1);
-    // Another server: those of before are not its replicas.
+    // Moving to an unknown server discards the history and the replicas.
     assert_eq!(apply(&mut state, 13, &move_to(6380, 6400)).0, Outcome::Done);
     assert_eq!(ids(&state), Vec::<String>::new());
     assert!(state.groups[&name()].replicas.is_empty());
 }
 
 #[test]
-fn a_parked_master_is_not_removed_and_a_switch_ends_it() {
+fn a_parked_master_cannot_be_removed_and_a_switch_clears_the_mark() {
     let mut state = group_of_three();
     let park = |run_id: Option<&str>| Command::Park {
         master: name(),

@@ -1,4 +1,4 @@
-//! Application of signed commands: the command itself, and its entry in the audit.
+//! Applies attributed commands, which wrap another command with the user who requested it, and records them in the audit log.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::options::{GroupOptions, OptionChange};
 use super::plan::PlanCause;
 use super::state::State;
 
-/// Applies it; whatever it changed is in the audit, with whoever signed it.
+/// Applies the inner command, and adds an audit entry for what it changed.
 pub(super) fn apply_attributed(
     state: &mut State,
     index: u64,
@@ -47,7 +47,7 @@ pub(super) fn apply_attributed(
     Ok(changes)
 }
 
-/// What the audit says of a command.
+/// The description of a command in the audit log.
 struct Summary {
     master: Option<MasterName>,
     what: String,
@@ -69,12 +69,12 @@ impl Summary {
     }
 }
 
-/// As clients write it.
+/// Formats an address as two command arguments.
 fn at(server: &HostPort) -> String {
     format!("{} {}", server.host, server.port)
 }
 
-/// In the words that clients have for it; `None` = it changes nothing, or nobody asks for such a thing.
+/// Describes a command in `SENTINEL` syntax. Returns `None` if it changes nothing, or if users cannot request it.
 fn tell(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::Monitor {
@@ -130,7 +130,7 @@ fn tell(state: &State, command: &Command) -> Option<Summary> {
     })
 }
 
-/// What is to be done about a master, or not to be done.
+/// Describes the commands that start, pause or otherwise control a master's failovers.
 fn tell_order(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::OpenFailover {
@@ -197,7 +197,7 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
             let myid = myid.as_ref().map(|myid| format!("{myid} "));
             format!("SENTINEL RAFT REMOVE {}({address})", myid.unwrap_or_default())
         }
-        // Signed only by who founds a group: its log begins with that.
+        // This command is attributed only at the start of a log, to record who bootstrapped the cluster.
         Command::Understand { .. } => "SENTINEL RAFT FOUND".to_owned(),
         _ => return None,
     };
@@ -208,14 +208,14 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
     })
 }
 
-/// Reads a command that is not signed itself. One that is would hold another one, and so on, until the stack ends.
+/// Deserializes a command that is not itself attributed. Unlimited nesting would overflow the stack.
 pub(super) fn unsigned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Command>, D::Error> {
     deserializer
         .deserialize_enum("Command", &[], Unattributed)
         .map(Box::new)
 }
 
-/// Its place among the commands: what is stored instead of a name.
+/// The variant index of `Command::Attributed`. The encoding stores indices instead of names.
 const SIGNED: u32 = 31;
 
 struct Unattributed;
@@ -236,7 +236,7 @@ impl<'de> Visitor<'de> for Unattributed {
     }
 }
 
-/// An enum whose variant was looked at already.
+/// Replays an enum whose variant index has already been read.
 struct Seen<V> {
     variant: u32,
     content: V,

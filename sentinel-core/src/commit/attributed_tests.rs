@@ -56,7 +56,7 @@ fn told(state: &State) -> Vec<(u64, String, String)> {
 }
 
 #[test]
-fn what_somebody_changes_is_told_with_who_it_was_and_without_passwords() {
+fn changes_are_audited_with_their_author_and_without_passwords() {
     let mut state = monitored();
     let changes = vec![
         OptionChange::OdownQuorum(2),
@@ -65,14 +65,14 @@ fn what_somebody_changes_is_told_with_who_it_was_and_without_passwords() {
         OptionChange::RenameCommand("config".to_owned(), "cfg".to_owned()),
     ];
     apply(&mut state, 2, &attributed("ben", set(changes.clone())));
-    // Nothing changes, or it is refused: no entry.
+    // A command that changes nothing, or is rejected, adds no entry.
     apply(&mut state, 3, &attributed("ben", set(changes)));
     apply(
         &mut state,
         4,
         &attributed("ben", set(vec![OptionChange::DownAfterMs(0)])),
     );
-    // The sentinels themselves.
+    // Nor does an unattributed command, which comes from the sentinels themselves.
     apply(&mut state, 5, &set(vec![OptionChange::OdownQuorum(3)]));
     let remove = Command::Remove { master: name("m") };
     apply(&mut state, 6, &attributed("anna", remove));
@@ -99,7 +99,7 @@ fn what_somebody_changes_is_told_with_who_it_was_and_without_passwords() {
 }
 
 #[test]
-fn a_signed_command_does_what_it_does_without_a_signature() {
+fn attribution_does_not_change_the_effect_of_a_command() {
     let (mut one, mut other) = (monitored(), monitored());
     let change = set(vec![OptionChange::OdownQuorum(9)]);
     let plain = apply(&mut one, 2, &change);
@@ -109,7 +109,7 @@ fn a_signed_command_does_what_it_does_without_a_signature() {
 }
 
 #[test]
-fn nested_signatures_are_refused() {
+fn nested_attribution_is_rejected() {
     let mut state = monitored();
     let before = state.clone();
     let twice = attributed("x", attributed("x", set(vec![OptionChange::OdownQuorum(9)])));
@@ -119,7 +119,7 @@ fn nested_signatures_are_refused() {
 }
 
 #[test]
-fn the_audit_does_not_grow_without_end() {
+fn the_audit_log_is_bounded() {
     let mut state = monitored();
     let long = |n: u64| "\u{20ac}".repeat(1_300) + &n.to_string();
     for n in 2..2_500 {
@@ -132,7 +132,7 @@ fn the_audit_does_not_grow_without_end() {
             master: name("m"),
             changes,
         };
-        // Straight to the audit: the limits of the commands themselves are not meant here.
+        // Push the entry directly, because the size limits of commands are not under test.
         let told = tell(&state, &command).unwrap();
         let Command::Attributed { by, .. } = attributed(&long(n), command) else {
             panic!("signed");

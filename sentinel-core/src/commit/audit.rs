@@ -1,14 +1,12 @@
-//! The audit: who changed what, when, and through which sentinel. Every change that somebody asked for leaves an entry; what the
-//! sentinels do by themselves leaves none, and neither does what changes nothing.
+//! The audit log records who changed what, when, and through which sentinel.
 //!
-//! ```text
-//! Command::Signed { by, command } --apply--> command is applied, and done?  --> Entry
-//! ```
+//! Applying a `Command::Attributed` adds an entry. The sentinels' automatic actions add none, and neither do commands that are
+//! rejected or change nothing.
 //!
 //! Invariants:
-//! * an entry is made by `apply`, from the state before and the command: it is the same on every node;
-//! * no password is in it;
-//! * it is bounded: the oldest entries go first.
+//! * `apply` derives each entry from the command and the previous state, so it is the same on every node.
+//! * No entry contains a password.
+//! * The log is bounded, and drops its oldest entries first.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -18,18 +16,18 @@ use serde::{Deserialize, Serialize};
 
 use super::options::{GroupOptions, OPTIONS, OptionChange};
 
-/// Entries that are kept.
+/// The maximum number of entries.
 pub const AUDIT_LENGTH: usize = 1_000;
-/// Bytes that all entries may take: a small part of what a snapshot may.
+/// The maximum total size, a small fraction of the limit for a snapshot.
 const AUDIT_BYTES: usize = 1024 * 1024;
-/// Of a text that somebody outside chose. The rest is cut off.
+/// User-supplied text is truncated to this length.
 const TEXT_BYTES: usize = 512;
-/// Of all options in one entry. Those beyond are left out.
+/// The maximum size of the options in one entry. Those that do not fit are omitted.
 const OPTION_BYTES: usize = 16 * 1024;
-/// What an entry, or an option in it, takes beside its texts.
+/// The overhead of an entry or an option, excluding its text.
 const FRAME_BYTES: usize = 96;
 
-/// Who asks for a change.
+/// The user who requested a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Author {
     /// Name of the admin token, or the user of the Redis port (`default` = none was named).
@@ -38,53 +36,53 @@ pub struct Author {
     pub role: String,
     /// Where the request came from.
     pub address: String,
-    /// What was asked for: `SENTINEL SET`, `POST /v1/apply`.
+    /// The request, such as `SENTINEL SET` or `POST /v1/apply`.
     pub request: String,
 }
 
-/// Who asks, when, and which sentinel.
+/// Who requested a change, when, and through which sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attribution {
-    /// Who.
+    /// The requesting user.
     pub author: Author,
-    /// The sentinel that was asked.
+    /// The sentinel that received the request.
     pub sentinel: SentinelId,
-    /// Its clock.
+    /// The time by that sentinel's clock.
     pub at: WallTime,
 }
 
-/// An option before and after a change. A password is only known to be there.
+/// An option before and after a change, with passwords masked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Altered {
-    /// What brings back how it was.
+    /// The change that restores the previous value.
     pub before: OptionChange,
-    /// What was set.
+    /// The new value.
     pub after: OptionChange,
 }
 
 /// One change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Index of its entry in the log: only grows, and tells entries apart.
+    /// The index in the Raft log, which increases and identifies the entry.
     pub index: u64,
     /// Who, when, through which sentinel.
     pub by: Attribution,
-    /// The master that it is about, if it is one.
+    /// The affected master, if there is exactly one.
     pub master: Option<MasterName>,
-    /// The command that does the same, without passwords.
+    /// The equivalent command, without passwords.
     pub what: String,
     /// Options that it changed.
     pub options: Vec<Altered>,
 }
 
-/// All changes that are remembered, oldest first. Cloning is cheap.
+/// The most recent changes, oldest first. Cloning is cheap.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
     entries: VecDeque<Arc<Entry>>,
 }
 
 impl Audit {
-    /// Newest first, if reversed.
+    /// Iterates over the entries, oldest first.
     pub fn entries(&self) -> impl DoubleEndedIterator<Item = &Arc<Entry>> {
         self.entries.iter()
     }
@@ -103,7 +101,7 @@ impl Audit {
 }
 
 impl Entry {
-    /// Takes away what is too long.
+    /// Enforces the size limits on text and options.
     fn trim(&mut self) {
         let author = &mut self.by.author;
         let texts = [
@@ -144,7 +142,7 @@ impl Entry {
 }
 
 impl Altered {
-    /// `None` = nothing is different.
+    /// Returns `None` if the values are equal.
     pub(super) fn new(before: &OptionChange, after: &OptionChange) -> Option<Self> {
         (before != after).then(|| Self {
             before: before.without_secret(),
@@ -152,7 +150,7 @@ impl Altered {
         })
     }
 
-    /// All options in which two differ.
+    /// Lists the options that differ between `before` and `after`.
     pub(super) fn between(before: &GroupOptions, after: &GroupOptions) -> Vec<Self> {
         let rows = OPTIONS.iter().map(|row| (row.of(before), row.of(after)));
         let renamed = before.rename_commands.keys().chain(after.rename_commands.keys());
@@ -172,7 +170,7 @@ impl Altered {
     }
 }
 
-/// Cuts a text where a character ends.
+/// Truncates long text at a character boundary.
 fn cut(text: &mut String) {
     if text.len() > TEXT_BYTES {
         let end = (0..=TEXT_BYTES).rev().find(|end| text.is_char_boundary(*end));

@@ -1,4 +1,6 @@
-//! The state that a group of one begins with, and the settings of a sentinel that leaves its group.
+//! Derives the state that a sentinel starts with when it bootstraps, rebuilds or leaves a cluster.
+//!
+//! A sentinel that has not joined a cluster keeps a local `State`, called its settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,10 +11,10 @@ use super::apply_members::admit;
 use super::provenance::{Departure, Provenance, Stamp};
 use super::state::{BY_OPERATOR, Member, Membership, State};
 
-/// Groups that one was made anew from, remembered.
+/// The maximum number of predecessor cluster IDs that a rebuilt cluster remembers.
 const PREDECESSORS_KEPT: usize = 64;
 
-/// The first state of a new group: the settings of a lone node, with that node as the only member.
+/// The first state of a new cluster: the settings of an unjoined node, with that node as the only member.
 #[must_use]
 pub fn bootstrapped(settings: &State, cluster_id: u64, node: NodeId, member: &Member) -> State {
     let unjoined = &settings.membership;
@@ -29,8 +31,8 @@ pub fn bootstrapped(settings: &State, cluster_id: u64, node: NodeId, member: &Me
     state
 }
 
-/// The first state of a group that is made anew by one of its two voters: everything that it held, also what is not known to
-/// be committed, with that node under its new raft id as the only member. What was settled and suspended stays so.
+/// The first state of a cluster that a surviving member rebuilds from all its entries, committed or not. That node is the only
+/// member, under its new Raft ID. Masters stay enabled or suspended as they were.
 ///
 /// `committed` is the last index that is known to be committed. The old cluster may replace the entries after it.
 #[must_use]
@@ -56,7 +58,7 @@ pub fn rebuilt((held, committed): (&State, u64), cluster_id: u64, node: NodeId, 
     state
 }
 
-/// A cluster may never commit the end of its log, so those changes count as those of cluster `gid`.
+/// The old cluster may never commit the tail of its log, so those changes are stamped as made by `cluster_id`.
 fn restamp_tail(state: &mut State, (old, committed): (u64, u64), cluster_id: u64) {
     let is_uncommitted = |stamp: &Stamp| stamp.cluster_id == old && stamp.index > committed;
     for group in state
@@ -94,7 +96,7 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
 }
 
 /// The settings of a sentinel that leaves its cluster for another branch of it. They keep that cluster's masters, so that the
-/// sentinel goes on naming them, and can hand them over even after a restart.
+/// sentinel still reports them to clients, and can hand them over even after a restart.
 #[must_use]
 pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State {
     let (membership, groups) = (&left.membership, || left.groups.values());
@@ -124,7 +126,7 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
             .groups
             .insert(group.name.clone(), Arc::new(unjoined(group)));
     }
-    // An ID that no cluster has, so every cluster takes them for news.
+    // Use an ID that no cluster has, so that every cluster treats these changes as unseen.
     restamp_tail(
         &mut settings,
         (membership.cluster_id, committed),

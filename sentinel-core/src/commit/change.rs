@@ -1,4 +1,4 @@
-//! What `apply` changed: published by every node as Sentinel events, in log order, once.
+//! The changes that `apply` reports. Every node publishes them as Sentinel events, once each and in log order.
 
 use std::sync::Arc;
 
@@ -12,19 +12,19 @@ use super::state::{Group, Member};
 /// One change of the replicated state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// A sentinel is new.
+    /// A sentinel joined the cluster.
     MemberAdded(NodeId, Member),
-    /// A sentinel moved; the second is the address before.
+    /// A sentinel changed its address. The last field is the previous address.
     MemberMoved(NodeId, Member, HostPort),
-    /// A sentinel is none of this group any more.
+    /// A sentinel is no longer a member.
     MemberGone(NodeId, Member),
-    /// The group may act on this name from now on.
+    /// Failover is now enabled for this master.
     FailoverEnabled(MasterName),
-    /// Another settled group acts on this name; its gid.
+    /// Failover is suspended in favour of the cluster with this ID, or paused by an operator.
     Suspended(MasterName, u64),
-    /// An operator lifted that.
+    /// The suspension or pause ended.
     Resumed(MasterName),
-    /// The group was dissolved for another one.
+    /// The cluster was dissolved in favour of the one with this ID.
     Dissolved(u64),
     /// `+monitor`.
     Monitored(Arc<Group>),
@@ -36,7 +36,7 @@ pub enum Change {
     Reset(MasterName),
     /// `+slave`.
     ReplicaAdded(MasterName, HostPort),
-    /// `+downtime` of a server for so many seconds; 0 = `-downtime`.
+    /// `+downtime` of a server for this many seconds, or `-downtime` for 0.
     Downtime(MasterName, HostPort, u64),
     /// `+new-epoch`.
     EpochRaised(u64),
@@ -44,37 +44,37 @@ pub enum Change {
     PlanOpened(MasterName),
     /// `+selected-slave`, `+failover-state-send-slaveof-noone`.
     ReplicaChosen(MasterName, HostPort),
-    /// `+elected-leader` of the new executor (with `+vote-for-leader`).
+    /// `+elected-leader` and `+vote-for-leader` for the new failover leader.
     FailoverLeaderChanged {
-        /// Group.
+        /// The master's name.
         master: MasterName,
-        /// Before.
+        /// The previous failover leader.
         from: NodeId,
-        /// Now.
+        /// The new failover leader.
         to: NodeId,
     },
     /// `+promoted-slave`, `+config-update-from`, `+switch-master`, then `+slave` for each replica.
     Switched {
-        /// Group.
+        /// The master's name.
         master: MasterName,
         /// Old address.
         from: HostPort,
         /// New address.
         to: HostPort,
-        /// Who executed.
+        /// The sentinel that leads the failover.
         failover_leader: NodeId,
         /// Epoch of the new address.
         config_epoch: u64,
     },
-    /// An operator gave up what the others hold beside the master.
+    /// An operator accepted the loss of data that the master lacks.
     LossAccepted(MasterName),
-    /// The master is read-only for a while.
+    /// The master is temporarily read-only (`data-park`).
     Parked(MasterName),
-    /// It serves again.
+    /// The parked master may accept writes again.
     Released(MasterName),
-    /// An operator moved the first address of a group in the file, or a newer file of a classic Sentinel was imported.
+    /// The address changed without a failover, for example through an edited `monitor` line or an imported Redis Sentinel file.
     AddressSet {
-        /// Group.
+        /// The master's name.
         master: MasterName,
         /// Old address.
         from: HostPort,
@@ -83,11 +83,11 @@ pub enum Change {
     },
     /// `+failover-end`, `-failover-abort-...`.
     PlanClosed {
-        /// Group.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
-        /// Who executed.
+        /// The sentinel that leads the failover.
         failover_leader: NodeId,
         /// How it ended.
         outcome: PlanOutcome,

@@ -1,4 +1,7 @@
-//! Commands of the log and their outcomes.
+//! Defines the commands that the Raft log stores, and the outcomes of applying them.
+//!
+//! A plan is the log's record of one failover (see `plan.rs`). A ledger is its record of the replicas that may have confirmed a
+//! write under `durability sync` (see `model/durability.rs`).
 
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
@@ -12,21 +15,21 @@ use super::positions::Positions;
 use super::state::{Expected, Member};
 use crate::model::history::{Branch, ChosenData, Record};
 
-/// A change that is proposed to the log. Carries the proposer's wall time and every choice.
+/// A proposed change. It carries the proposer's wall time and all decisions, so that applying it is deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Records or moves a sentinel, without a key: in logs of earlier builds, see [`Command::Admit`].
+    /// Records or moves a sentinel without a key. Earlier releases wrote this instead of [`Command::Admit`].
     SetMember {
         /// Raft identity.
         node: NodeId,
         /// Identity shown to clients.
         myid: SentinelId,
-        /// Where it is reached.
+        /// The sentinel's address.
         address: HostPort,
     },
     /// Starts monitoring a master. Identical arguments for a known name are `Done` without a change.
     Monitor {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// First address.
         address: HostPort,
@@ -37,23 +40,23 @@ pub enum Command {
     },
     /// Stops monitoring.
     Remove {
-        /// Name.
+        /// The master's name.
         master: MasterName,
     },
     /// Changes options, all or nothing.
     SetOptions {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// In the order given.
         changes: Vec<OptionChange>,
     },
     /// Moves a group that never failed over to another first address (an edited `monitor` line).
     SetAddress {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// New first address.
         address: HostPort,
-        /// The address this replaces; another committed one rejects the command.
+        /// The current address. The command is rejected if the committed one differs.
         expected: HostPort,
     },
     /// `SENTINEL RESET`: stops expecting the sentinels that files name. [`Command::ForgetAliases`] forgets the replicas that are gone.
@@ -63,7 +66,7 @@ pub enum Command {
     },
     /// Replicas seen in the master's report.
     AddReplicas {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// The master address that listed them; stale when it is not the committed one.
         listed_by: HostPort,
@@ -74,47 +77,47 @@ pub enum Command {
     },
     /// Opens a failover.
     OpenFailover {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Config epoch the proposer saw: a later one means that somebody switched already.
+        /// The config epoch that the proposer saw. A later one means that the master has already been replaced.
         config_epoch: u64,
         /// Must be above `current_epoch`.
         failover_epoch: u64,
-        /// Who executes.
+        /// The sentinel that leads the failover.
         failover_leader: NodeId,
-        /// Why.
+        /// Why the failover starts.
         cause: PlanCause,
-        /// By whom it was seen.
+        /// What each sentinel observed.
         evidence: Vec<EvidenceNote>,
         /// Steps before opening (first down, ODOWN).
         before: Vec<(Step, WallTime)>,
-        /// A choice made from reports at hand: saves one commit.
+        /// The chosen and the refused replicas, if the proposer could already choose. This saves one commit.
         choice: Option<(HostPort, Vec<Refusal>)>,
         /// Proposer's clock.
         at: WallTime,
     },
     /// Names the replica to promote (again, after a failed promotion).
     Choose {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
-        /// The executor's generation.
+        /// The failover leader's generation.
         leader_generation: u32,
         /// Chosen replica.
         replica: HostPort,
         /// A replica whose promotion failed before.
         failed: Option<HostPort>,
-        /// The others, with reasons.
+        /// The replicas that were not chosen, with reasons.
         refused: Vec<Refusal>,
         /// Proposer's clock.
         at: WallTime,
     },
-    /// In logs of earlier builds, see [`Command::Conclude`]: the chosen replica becomes the committed address, whoever says so.
+    /// Commits the chosen replica as the master, without a generation check. Superseded by [`Command::Conclude`].
     Switch {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
         /// Must be the chosen replica.
         address: HostPort,
@@ -123,24 +126,24 @@ pub enum Command {
         /// Proposer's clock.
         at: WallTime,
     },
-    /// Gives an open plan to another executor.
+    /// Assigns an open plan to another failover leader.
     Reassign {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
-        /// Generation the proposer saw; another one rejects the command.
+        /// The generation that the proposer saw. The command is rejected if it has changed.
         leader_generation: u32,
-        /// New executor.
+        /// The new failover leader.
         failover_leader: NodeId,
         /// Proposer's clock.
         at: WallTime,
     },
-    /// In logs of earlier builds, see [`Command::Conclude`]: ends a plan, whoever says so.
+    /// Ends a plan without a generation check. Superseded by [`Command::Conclude`].
     Close {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
         /// Result.
         outcome: PlanOutcome,
@@ -149,13 +152,13 @@ pub enum Command {
         /// Proposer's clock.
         at: WallTime,
     },
-    /// Brings what a classic Sentinel had learned and written into its file: see [`super::apply_import`].
+    /// Imports the state that Redis Sentinel wrote to its file. See [`super::apply_import`].
     Import {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// Address in the rewritten `monitor` line.
         address: HostPort,
-        /// All options, for a name that is not known yet.
+        /// All options. Used only if the master is new.
         options: Box<GroupOptions>,
         /// `config-epoch`: epoch of that address.
         config_epoch: u64,
@@ -166,184 +169,184 @@ pub enum Command {
         /// Proposer's clock.
         at: WallTime,
     },
-    /// Records how servers of a group are told from foreign ones: see [`crate::model::history`].
+    /// Records the replication history, which distinguishes the group's servers from unrelated ones. See [`crate::model::history`].
     RecordLineage {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// The master that it was learned from; stale when it is not the committed one.
         address: HostPort,
-        /// New ids of the line, oldest first.
+        /// New replication IDs in the group's history, oldest first.
         branches: Vec<Branch>,
-        /// Servers as they are now, where that is new.
+        /// The server records that have changed.
         servers: Vec<(HostPort, Record)>,
     },
-    /// Records a sentinel, before it becomes a learner, or what is new about it.
+    /// Records a sentinel before it becomes a learner, or updates its record.
     Admit {
         /// Raft identity.
         node: NodeId,
-        /// Who and where it is, and what it watches.
+        /// Its identity, address and monitored masters.
         member: Box<Member>,
     },
-    /// Sentinels that a member's file names, to be counted until they come.
+    /// Records the sentinels that a member's file lists, so that they are counted before they join.
     Expect {
-        /// Those who are members already are left out.
+        /// The sentinels to expect. Existing members are skipped.
         sentinels: Vec<Expected>,
     },
     /// Expected sentinels that turned out to be members under other addresses.
     PeerConnected {
-        /// As they were expected.
+        /// The entries to remove from the expected set.
         sentinels: Vec<Expected>,
     },
-    /// From now on this group may act on a name.
+    /// Allows this cluster to fail over and reconfigure a master's servers.
     EnableFailover {
-        /// Name.
+        /// The master's name.
         master: MasterName,
     },
-    /// Another settled group acts on this name, and goes first.
+    /// Suspends failover, because a cluster with precedence manages the master or an operator has paused it.
     Suspend {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Its gid.
+        /// The other cluster's ID, or `BY_OPERATOR`.
         other: u64,
     },
-    /// An operator says that this group acts on the name again.
+    /// Ends a suspension or a pause.
     Resume {
-        /// Name.
+        /// The master's name.
         master: MasterName,
     },
-    /// Ends a group in which nothing is settled, for another one.
+    /// Ends a cluster that has not enabled failover for any master, so that its members can join another.
     Dissolve {
-        /// The other's gid.
+        /// The other cluster's ID.
         into: u64,
     },
-    /// An operator removes a sentinel: its key does not come back.
+    /// Bans the key of a sentinel that an operator removes, so that it cannot rejoin.
     Bar {
-        /// Its Raft identity, soon no member any more.
+        /// Its Raft ID. A separate configuration change removes it.
         node: NodeId,
         /// Its key.
         key: sentinel_proto::types::PublicKey,
     },
-    /// An operator no longer waits for a sentinel that some file names.
+    /// Stops expecting a sentinel that a file lists, at an operator's request.
     Unexpect {
-        /// Its `myid`, where it is expected by that.
+        /// Its `myid`, if the file gave one.
         myid: Option<SentinelId>,
         /// Its address.
         address: HostPort,
     },
-    /// A newcomer knows another address for a name, of the same config epoch, and only the server there says that it is a
-    /// master. Moves the address while the name is not settled.
+    /// Corrects the address before failover is enabled, as when two files disagree in the same config epoch and only one of their
+    /// servers reports the master role.
     Claim {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// The server that says that it is a master.
+        /// The server that reports the master role.
         address: HostPort,
-        /// The address that this replaces; another committed one rejects the command.
+        /// The current address. The command is rejected if the committed one differs.
         expected: HostPort,
         /// Its config epoch.
         config_epoch: u64,
     },
-    /// A name that an operator added with `SENTINEL MONITOR`: every member watches it.
+    /// Makes every member monitor a master that an operator added with `SENTINEL MONITOR`.
     WatchByAll {
-        /// Name.
+        /// The master's name.
         master: MasterName,
     },
-    /// Forgets replicas that are gone, or that are other names of the master or of another replica.
+    /// Forgets replicas that are gone, or whose addresses are aliases of the master or of another replica.
     ForgetAliases {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// The master address beside which they were seen; stale when it is not the committed one.
+        /// The master address that the proposer saw; stale when it is not the committed one.
         address: HostPort,
-        /// The names that are not needed.
+        /// The addresses to forget.
         aliases: Vec<HostPort>,
     },
-    /// The executor ends a phase of its plan. One of an earlier generation has nothing to say any more: what it saw or did
-    /// may be undone by now.
+    /// The failover leader ends a phase of its plan. A leader of an earlier generation is rejected, because what it saw or did may
+    /// have been undone since.
     Conclude {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan.
+        /// The epoch that identifies the plan.
         failover_epoch: u64,
-        /// The executor's generation.
+        /// The failover leader's generation.
         leader_generation: u32,
-        /// What it ends with.
+        /// Whether to switch the address or close the plan.
         conclusion: Conclusion,
         /// Proposer's clock.
         at: WallTime,
     },
-    /// An operator says that what the master holds is the truth (`SENTINEL ACCEPT-LOSS`).
+    /// An operator declares the master's data authoritative (`SENTINEL ACCEPT-LOSS`).
     AcceptLoss {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// The master that was meant; stale when it is not the committed one.
+        /// The master address that the proposer saw; stale when it is not the committed one.
         address: HostPort,
-        /// What it and the others showed then.
+        /// The run IDs and replication IDs that the servers reported at that time.
         truth: ChosenData,
     },
-    /// The old master of a failover was made a replica: what it had beyond the new one is what that failover lost.
+    /// Records exactly what a failover lost: how far the old master was ahead of the new one when it was demoted.
     RecordLoss {
-        /// Name.
+        /// The master's name.
         master: MasterName,
-        /// Plan, closed by now.
+        /// The epoch of the closed plan.
         failover_epoch: u64,
         /// Bytes of replication stream.
         bytes: u64,
     },
     /// The master is made read-only for a while, or may serve again (`data-park`).
     Park {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// The master; stale when it is not the committed one.
         address: HostPort,
-        /// The process; `None` = it may serve.
+        /// The process to park, or `None` to release the master.
         run_id: Option<SmolStr>,
-        /// Its replication id, where the line does not have it: it gets another one when it may serve again.
+        /// Its replication ID, if the history lacks it. The server takes a new ID when it is released.
         branches: Vec<Branch>,
     },
-    /// For how long candidates have been held by now, or that the master is back.
+    /// Records how much of `data-grace` the candidates have spent waiting, or resets that time when the master is back.
     RecordHeld {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// The master that they are to replace; stale when it is not the committed one.
         address: HostPort,
-        /// What the log said before: else another one was faster.
+        /// The previously committed value. A mismatch means that another sentinel recorded the time first.
         before_ms: u64,
-        /// Milliseconds, the ones before included; 0 = nothing is held any more.
+        /// The total wait in milliseconds, or 0 once it has ended.
         held_ms: u64,
     },
-    /// A change that somebody asked for: it is applied, and written into the audit. Only once all members understand it, see
+    /// A change that a user requested, which is also recorded in the audit log. All members must support it; see
     /// [`State::takes_signatures`](super::State::takes_signatures).
     Attributed {
-        /// Who.
+        /// Who requested the change.
         by: Box<Attribution>,
         /// The change.
         #[serde(deserialize_with = "super::attributed::unsigned")]
         command: Box<Command>,
     },
-    /// All members understand this version of the log: what came with it may be used from now on.
+    /// Records that all members support this log version, so that its entries may be used.
     Understand {
         /// See [`sentinel_proto::peer::LOG_VERSION`].
         version: u32,
     },
-    /// Somebody works on a server: see [`super::downtime`].
+    /// Starts, changes or ends planned maintenance of a server. See [`super::downtime`].
     SetDowntime {
-        /// Whose server it is.
+        /// The name of the server's master.
         master: MasterName,
         /// The server.
         server: HostPort,
-        /// Until when, and why; a time that has passed ends it.
+        /// The end time and the reason. A time in the past ends the downtime.
         downtime: Downtime,
         /// Proposer's clock.
         at: WallTime,
     },
-    /// How far the servers of many groups have got, where nothing else is new of them. Only once all members understand it
+    /// Records the replication offsets of many groups whose servers are otherwise unchanged. All members must support it
     /// ([`sentinel_proto::peer::POSITIONS_SINCE`]).
     RecordPositions {
-        /// Each by itself: what is out of date is passed over.
+        /// Each group is applied independently, and stale positions are skipped.
         groups: Vec<Positions>,
     },
     /// Starts or ends the protection of a server. Needs [`sentinel_proto::peer::PROTECTION_SINCE`].
     Protect {
-        /// Name.
+        /// The master's name.
         master: MasterName,
         /// The master with which the server was compared; stale when it is not the committed one.
         address: HostPort,
@@ -357,7 +360,8 @@ pub enum Command {
     /// Every voter has stored the entry with this index, which enabled `durability sync`. Needs
     /// [`sentinel_proto::peer::RECOVERY_SINCE`].
     SyncStored(u64),
-    /// [`Self::Ledger`] with the strays of its new ledger. Needs [`sentinel_proto::peer::STRAYS_SINCE`].
+    /// [`Self::Ledger`] with the new ledger's strays: replicas that were released while unreachable. Needs
+    /// [`sentinel_proto::peer::STRAYS_SINCE`].
     LedgerWithStrays(
         MasterName,
         Box<super::LedgerChange>,
@@ -383,7 +387,7 @@ impl Command {
     }
 }
 
-/// How an executor ends a phase of its plan.
+/// How a failover leader ends a phase of its plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Conclusion {
     /// The promotion is confirmed: the chosen replica becomes the committed address.
@@ -400,21 +404,21 @@ pub enum Conclusion {
         /// Upper bound of what may be lost, in bytes; `None` = unknown.
         loss_bound_bytes: Option<u64>,
     },
-    /// The same as [`Self::Switch`], and what the log is to remember of the promoted process: from the moment at which it is the
-    /// master it is the group's, whatever it shows.
+    /// Like [`Self::Switch`], but also records the promoted process. It then counts as part of the group as soon as it is the master,
+    /// whatever it reports.
     SwitchTo {
         /// Must be the chosen replica.
         address: HostPort,
         /// Steps since the choice (revoked, promoted).
         steps: Vec<(Step, WallTime)>,
-        /// New ids of the line, oldest first.
+        /// New replication IDs in the group's history, oldest first.
         branches: Vec<Branch>,
         /// The process that was promoted.
         process: Box<Record>,
     },
 }
 
-/// The answer of `apply`.
+/// The result of `apply`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
     /// Applied (possibly without a change).
@@ -432,7 +436,7 @@ pub enum Rejection {
     /// The name exists with other arguments.
     #[error("Duplicate master name.")]
     DuplicateMaster,
-    /// An option value that may not be.
+    /// An option has an invalid value.
     #[error("Invalid argument '{value}' for SENTINEL SET '{option}'")]
     InvalidOption {
         /// Option name.
@@ -443,10 +447,10 @@ pub enum Rejection {
     /// A plan is open already.
     #[error("Failover already in progress")]
     PlanOpen,
-    /// No such plan, or of another epoch or generation.
+    /// No plan is open with this epoch and generation.
     #[error("that failover is no longer in progress")]
     StalePlan,
-    /// Epoch or address moved on since the proposer looked.
+    /// The epoch or address has changed since the proposer read it.
     #[error("the state has changed: {0}")]
     Stale(String),
     /// The address is not a known replica.
@@ -455,24 +459,24 @@ pub enum Rejection {
     /// The plan's phase does not allow it.
     #[error("not possible at this stage of the failover")]
     WrongPhase,
-    /// The executor is not a member, or does not watch the master.
+    /// The failover leader is not a member, or does not monitor the master.
     #[error("{0} is not a member that watches this master")]
     NotAMember(NodeId),
-    /// The group of sentinels may not act on this name (yet).
+    /// Failover is not enabled for this master.
     #[error("failover is not enabled for this master yet")]
     NotEnabled,
-    /// Something is settled: the group cannot be dissolved any more.
+    /// The command is allowed only before failover is enabled.
     #[error("the cluster has already enabled failover")]
     FailoverEnabled,
-    /// The group was dissolved: nothing is applied any more.
+    /// The cluster was dissolved, and applies no further commands.
     #[error("the cluster was dissolved")]
     Dissolved,
-    /// The master would stay read-only for ever.
+    /// Removing a parked master would leave it read-only forever.
     #[error(
         "the master is parked: run SENTINEL SET <name> data-park no first, or fail over to a server with more data"
     )]
     Parked,
-    /// More than the log takes: see [`super::limits`].
+    /// A size limit would be exceeded. See [`super::limits`].
     #[error("{0}")]
     Limit(String),
     /// Only a failover may change the master of a `sync` group.

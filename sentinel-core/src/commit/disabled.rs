@@ -1,12 +1,4 @@
-//! Why nothing may be done about a name.
-//!
-//! | The state | then |
-//! |---|---|
-//! | of a lone node | it observes and answers, and sends no order to any server |
-//! | of a group that was dissolved | its members leave it |
-//! | a group that has not settled the name | somebody else may still be about to act on it |
-//! | a group that is suspended for the name | another settled group acts on it, an operator paused it, or a merge is under way |
-//! | anything else | [`State::may_act`] |
+//! Explains why failover is disabled for a master. There is a reason exactly when [`State::may_act`] is false.
 
 use std::fmt;
 
@@ -15,24 +7,24 @@ use sentinel_proto::types::MasterName;
 pub use crate::commit::BY_OPERATOR;
 use crate::commit::{FOR_MERGE, State};
 
-/// What stands in the way of every order, repair and failover of one name.
+/// Why this node may not fail over, repair or reconfigure a master's servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DisabledReason {
-    /// This node is in no group of sentinels.
+    /// This node has not joined a cluster. It only monitors the servers and answers clients.
     Unjoined,
-    /// Its group was dissolved for that one.
+    /// The cluster was dissolved, and its members are leaving for the one with this ID.
     Dissolved(u64),
-    /// Its group has not settled this name (yet).
+    /// The cluster has not enabled failover yet, because other sentinels may still be about to manage this master.
     NotEnabled,
-    /// Its group is suspended for this name, because that one acts.
+    /// The cluster with this ID manages the master.
     Suspended(u64),
-    /// An operator paused this name.
+    /// An operator paused this master.
     Paused,
     /// The state of another cluster is about to be merged.
     Merging,
 }
 
-/// Why nothing may be done about this name; `None` = it may.
+/// Returns why failover is disabled for this master, or `None` if it is enabled.
 #[must_use]
 pub fn disabled_reason(state: &State, master: &MasterName) -> Option<DisabledReason> {
     if state.may_act(master) {
@@ -85,7 +77,7 @@ mod tests {
     use crate::fixture::{every_membership, name};
 
     #[test]
-    fn there_is_a_reason_exactly_where_nothing_may_be_done() {
+    fn there_is_a_reason_exactly_when_failover_is_disabled() {
         let mut reasons = std::collections::BTreeSet::new();
         for membership in every_membership() {
             let state = State {
@@ -101,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_is_no_other_group() {
+    fn a_pause_is_not_reported_as_another_cluster() {
         let mut membership = (*crate::fixture::enabled()).clone();
         membership.suspended.insert(name(), BY_OPERATOR);
         let state = State {

@@ -1,11 +1,10 @@
-//! Downtime of a server: somebody works on it, until a time that he named. It is expected to be away, to be slow, to be started again.
+//! A downtime is planned maintenance of one server, during which it may be unreachable, be slow or restart.
 //!
-//! | The server | then |
-//! |---|---|
-//! | is a replica | it is not promoted, and that it is down is no fault |
-//! | is the master | it is not replaced by itself: an operator's word does, and the end of the downtime |
+//! * A replica in downtime is not promoted, and its outage is not reported as a fault.
+//! * A master in downtime is replaced only at an operator's request, until the downtime ends.
 //!
-//! Who observes, and who is told to follow whom, does not change. It ends by itself: each sentinel compares with its own clock.
+//! Monitoring and the repair of replicas continue. A downtime expires without a log entry: each sentinel compares the end time
+//! with its own clock.
 
 use std::sync::Arc;
 
@@ -17,25 +16,25 @@ use super::change::Change;
 use super::command::{Command, Rejection};
 use super::state::{Group, State};
 
-/// Of one server.
+/// The maintenance window of one server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Downtime {
-    /// Its end.
+    /// When the downtime ends.
     pub until: WallTime,
-    /// What is done, in the words of whoever does it; may be empty.
+    /// The operator's description of the work; may be empty.
     pub reason: String,
-    /// Who said so.
+    /// The user who set the downtime.
     pub by: String,
 }
 
 impl Group {
-    /// The downtime of one of its servers that is not over at `now`.
+    /// Returns a server's downtime if it is active at `now`.
     #[must_use]
     pub fn downtime(&self, server: &HostPort, now: WallTime) -> Option<&Downtime> {
         self.downtimes.get(server).filter(|downtime| downtime.until > now)
     }
 
-    /// Whether an event only says that a server is away, or back, on which somebody works: nobody is to be called for that.
+    /// Whether an event only reports that a server in downtime went down or came back, and so should not raise an alert.
     #[must_use]
     pub fn expects(&self, event: &Event, now: WallTime) -> bool {
         use EventName::{Odown, OdownEnd, Sdown, SdownEnd};
@@ -56,7 +55,7 @@ impl Group {
     }
 }
 
-/// Begins a downtime, changes it, or ends it: with an end that is not after `at`. What is over by then is forgotten.
+/// Starts or changes a downtime, or ends it if its end time is not after `at`. Also deletes expired downtimes.
 pub(super) fn set_downtime(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
     let Command::SetDowntime {
         master,
@@ -111,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_called_because_that_server_is_away() {
+    fn down_events_are_expected_during_a_downtime() {
         let mut state = State::default();
         let monitor = Command::Monitor {
             master: name(),
@@ -131,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn it_ends_by_itself_and_by_word_and_is_about_servers_of_the_group() {
+    fn a_downtime_needs_a_known_server_and_ends_on_expiry_or_request() {
         let mut state = State::default();
         let monitor = Command::Monitor {
             master: name(),
@@ -162,7 +161,7 @@ mod tests {
         assert!(state.groups[&name()].downtime(&at(3), WallTime(1)).is_none());
         assert_eq!(rest(&mut state, &at(2), 0, 20), Outcome::Done);
         assert_eq!(resting(&state, 20), [1]);
-        // What is over is not kept.
+        // Expired downtimes are deleted.
         assert_eq!(rest(&mut state, &at(3), 300, 200), Outcome::Done);
         assert_eq!(state.groups[&name()].downtimes.len(), 1);
     }

@@ -1,4 +1,4 @@
-//! The servers that `drain` was asked about. A `drain` never hands over to one of them, because it is about to stop.
+//! Marks the servers that the `drain` command is preparing for shutdown, so that no other `drain` promotes one of them.
 //!
 //! A mark is not a downtime: every other failover may still promote that server.
 
@@ -12,7 +12,7 @@ use super::apply::group_mut;
 use super::command::Rejection;
 use super::state::State;
 
-/// The mark of one process.
+/// Records that one server process is draining.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainMark {
     /// The mark ends when the server restarts.
@@ -21,10 +21,10 @@ pub struct DrainMark {
     pub until: WallTime,
 }
 
-/// The marks of a group.
+/// The draining servers of a group.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Draining {
-    /// By server. Some may have ended.
+    /// The marks by server, including some that may have expired.
     pub marks: BTreeMap<HostPort, DrainMark>,
     /// The master that drains, and the replica that it has chosen. That replica must not stop before the switch.
     pub hand_over: Option<(HostPort, HostPort)>,
@@ -35,9 +35,9 @@ pub struct Draining {
 pub struct Drain {
     /// The server.
     pub server: HostPort,
-    /// Its process.
+    /// The server's run ID.
     pub run_id: SmolStr,
-    /// For a master, the replica that is to replace it, with its process.
+    /// For a master, the address and run ID of the replica that will replace it.
     pub successor: Option<(HostPort, SmolStr)>,
     /// The proposer's clock.
     pub at: WallTime,
@@ -55,7 +55,7 @@ impl Draining {
     }
 }
 
-/// The order in the log decides between a replica's own mark and its choice as a successor.
+/// If a replica starts draining while it is being chosen as a successor, the order of the two log entries decides.
 pub(super) fn mark(state: &mut State, master: &MasterName, drain: &Drain) -> Result<(), Rejection> {
     let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
     let (server, mut draining) = (&drain.server, group.draining.clone().unwrap_or_default());

@@ -1,11 +1,11 @@
-//! How much the log takes: of one name, one value, one group, and of all together.
+//! Enforces size limits on names, values, groups and the replicated state as a whole.
 //!
-//! A state that grows without end ends the group of sentinels: snapshots and frames have a greatest size, and every node
-//! reaches it with the same entry. So what would go beyond is refused, long before, by the same rule on every node.
+//! Snapshots and frames have a maximum size. Every node would exceed it at the same entry, which would stop the whole cluster.
+//! Commands are therefore rejected well before that point, by the same rule on every node.
 //!
-//! * What concerns a command alone is also looked at before it is proposed: a refusal then costs no entry.
-//! * What is known already is never refused: repetitions of `SENTINEL MONITOR` are `Done`, whatever their number.
-//! * Replicas that are too many are left out; a group is failed over with those that are known.
+//! * Limits that depend only on the command are also checked before it is proposed, so that a rejection costs no log entry.
+//! * Repeating `SENTINEL MONITOR` for a known master never exceeds a limit.
+//! * Replicas beyond the limit are ignored, and a failover uses the known ones.
 
 use sentinel_proto::types::{HostPort, MasterName};
 
@@ -15,35 +15,35 @@ use super::positions::{MAX_POSITIONS, Positions};
 use super::state::{Group, HISTORY_LENGTH, State};
 use crate::model::history::{Branch, Record};
 
-/// Of a master's name. It is in every event, and in the names of keys and files of those who monitor it.
+/// Maximum length of a master's name. It appears in every event, and in the key and file names of monitoring systems.
 pub const MAX_NAME_BYTES: usize = 256;
-/// Of a host name, as in the DNS.
+/// Maximum length of a host name, as in DNS.
 pub const MAX_HOST_BYTES: usize = 255;
-/// Of a password, a user, a path (`PATH_MAX`).
+/// Maximum length of a password, user name or path (`PATH_MAX`).
 pub const MAX_VALUE_BYTES: usize = 4_096;
-/// Of a command's name, in `rename-command`.
+/// Maximum length of a command name in `rename-command`.
 pub const MAX_COMMAND_BYTES: usize = 512;
-/// Of the reason for a downtime.
+/// Maximum length of the reason for a downtime.
 pub const MAX_REASON_BYTES: usize = 256;
-/// Of renamed commands in a group, and of changes in one `SENTINEL SET`: more than Redis has commands.
+/// Maximum number of renamed commands per group, and of changes in one `SENTINEL SET`. Redis has fewer commands than this.
 pub const MAX_RENAMED: usize = 512;
-/// Of known replicas in a group.
+/// Maximum number of known replicas per group.
 pub const MAX_REPLICAS: usize = 256;
-/// Of groups. Ten times what was ever seen behind one group of sentinels.
+/// Maximum number of groups, ten times that of the largest known deployment.
 pub const MAX_GROUPS: usize = 2_000;
-/// Of all groups together, with what their plans may grow to: a quarter of what one frame carries.
+/// Maximum total size of all groups, allowing for their failover history. This is a quarter of the maximum frame size.
 pub const MAX_STATE_BYTES: usize = 16 * 1024 * 1024;
 
-/// What a group takes besides texts and replicas.
+/// The estimated size of a group, excluding strings and replicas.
 const GROUP_BYTES: usize = 1_024;
-/// What a replica takes besides its host; it may be named in each plan that is kept.
+/// The estimated size of a replica, excluding its host name. Each retained failover plan may hold another copy.
 const REPLICA_BYTES: usize = 48;
 const COPIES: usize = HISTORY_LENGTH + 2;
 
 /// Refuses a command that is too large by itself.
 ///
 /// # Errors
-/// [`Rejection::Limit`], with what is limited.
+/// [`Rejection::Limit`], which names the exceeded limit.
 pub fn check(command: &Command) -> Result<(), Rejection> {
     match command {
         Command::Monitor {
@@ -122,7 +122,7 @@ fn positions(groups: &[Positions]) -> Result<(), Rejection> {
     count("The number of servers in one command", servers, MAX_REPLICAS + 1)
 }
 
-/// Refuses a command that is well by itself, but too much for this state.
+/// Rejects a command that would make the state too large.
 pub(super) fn fits(state: &State, command: &Command) -> Result<(), Rejection> {
     let more = match command {
         Command::Monitor {
@@ -157,7 +157,7 @@ pub(super) fn fits(state: &State, command: &Command) -> Result<(), Rejection> {
     )
 }
 
-/// What a name that is new would take; 0 for one that is known.
+/// The estimated size that a master adds. For a known master, only the replicas count.
 fn group_bytes(
     state: &State,
     master: &MasterName,
@@ -231,7 +231,7 @@ fn values(options: &GroupOptions) -> Result<(), Rejection> {
     renamed.into_iter().try_for_each(|text| command_name(text))
 }
 
-/// Of a group, after changes.
+/// Checks a group's number of renamed commands after a change.
 pub(super) fn renamed_count(number: usize) -> Result<(), Rejection> {
     count("The number of renamed commands of a master", number, MAX_RENAMED)
 }

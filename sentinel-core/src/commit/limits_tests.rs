@@ -36,7 +36,7 @@ fn outcome(state: &mut State, command: &Command) -> Result<Vec<Change>, String> 
 }
 
 #[test]
-fn each_text_has_a_limit_that_is_named() {
+fn oversized_values_are_rejected_with_their_limit() {
     let mut state = three_nodes(options());
     let long = |length: usize| "x".repeat(length);
     let mut renamed = options();
@@ -117,7 +117,7 @@ fn renamed_commands_do_not_add_up_beyond_their_limit() {
 }
 
 #[test]
-fn replicas_that_are_too_many_are_left_out() {
+fn replicas_beyond_the_limit_are_ignored() {
     let mut state = three_nodes(options());
     let add = |from: u16, to: u16| Command::AddReplicas {
         master: name(),
@@ -156,9 +156,9 @@ fn the_number_of_masters_is_limited_and_repetitions_are_fine() {
     outcome(&mut state, &monitor("more", "h", options())).expect("there is room again");
 }
 
-/// The worst that can be made of groups, options and replicas fits one frame many times, and is refused before.
+/// Groups with the largest allowed options are rejected well before the state outgrows a frame.
 #[test]
-fn all_together_stay_within_what_a_snapshot_may_take() {
+fn the_total_size_stays_within_the_snapshot_limit() {
     let mut state = State::default();
     let mut large = options();
     large.auth_pass = Some("x".repeat(MAX_VALUE_BYTES));

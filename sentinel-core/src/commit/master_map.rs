@@ -1,10 +1,10 @@
-//! What the state has for each master, shared with the states before it.
+//! A copy-on-write map and set, keyed by master name, whose versions share unchanged chunks.
 //!
-//! Each entry of the log makes a new state, and at a start a thousand of them wait for the actors. With plain maps each had a copy of
-//! all names, which was half of a sentinel's memory at its peak. Here a change copies one chunk, and the list of the chunks.
+//! Each log entry produces a new state, and at startup a thousand states can be queued for the actors. With plain maps, their
+//! copies would take half of a sentinel's peak memory. Here a change copies only one chunk and the list of chunks.
 //!
-//! No library's map, because each entry also asks what it changed: [`MasterMap::unshared`] passes over the chunks that two versions share.
-//! With a walk over all names, a start with 2000 masters never came to an end.
+//! A library map would not do, because each state is also compared with the previous one. [`MasterMap::unshared`] skips the chunks
+//! that two versions share. Comparing all masters for each entry would keep a node with 2000 masters from ever finishing startup.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -14,22 +14,22 @@ use std::sync::Arc;
 use sentinel_proto::types::MasterName;
 use serde::{Deserialize, Serialize};
 
-/// Names in a chunk at most.
+/// The maximum number of entries in a chunk.
 const CHUNK: usize = 64;
 
-/// In the order of the names; never empty.
+/// Sorted by name, and never empty.
 type Chunk<V> = Arc<Vec<(MasterName, V)>>;
 
-/// A map in the order of the names, with the methods of the standard one. A clone costs nothing.
+/// A sorted map with an interface like that of `BTreeMap`. Cloning takes constant time.
 #[derive(Debug, Clone)]
 pub struct MasterMap<V> {
-    /// Each with its first name.
+    /// Each chunk with its first key.
     chunks: Arc<Vec<(MasterName, Chunk<V>)>>,
     len: usize,
 }
 
 impl<V: Clone> MasterMap<V> {
-    /// The chunk that a name belongs into.
+    /// The index of the chunk in which a name belongs.
     fn chunk_of<Q: Ord + ?Sized>(&self, name: &Q) -> usize
     where
         MasterName: Borrow<Q>,
@@ -38,7 +38,7 @@ impl<V: Clone> MasterMap<V> {
         later.partition_point(|(first, _)| first.borrow() <= name)
     }
 
-    /// Its chunk, and its place in that.
+    /// The index of the name's chunk, and its index within that chunk.
     fn find<Q: Ord + ?Sized>(&self, name: &Q) -> Option<(usize, usize)>
     where
         MasterName: Borrow<Q>,
@@ -55,7 +55,7 @@ impl<V: Clone> MasterMap<V> {
         taken.map_or_else(Vec::new, |(_, chunk)| Arc::unwrap_or_clone(chunk))
     }
 
-    /// Unless it is empty.
+    /// Inserts a chunk, unless it is empty.
     fn put_chunk(&mut self, number: usize, mut entries: Vec<(MasterName, V)>) {
         if let Some(first) = entries.first().map(|(name, _)| name.clone()) {
             entries.shrink_to_fit();
@@ -63,7 +63,7 @@ impl<V: Clone> MasterMap<V> {
         }
     }
 
-    /// `None` = no such name.
+    /// Returns the value for a name.
     pub fn get<Q: Ord + ?Sized>(&self, name: &Q) -> Option<&V>
     where
         MasterName: Borrow<Q>,
@@ -72,7 +72,7 @@ impl<V: Clone> MasterMap<V> {
         Some(&self.chunks.get(number)?.1.get(place)?.1)
     }
 
-    /// No clone sees what is changed through it.
+    /// Returns the value for writing. Clones of the map are not affected.
     pub fn get_mut(&mut self, name: &MasterName) -> Option<&mut V> {
         let (number, place) = self.find(name)?;
         let (_, chunk) = Arc::make_mut(&mut self.chunks).get_mut(number)?;
@@ -85,7 +85,7 @@ impl<V: Clone> MasterMap<V> {
         self.find(name).is_some()
     }
 
-    /// Returns what it replaces.
+    /// Inserts a value, and returns the previous one.
     pub fn insert(&mut self, name: MasterName, value: V) -> Option<V> {
         if let Some(known) = self.get_mut(&name) {
             return Some(std::mem::replace(known, value));
@@ -101,7 +101,7 @@ impl<V: Clone> MasterMap<V> {
         None
     }
 
-    /// Returns what was there.
+    /// Removes a name, and returns its value.
     pub fn remove(&mut self, name: &MasterName) -> Option<V> {
         let (number, place) = self.find(name)?;
         self.len = self.len.saturating_sub(1);
@@ -111,19 +111,19 @@ impl<V: Clone> MasterMap<V> {
         Some(value)
     }
 
-    /// How many names.
+    /// The number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// No name.
+    /// Whether the map is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Names and values.
+    /// Iterates over the entries, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&MasterName, &V)> {
         entries(self.chunks.iter().map(|(_, chunk)| chunk))
     }
@@ -138,15 +138,15 @@ impl<V: Clone> MasterMap<V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The values, of which nothing is shared afterwards.
+    /// Iterates over the values for writing, which copies every shared chunk.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         let chunks = Arc::make_mut(&mut self.chunks).iter_mut();
         let entries = chunks.flat_map(|(_, chunk)| Arc::make_mut(chunk).iter_mut());
         entries.map(|(_, value)| value)
     }
 
-    /// Names and values that may differ in `other`, each with what that has for the name. Of versions that are a few changes apart
-    /// these are a few chunks.
+    /// Iterates over the entries that may differ from `other`, each with its value there. For versions that are a few changes apart,
+    /// this yields only a few chunks.
     pub fn unshared<'a, 'o>(
         &'a self,
         other: &'o Self,
@@ -213,30 +213,30 @@ impl<V: Clone> Index<&MasterName> for MasterMap<V> {
     }
 }
 
-/// A set of the same kind, stored like the standard one.
+/// A copy-on-write set of master names, serialized as a `BTreeSet`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BTreeSet<MasterName>", into = "BTreeSet<MasterName>")]
 pub struct MasterSet(MasterMap<()>);
 
 impl MasterSet {
-    /// Whether the name is in it.
+    /// Whether the set contains the name.
     #[must_use]
     pub fn contains(&self, name: &MasterName) -> bool {
         self.0.contains_key(name)
     }
 
-    /// Returns whether it is new.
+    /// Inserts a name, and returns whether it was new.
     pub fn insert(&mut self, name: MasterName) -> bool {
         self.0.insert(name, ()).is_none()
     }
 
-    /// How many names.
+    /// The number of names.
     #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// No name.
+    /// Whether the set is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -247,7 +247,7 @@ impl MasterSet {
         self.0.keys()
     }
 
-    /// Those that `other` lacks.
+    /// Iterates over the names that `other` lacks.
     pub fn difference<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a MasterName> {
         let unshared = self.0.unshared(&other.0);
         unshared.filter_map(|(name, (), theirs)| theirs.is_none().then_some(name))
@@ -281,7 +281,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_change_did_is_found_without_a_look_at_all_names() {
+    fn one_change_is_found_without_visiting_all_entries() {
         let name = |number: usize| MasterName::new(number.to_string()).unwrap();
         let before: MasterMap<usize> = (1..5_000).map(|number| (name(number), number)).collect();
         for number in [0, 1, 77, 999, 5_000] {
@@ -298,7 +298,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_version_stays_what_a_plain_map_was(steps in prop::collection::vec((0..4u8, 0..300u16), 0..900)) {
+        fn every_version_matches_a_btree_map(steps in prop::collection::vec((0..4u8, 0..300u16), 0..900)) {
             let (mut shared, mut plain) = (MasterMap::default(), BTreeMap::new());
             let mut versions = Vec::new();
             for (at, (what, number)) in steps.into_iter().enumerate() {

@@ -1,4 +1,7 @@
-//! The entries with which a cluster takes over the state of another branch of itself. [`crate::membership`] decides on them.
+//! Defines and applies the log entries that merge another cluster's state into this one.
+//!
+//! An automatic recovery can leave two branches of one cluster running. When they meet, [`crate::membership`] decides what to merge
+//! (R20 in docs/dev/MEMBERSHIP.md).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +35,7 @@ pub enum MergeStep {
         by: Attribution,
         /// The other cluster.
         cluster_id: u64,
-        /// What that cluster's state contained, itself included.
+        /// For each cluster, the last log index that the merged state contained. This includes the merged cluster's own log.
         included: BTreeMap<u64, u64>,
         /// Its current epoch.
         current_epoch: u64,
@@ -56,7 +59,7 @@ pub struct MergedMaster {
     pub options: Vec<OptionChange>,
     /// Whether the master is paused, if only the other cluster has changed that.
     pub is_paused: Option<bool>,
-    /// The stamps of all that is taken over.
+    /// For each merged setting, the log entry that last changed it.
     pub stamps: Stamps,
     /// The servers that must not be overwritten.
     pub protected: BTreeMap<HostPort, Protection>,
@@ -77,7 +80,6 @@ pub struct Adopted {
     pub is_monitored_by_all: bool,
 }
 
-/// See [`super::apply`].
 pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Result<Vec<Change>, Rejection> {
     match step {
         MergeStep::Hold(masters) => {

@@ -1,19 +1,21 @@
-//! The content of the Raft log: state, commands and their deterministic application.
+//! Defines the replicated state machine: the state, the commands in the Raft log, and how they are applied.
+//!
+//! A group is one master with its replicas. A plan is the log's record of one failover of a group.
 //!
 //! ```text
 //! Command --apply(&mut State, index)--> Outcome + Vec<Change>
 //!
 //! plan of a group:   (none) --Open--> Opened --Choose--> Chosen --Switch--> Switched --Close--> (none, history)
 //!                                        \________________/ Close(abandoned)
-//!                                         any phase: Reassign (another executor, next generation)
+//!                                         any phase: Reassign (another failover leader, next generation)
 //! ```
 //!
 //! Invariants:
 //! * at most one open plan per group; `failover_epoch` never repeats; epochs never fall;
 //! * one address per `config_epoch`;
 //! * `apply` is synchronous, total and deterministic: time and choices are in the command;
-//! * nothing is opened for a name that is not settled or is suspended; `EnableFailover` is never taken back; nothing is applied after
-//!   `Dissolve`, which is refused once anything is settled;
+//! * a plan opens only if failover is enabled and not suspended for its master; `EnableFailover` is permanent;
+//! * nothing is applied after `Dissolve`, which is rejected once failover is enabled for any master;
 //! * nothing grows beyond [`limits`];
 //! * a stale or contradicting command is `Outcome::Rejected`, never an error, and changes nothing.
 //!

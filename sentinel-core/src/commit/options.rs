@@ -1,5 +1,5 @@
-//! The options of a master: what each is called, what it takes, and where its value is. SENTINEL SET, the file and its rewriting,
-//! `+set` and the admin RPC read [`OPTIONS`].
+//! Defines the per-master options. The [`OPTIONS`] table gives each option's name, type and accessor. It drives `SENTINEL SET`,
+//! reading and rewriting the configuration file, the `+set` event and the admin API.
 //!
 //! `rename-command` takes two names and may be given many times; it has no row.
 
@@ -12,7 +12,7 @@ use super::stored::Stored;
 
 use OptionChange as C;
 
-/// Default of `data-grace`: a host is up again within half a minute.
+/// The default `data-grace`, which gives a host half a minute to reboot.
 pub const DATA_GRACE_MS: u64 = 30_000;
 
 /// Per-master options, validated when the command is built and again by `apply`.
@@ -35,10 +35,10 @@ pub struct GroupOptions {
     pub crash_down_after_ms: u64,
     /// `replica-witness`: replicas that still receive data hold a failover back.
     pub replica_witness: bool,
-    /// `data-grace`: candidates are held for at most this long for the sake of data that may come back; 0 = data is not
-    /// looked at, as in Sentinel.
+    /// `data-grace`: the longest wait for an unreachable server that may have more data. 0 turns off data rules 1 to 4 in
+    /// docs/DATA.md, which matches Redis Sentinel.
     pub data_grace_ms: u64,
-    /// `data-park`: a master that came back with less than servers that are away may hold is made read-only meanwhile.
+    /// `data-park`: a restarted master is made read-only while an unreachable server may have more data.
     pub data_park: bool,
     /// `notification-script`.
     pub notification_script: Option<String>,
@@ -48,11 +48,11 @@ pub struct GroupOptions {
     pub master_reboot_down_after_ms: u64,
     /// `rename-command`, upper-case original to the name used on data nodes.
     pub rename_commands: BTreeMap<String, String>,
-    /// `auto-failover`: no = only an operator's word replaces the master.
+    /// `auto-failover`: if false, only an operator can start a failover.
     pub auto_failover: bool,
-    /// `forget-replicas-after`, milliseconds: who has been gone for so long is no replica any more; 0 = never.
+    /// `forget-replicas-after`: a replica is forgotten once it has been unreachable for this many milliseconds; 0 = never.
     pub forget_replicas_after_ms: u64,
-    /// `durability sync` is wanted. It is in force once the group has a ledger.
+    /// `durability sync` is configured. It takes effect once `Group::ledger` is set.
     pub is_sync: bool,
 }
 impl GroupOptions {
@@ -114,7 +114,7 @@ pub enum OptionChange {
     CrashDownAfterMs(u64),
     /// `replica-witness`.
     ReplicaWitness(bool),
-    /// `data-grace`, milliseconds; 0 = as in Sentinel.
+    /// `data-grace`, in milliseconds; 0 behaves like Redis Sentinel.
     DataGraceMs(u64),
     /// `data-park`.
     DataPark(bool),
@@ -124,7 +124,7 @@ pub enum OptionChange {
     ClientReconfigScript(Option<String>),
     /// `master-reboot-down-after-period`; 0 = off.
     MasterRebootDownAfterMs(u64),
-    /// `rename-command OLD NEW`; equal names (without case) undo it.
+    /// `rename-command OLD NEW`. Equal names, ignoring case, undo the renaming.
     RenameCommand(String, String),
     /// `auto-failover`.
     AutoFailover(bool),
@@ -133,10 +133,10 @@ pub enum OptionChange {
     /// `durability`: whether it is `sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
     Durability(bool),
 }
-/// What an option takes, and the change that it makes.
+/// The type of an option's value, with the constructor of its `OptionChange`.
 #[derive(Debug, Clone, Copy)]
 pub enum Takes {
-    /// Milliseconds, of at least so many.
+    /// Milliseconds, with this minimum.
     Ms(u64, fn(u64) -> OptionChange),
     /// A number of at least 1.
     Count(fn(u32) -> OptionChange),
@@ -144,34 +144,34 @@ pub enum Takes {
     YesNo(fn(bool) -> OptionChange),
     /// `sync` or `async`.
     SyncAsync(fn(bool) -> OptionChange),
-    /// A word; an empty one unsets it.
+    /// A string; an empty one unsets the option.
     Word(fn(Option<String>) -> OptionChange),
-    /// The same, and nobody is shown it.
+    /// Like `Word`, but masked in output.
     Secret(fn(Option<String>) -> OptionChange),
     /// The path of a program; an empty one unsets it. Each sentinel may have its own.
     Script(fn(Option<String>) -> OptionChange),
 }
 
-/// An option.
+/// The description of one option.
 #[derive(Debug, Clone, Copy)]
 pub struct OptionRow {
     /// Its name, in lower case.
     pub name: &'static str,
     /// Its description in the manual.
     pub help: &'static str,
-    /// Another name that is understood.
+    /// An accepted alias.
     pub also: Option<&'static str>,
-    /// Its value.
+    /// The type of its value.
     pub takes: Takes,
-    /// Sentinel does not know it.
+    /// The option is an extension that Redis Sentinel lacks.
     pub is_ours: bool,
     of: fn(&GroupOptions) -> OptionChange,
 }
 
-/// In the place of a password.
+/// Displayed instead of a password.
 const HIDDEN: &str = "******";
 
-/// The one that has no line of its own in the file: an argument of `sentinel monitor`.
+/// The name of the quorum option. In the file it is an argument of `sentinel monitor`, and has no line of its own.
 pub const QUORUM: &str = "quorum";
 
 const fn row(
@@ -305,7 +305,7 @@ pub const OPTIONS: [OptionRow; 16] = [
     ),
 ];
 
-/// The option that is called so, in lower case.
+/// Looks up an option by its lower-case name or alias.
 #[must_use]
 pub fn option_named(name: &str) -> Option<&'static OptionRow> {
     OPTIONS
@@ -314,7 +314,7 @@ pub fn option_named(name: &str) -> Option<&'static OptionRow> {
 }
 
 impl OptionRow {
-    /// Its value may be of any length, so there is a limit on it.
+    /// Whether the value is a string, and so needs a length limit.
     #[must_use]
     pub fn is_text(&self) -> bool {
         match self.takes {
@@ -323,13 +323,13 @@ impl OptionRow {
         }
     }
 
-    /// The change that gives others the value that it has in `options`.
+    /// Returns this option's value in `options`, as the change that would set it.
     #[must_use]
     pub fn of(&self, options: &GroupOptions) -> OptionChange {
         (self.of)(options)
     }
 
-    /// Whether it is 0 in these options, and may not be.
+    /// Whether this option must be positive but is 0 in `options`.
     pub(super) fn is_wrongly_zero(&self, options: &GroupOptions) -> bool {
         match self.takes {
             Takes::Ms(least, change) => least > 0 && self.of(options) == change(0),
@@ -342,7 +342,7 @@ impl OptionRow {
 }
 
 impl OptionChange {
-    /// The option; `None` for `rename-command`.
+    /// The option's row in the table; `None` for `rename-command`.
     #[must_use]
     pub fn row(&self) -> Option<&'static OptionRow> {
         let usual = GroupOptions::with_quorum(1);
@@ -351,7 +351,7 @@ impl OptionChange {
             .find(|row| discriminant(&row.of(&usual)) == discriminant(self))
     }
 
-    /// The same option as it is in `options`.
+    /// Returns the same option with its value in `options`.
     #[must_use]
     pub fn as_in(&self, options: &GroupOptions) -> Self {
         match (self, self.row()) {
@@ -365,7 +365,7 @@ impl OptionChange {
         }
     }
 
-    /// A password is hidden; that there is one is not.
+    /// Masks a password. The result still shows whether one is set.
     #[must_use]
     pub fn without_secret(&self) -> Self {
         match self.row().map(|row| row.takes) {
@@ -374,20 +374,20 @@ impl OptionChange {
         }
     }
 
-    /// Nobody is shown its value.
+    /// Whether the value must be masked in output.
     #[must_use]
     pub fn is_secret(&self) -> bool {
         self.row()
             .is_some_and(|row| matches!(row.takes, Takes::Secret(_)))
     }
 
-    /// It says that there was a password, and not which.
+    /// Whether this is a password that has been masked.
     #[must_use]
     pub fn is_hidden(&self) -> bool {
         self.is_secret() && self.value() == HIDDEN
     }
 
-    /// The value as the file has it, without quotes. Passwords too.
+    /// The value in the file's syntax, without quotes. Passwords are not masked.
     #[must_use]
     pub fn value(&self) -> String {
         match self {
@@ -420,7 +420,7 @@ impl OptionChange {
         }
     }
 
-    /// Makes the change.
+    /// Applies the change to `options`.
     pub fn make(&self, options: &mut GroupOptions) {
         match self.clone() {
             Self::OdownQuorum(n) => options.odown_quorum = n,

@@ -14,7 +14,7 @@ fn other(takes: Takes) -> OptionChange {
 }
 
 #[test]
-fn what_a_row_changes_is_what_it_shows() {
+fn each_row_reads_and_writes_only_its_own_option() {
     for row in &OPTIONS {
         let mut options = GroupOptions::with_quorum(1);
         let change = other(row.takes);
@@ -32,7 +32,7 @@ fn what_a_row_changes_is_what_it_shows() {
 }
 
 #[test]
-fn sentinel_set_knows_each_of_them_and_no_other() {
+fn sentinel_set_accepts_exactly_the_options_in_the_table() {
     let named = OPTIONS
         .iter()
         .flat_map(|row| row.also.into_iter().chain([row.name]));

@@ -1,4 +1,6 @@
-//! The committed record of one failover.
+//! A plan is the Raft log's record of one failover: its cause, leader, chosen replica, progress and outcome.
+//!
+//! The failover leader is the sentinel that carries the plan out. Any other sentinel can take over from this record.
 
 use sentinel_proto::evidence::EvidenceClass;
 use sentinel_proto::types::{HostPort, NodeId, SentinelId, WallTime};
@@ -14,25 +16,25 @@ pub enum PlanCause {
         /// `odown_quorum` of the group.
         odown_quorum: u32,
     },
-    /// `SENTINEL FAILOVER`: the master is revoked first (writes paused, offsets equal), then demoted.
+    /// `SENTINEL FAILOVER`: writes are paused until the replica has caught up, and then the master is demoted.
     Forced,
     /// `SENTINEL FAILOVER ... COORDINATED`: the master itself hands over to the chosen replica (`FAILOVER TO`).
     Coordinated,
-    /// `SENTINEL FAILOVER ... TO <host> <port>`: as [`PlanCause::Forced`], and it is that replica or none.
+    /// `SENTINEL FAILOVER ... TO <host> <port>`: like [`PlanCause::Forced`], but only the named replica may be promoted.
     Named {
-        /// `ACCEPT-LOSS`: also if it is empty while others hold keys, or does not have all that the master has.
+        /// `ACCEPT-LOSS`: promote it even if it is empty while others have keys, or lacks some of the master's writes.
         accept_loss: bool,
     },
 }
 
 impl PlanCause {
-    /// An operator asked for it: the master may well be up, and is not to take writes after the switch.
+    /// Whether an operator requested the failover. The old master may then be up, and must not accept writes after the switch.
     #[must_use]
     pub fn is_requested(&self) -> bool {
         matches!(self, Self::Forced | Self::Coordinated | Self::Named { .. })
     }
 
-    /// The master is revoked by the executor: writes paused, offsets equal.
+    /// Whether the failover leader pauses writes on the master and waits for the replica to catch up.
     #[must_use]
     pub fn revokes(&self) -> bool {
         matches!(self, Self::Forced | Self::Named { .. })
@@ -53,9 +55,9 @@ pub struct EvidenceNote {
 /// Why a replica was not chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RefusalReason {
-    /// Subjectively down at the executor.
+    /// The failover leader considers it subjectively down.
     Down,
-    /// No working link from the executor.
+    /// The failover leader has no working connection to it.
     Disconnected,
     /// No acceptable probe reply recently.
     StalePing,
@@ -63,27 +65,27 @@ pub enum RefusalReason {
     PriorityZero,
     /// No report fresh enough.
     StaleReport,
-    /// Its link to the master was down for too long before the master was.
+    /// Its replication link went down too long before the master failed.
     LinkDownTooLong,
     /// In the middle of a full synchronisation.
     Syncing,
     /// Reports `role:master`.
     NotAReplica,
-    /// Follows another master than the group's.
+    /// It replicates from a server other than the group's master.
     ForeignMaster,
     /// Eligible, but another one ranks higher (priority, then offset, then run id).
     RankedLower,
-    /// A promotion of it failed in this plan.
+    /// Its promotion failed earlier in this plan.
     PromotionFailed,
     /// Never in sync since it started, and empty: promoting it would lose everything.
     Blank,
-    /// Its data is not this group's.
+    /// Its data is unrelated to the group's replication history.
     ForeignLineage,
-    /// A server that is away may come back with more.
+    /// The failover is waiting for an unreachable server that may have more data.
     Awaiting,
-    /// It is away, may have held more than the one chosen, and was not waited for any longer.
+    /// It is unreachable and may have more data than the chosen replica, but the wait for it has ended.
     NotAwaited,
-    /// Somebody works on it: see [`super::downtime`].
+    /// It is under planned maintenance. See [`super::downtime`].
     Downtime,
 }
 
@@ -112,16 +114,16 @@ impl RefusalReason {
     }
 }
 
-/// A replica that was looked at and refused.
+/// A replica that was considered but not chosen.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     /// The replica.
     pub replica: HostPort,
-    /// Why.
+    /// Why it was not chosen.
     pub reason: RefusalReason,
 }
 
-/// How far a plan is.
+/// The progress of a plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Phase {
     /// Opened; no replica chosen.
@@ -160,7 +162,7 @@ pub enum Step {
     Opened,
     /// Replica chosen.
     Chosen,
-    /// Executor replaced.
+    /// Failover leader replaced.
     Reassigned,
     /// Writes paused on the old master (forced or coordinated failover).
     Revoked,
@@ -199,13 +201,13 @@ pub struct Plan {
     pub cause: PlanCause,
     /// The sentinel that executes it.
     pub failover_leader: NodeId,
-    /// 1 at opening, raised by each reassignment: an executor of an earlier generation must not act.
+    /// Starts at 1, and rises with each reassignment. A failover leader of an earlier generation must not act.
     pub leader_generation: u32,
-    /// The executor before the last reassignment, whose connections the present one cuts first.
+    /// The leader before the last reassignment. The current leader closes its connections before sending commands.
     pub previous_failover_leader: Option<NodeId>,
     /// The master that is being replaced.
     pub old_address: HostPort,
-    /// How far.
+    /// The current phase.
     pub phase: Phase,
     /// Evidence at opening.
     pub evidence: Vec<EvidenceNote>,
@@ -218,20 +220,20 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether clients of a master that serves are about to wait for it.
+    /// Whether writes on the master are paused, or are about to be.
     #[must_use]
     pub fn holds_writes_back(&self) -> bool {
         self.cause.revokes() && matches!(self.phase, Phase::Chosen { .. })
     }
 
-    /// Whether it went on without a replica that may have been told to be the master.
+    /// Whether the plan gave up on this replica after it may have been sent a promotion.
     #[must_use]
     pub fn may_have_sent(&self, replica: &HostPort) -> bool {
         let is_untold = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
         self.failed.contains(replica) && !self.refused.iter().any(is_untold)
     }
 
-    /// How far a wall clock is from when it was opened, by its proposer's, in milliseconds.
+    /// The absolute difference in milliseconds between `wall` and the proposer's clock when the plan was opened.
     #[must_use]
     pub fn age_ms(&self, wall: WallTime) -> u64 {
         self.at(Step::Opened).map_or(u64::MAX, |at| wall.0.abs_diff(at.0))
@@ -246,7 +248,7 @@ impl Plan {
             .max()
     }
 
-    /// When a step was first taken; `None` = it was not.
+    /// When a step was first taken, if it was.
     #[must_use]
     pub fn at(&self, wanted: Step) -> Option<WallTime> {
         let found = self.timeline.iter().find(|(step, _)| *step == wanted);
@@ -257,17 +259,17 @@ impl Plan {
 /// How a plan ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PlanOutcome {
-    /// Switched, all reachable replicas follow the new master.
+    /// The address was switched, and all reachable replicas replicate from the new master.
     Done,
-    /// Switched, but some replicas did not follow within failover-timeout; reconcile goes on.
+    /// The address was switched, but some replicas were not reconfigured within `failover-timeout`. Repairs continue.
     DoneForTimeout,
     /// Nothing was promoted: no eligible replica.
     NoGoodReplica,
     /// Nothing was promoted: the chosen replica could not be promoted within failover-timeout, or the master did not
     /// hand over to it.
     ReplicaTimeout,
-    /// A forced failover was undone: the offsets did not become equal in time. A coordinated one: the master could not
-    /// be told in time.
+    /// A forced failover was rolled back because the replica did not catch up in time, or a coordinated one could not send its
+    /// command to the master in time.
     RevokeTimeout,
     /// The master came back before anything irreversible was done.
     MasterReturned,

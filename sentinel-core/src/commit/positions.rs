@@ -1,5 +1,5 @@
-//! How far the servers of a group have got since they were last recorded. Where clients write that is new every half minute, of each
-//! group, so it is said in few bytes, and for many groups in one entry.
+//! Records the servers' replication offsets in the log. Every group that takes writes needs an update each half minute, so the
+//! encoding is compact and one entry covers many groups.
 
 use std::sync::Arc;
 
@@ -10,37 +10,37 @@ use super::apply::group_mut;
 use super::state::{Group, State};
 use crate::model::history::{Position, Record};
 
-/// Groups in one entry. Each node looks at all of them at once, and nothing else meanwhile: some milliseconds.
+/// The maximum number of groups in one entry. Each node processes them all at once, which blocks it for a few milliseconds.
 pub const MAX_POSITIONS: usize = 64;
 
-/// Of one group.
+/// The new offsets of one group's servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Positions {
-    /// Name.
+    /// The master's name.
     pub master: MasterName,
-    /// Under which they were seen: after a failover they count no more.
+    /// The config epoch in which the offsets were observed. They are ignored after a failover.
     pub config_epoch: u64,
     /// Proposer's clock.
     pub seen: WallTime,
-    /// Those that are in sync.
+    /// The servers that are in sync.
     pub servers: Vec<Advance>,
 }
 
-/// Of one server, in the process and the stream that the log has.
+/// The progress of one server whose run ID and replication ID still match its record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advance {
     /// The server.
     pub server: HostPort,
-    /// [`Record::seen`] of the record that this goes on from: a later one may be of another process.
+    /// [`Record::seen`] of the record to update. A later record may describe another process.
     pub since: WallTime,
-    /// Bytes of its stream.
+    /// Its replication offset.
     pub offset: u64,
-    /// Its keys.
+    /// Its number of keys.
     pub keys: u64,
 }
 
 impl Advance {
-    /// What becomes of a record; `None` = it is not the one that was meant.
+    /// Returns the updated record, or `None` if this update is not based on `before`.
     fn of(&self, before: &Record, seen: WallTime) -> Option<Record> {
         let is_meant = before.in_sync && before.seen == self.since;
         let id = before.position.as_ref().filter(|_| is_meant)?.id.clone();
@@ -57,7 +57,7 @@ impl Advance {
 }
 
 impl Positions {
-    /// New records, made at `seen`, in short; `None` = they say more than how far each has got.
+    /// Encodes records made at `seen` compactly. Returns `None` if anything but offsets and key counts has changed.
     pub(crate) fn of(group: &Group, records: &[(HostPort, Record)], seen: WallTime) -> Option<Self> {
         let advance = |(server, record): &(HostPort, Record)| {
             let before = group.lineage.servers.get(server)?;

@@ -1,7 +1,7 @@
-//! Who changed what, as far as a merge of two clusters needs to know.
+//! Tracks which cluster last changed each setting, so that two clusters that have diverged can be merged.
 //!
 //! Each setting has the stamp of the entry that last changed it, and each state knows how much of every other cluster's log it
-//! contains. A stamp that a state has not seen marks a change that was made elsewhere after the two parted. This also holds for
+//! contains. A stamp that a state has not seen marks a change that was made elsewhere after the two diverged. This also holds for
 //! siblings, and for chains of recoveries.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub struct Stamp {
     pub index: u64,
 }
 
-/// What a stamp is about.
+/// A setting of a master whose changes are stamped.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Setting {
     /// That the master is monitored.
@@ -54,7 +54,7 @@ impl Setting {
 /// The stamps of one group. A setting without one has not changed since the first cluster was bootstrapped or upgraded.
 pub type Stamps = super::sparse_map::SparseMap<Setting, Stamp>;
 
-/// See the module's documentation.
+/// Records how much of other clusters' logs a state contains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// For each predecessor and each merged cluster, the last index that this state contains.
@@ -63,14 +63,14 @@ pub struct Provenance {
     pub departure: Option<Departure>,
 }
 
-/// What the settings of an unjoined sentinel cannot express of the cluster that it has left.
+/// Facts about a sentinel's former cluster that its local settings cannot otherwise represent.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
     /// That cluster's ID.
     pub cluster_id: u64,
     /// The masters in these settings that come from the sentinel's own file, and not from that cluster.
     pub own: BTreeSet<MasterName>,
-    /// The masters that had a ledger.
+    /// The masters for which `durability sync` was in force.
     pub ledgers: BTreeSet<MasterName>,
     /// The masters that an operator had paused.
     pub paused: BTreeSet<MasterName>,
@@ -87,7 +87,7 @@ impl State {
         last.is_some_and(|last| stamp.index <= *last)
     }
 
-    /// Whether this state contains all that a departed sentinel's settings have of their cluster.
+    /// Whether this state contains every entry that a departed sentinel has from its former cluster.
     #[must_use]
     pub fn has_merged(&self, departed: &Self) -> bool {
         let provenance = &departed.provenance;

@@ -1,6 +1,6 @@
-//! The way back: a master's options as they were before a change, from the audit.
+//! Reconstructs a master's earlier options by undoing the changes in the audit log, newest first.
 //!
-//! Newest first, each change since then is taken back. Passwords are not in the audit: where one was changed, the present one stays.
+//! The audit log has no passwords, so a changed password keeps its current value.
 
 use sentinel_proto::types::MasterName;
 
@@ -8,30 +8,30 @@ use super::audit::Altered;
 use super::options::OptionChange;
 use super::state::State;
 
-/// How it was.
+/// The changes that restore a master's earlier options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rollback {
-    /// What differs from the present, as it is and as it was.
+    /// The options that differ, with the current value in `before` and the earlier one in `after`.
     pub options: Vec<Altered>,
-    /// A password that was changed since then, and is not known any more.
+    /// A password that has changed since, and cannot be restored.
     pub forgotten: Option<OptionChange>,
 }
 
-/// Why there is no way back.
+/// Why the earlier options cannot be restored.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoRollback {
-    /// It is not monitored.
+    /// The master is not monitored.
     #[error("No such master with that name")]
     NoSuchMaster,
-    /// Too old, or never there.
+    /// The audit entry has been dropped, or never existed.
     #[error("the audit log has no entry {0}")]
     NoSuchEntry(u64),
-    /// It begins later.
+    /// The master was not monitored before the entry with this index.
     #[error("the master was not monitored before entry {0}")]
     NotMonitored(u64),
 }
 
-/// What a master's options were before the entry of the audit with this index.
+/// Computes a master's options as they were before the audit entry with this index.
 ///
 /// # Errors
 /// [`NoRollback`].
@@ -47,7 +47,7 @@ pub fn options_before(state: &State, master: &MasterName, index: u64) -> Result<
     let since = state.audit.entries().rev().take_while(|e| e.index >= index);
     let own = since.filter(|entry| entry.master.as_ref() == Some(master));
     for altered in own.flat_map(|entry| entry.options.iter().rev()) {
-        // Only what is left at the end counts: a password may have come, changed and gone.
+        // Only the oldest value counts, because a password may have been set, changed and removed since.
         let is_hidden = altered.before.is_hidden();
         if is_hidden || altered.before.is_secret() {
             forgotten = is_hidden.then(|| altered.before.clone());

@@ -49,7 +49,7 @@ fn pass(text: &str) -> OptionChange {
 }
 
 #[test]
-fn each_state_since_the_beginning_can_be_brought_back() {
+fn every_earlier_state_can_be_restored() {
     use OptionChange as C;
     let mut state = monitored();
     let rename = |new: &str| C::RenameCommand("INFO".to_owned(), new.to_owned());
@@ -82,7 +82,7 @@ fn each_state_since_the_beginning_can_be_brought_back() {
             copy.groups[&name("m")].options == options,
             "before {index}: {back:?}"
         );
-        // ... and from there to where it was.
+        // The rollback can itself be rolled back.
         if !changes.is_empty() {
             let forth = options_before(&copy, &name("m"), 100).unwrap();
             let changes: Vec<OptionChange> = forth.options.iter().map(|o| o.after.clone()).collect();
@@ -93,14 +93,14 @@ fn each_state_since_the_beginning_can_be_brought_back() {
 }
 
 #[test]
-fn a_password_that_was_changed_stays_and_is_said() {
+fn a_changed_password_is_kept_and_reported() {
     let mut state = monitored();
     set(&mut state, 10, "m", &[pass("one")]);
     set(&mut state, 11, "m", &[pass("two"), OptionChange::OdownQuorum(9)]);
     set(&mut state, 12, "m", &[pass("")]);
     set(&mut state, 13, "m", &[pass("three")]);
     let back = |index| options_before(&state, &name("m"), index).unwrap();
-    // Whether there was none is known.
+    // The absence of a password can be restored.
     assert_eq!(
         (back(13).options[0].after.clone(), back(13).forgotten),
         (pass(""), None)
@@ -117,7 +117,7 @@ fn a_password_that_was_changed_stays_and_is_said() {
 }
 
 #[test]
-fn what_nobody_knows_is_no_way_back() {
+fn rollback_fails_for_an_unknown_master_or_entry() {
     let mut state = monitored();
     set(&mut state, 10, "m", &[OptionChange::OdownQuorum(9)]);
     let why = |master: &str, index| options_before(&state, &name(master), index).unwrap_err();

@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A `BTreeMap` that takes the space of one pointer while it is empty, and is stored like one.
+/// A `BTreeMap` that takes the space of one pointer until it is first written. It is serialized as a plain map.
 #[derive(Debug, Clone, Eq)]
 #[expect(clippy::box_collection, reason = "the box is a third of the map's size")]
 pub struct SparseMap<K: 'static, V: 'static>(Option<Box<BTreeMap<K, V>>>);

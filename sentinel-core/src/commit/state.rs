@@ -1,4 +1,6 @@
-//! The replicated state.
+//! Defines the state that Raft replicates: the cluster's members, and each monitored master with its replicas and failovers.
+//!
+//! A node that has not joined a cluster keeps its local settings in the same type, with cluster ID 0.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,33 +21,33 @@ use super::sparse_map::SparseMap;
 use crate::model::durability::Mode;
 use crate::model::history::Lineage;
 
-/// Finished plans kept per group.
+/// The number of finished failovers that each group keeps.
 pub const HISTORY_LENGTH: usize = 16;
 
 /// Everything that the sentinels agree on. Cloning is cheap: groups are shared until changed.
 ///
-/// How it is stored and sent is in `raft-store/src/layout.rs`: a new field needs a number there, and nothing else.
+/// `raft-store/src/layout.rs` defines the encoding. A new field only needs a number there.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct State {
     /// Index of the last applied command.
     pub last_applied: u64,
     /// Sentinel's `current-epoch`: the highest failover or config epoch ever used.
     pub current_epoch: u64,
-    /// Sentinels of this group by Raft identity.
+    /// The cluster's sentinels, by Raft ID.
     pub members: BTreeMap<NodeId, Member>,
     /// Monitored masters.
     pub groups: MasterMap<Arc<Group>>,
-    /// Who these sentinels are to each other, and what they may do.
+    /// The cluster's identity, and the masters that it may fail over.
     pub membership: Arc<Membership>,
-    /// The version of the log that all members understand, see [`sentinel_proto::peer::LOG_VERSION`]; 0 = of the first builds.
+    /// The log version that all members support, or 0 for the earliest releases. See [`sentinel_proto::peer::LOG_VERSION`].
     pub understood: u32,
-    /// Who changed what.
+    /// The audit log.
     pub audit: Arc<Audit>,
     /// What automatic recovery depends on, and when it ran.
     pub recovery: Recovery,
     /// Which other clusters' changes this state contains.
     pub provenance: Arc<Provenance>,
-    /// What later builds keep here, by number, as they wrote it.
+    /// Fields from later releases, by field number, preserved as they were encoded.
     pub unknown: Arc<BTreeMap<u32, Vec<u8>>>,
 }
 
@@ -59,32 +61,32 @@ pub struct Recovery {
     pub unstored_sync: Option<u64>,
 }
 
-/// What is agreed on about the group of sentinels itself. See [`crate::membership`].
+/// The replicated state of the sentinel cluster itself. See [`crate::membership`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
-    /// Identity of the group; 0 = none: the settings of a lone node.
+    /// The cluster's ID, or 0 in the settings of a node that has not joined one.
     pub cluster_id: u64,
-    /// Sentinels that a member's file names and that did not come yet. Shared: each Settle copies the rest.
+    /// Sentinels that a member's file lists and that have not joined yet. Shared, because each `EnableFailover` copies this struct.
     pub expected: Arc<BTreeSet<Expected>>,
-    /// Names that this group may act on. Never taken back.
+    /// The masters for which failover is enabled. Entries are never removed.
     pub enabled: MasterSet,
-    /// Names on which another settled group acts, with its gid.
+    /// The suspended masters, each with the ID of the cluster that manages it, `BY_OPERATOR` or `FOR_MERGE`.
     pub suspended: BTreeMap<MasterName, u64>,
-    /// The group that this one was dissolved for; nothing is applied any more.
+    /// The cluster in whose favour this one was dissolved. Once it is set, no command is applied.
     pub dissolved: Option<u64>,
-    /// Groups that this one was made anew from, oldest first.
+    /// The clusters from which this one was rebuilt, oldest first.
     pub predecessors: Vec<u64>,
-    /// Names added by `SENTINEL MONITOR`: every member watches them.
+    /// The masters added by `SENTINEL MONITOR`, which every member monitors.
     pub monitored_by_all: MasterSet,
     /// Keys of members that an operator removed, oldest first, at most [`REMOVED_KEPT`].
     pub removed: VecDeque<PublicKey>,
-    /// Every set of voters that ever was in force, each once, in order of appearance; in a joint configuration both sets
-    /// together. Asked for by the rules for groups of at most two, so more than [`HISTORY_OF_VOTERS`] are not kept.
+    /// Each distinct set of voters, in order of appearance. A joint configuration counts as the union of its halves. Only the rules
+    /// for clusters of at most two voters need this, so at most [`HISTORY_OF_VOTERS`] sets are kept.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
 impl Membership {
-    /// Who is expected for one name.
+    /// The sentinels that are expected for one master.
     pub fn expected_for<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = &'a Expected> {
         let least = Expected {
             master: master.clone(),
@@ -96,25 +98,25 @@ impl Membership {
     }
 }
 
-/// Removed keys that are remembered.
+/// The maximum number of banned keys that are remembered.
 pub const REMOVED_KEPT: usize = 64;
 
-/// Sets of voters that are remembered; once it is full the answer to "were there ever more than two" is known anyway.
+/// The maximum number of voter sets that are remembered. This many suffice to tell whether there were ever more than two voters.
 pub const HISTORY_OF_VOTERS: usize = 64;
 
-/// A sentinel that somebody's file names for a name, and that is counted until it comes.
+/// A sentinel that a member's file lists for a master. It counts as one of that master's sentinels before it joins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Expected {
-    /// For this name.
+    /// The master that it should monitor.
     pub master: MasterName,
-    /// Its `myid`, where the file says it (`known-sentinel`).
+    /// Its `myid`, if the file gives one (`known-sentinel`).
     pub myid: Option<SentinelId>,
-    /// Where it is said to be.
+    /// Its address in the file.
     pub address: HostPort,
 }
 
 impl Expected {
-    /// Whether that sentinel is meant.
+    /// Whether a sentinel matches this entry by ID or by address.
     #[must_use]
     pub fn is_met_by(&self, myid: &SentinelId, address: &HostPort) -> bool {
         self.myid.as_ref() == Some(myid) || self.address == *address
@@ -129,14 +131,13 @@ impl State {
         unshared.filter_map(|(_, group, old)| old.is_none_or(|old| !Arc::ptr_eq(old, group)).then_some(group))
     }
 
-    /// Whether this is the state of a lone node: settings, not decisions.
+    /// Whether this state holds the local settings of a node that has not joined a cluster.
     #[must_use]
     pub fn is_unjoined(&self) -> bool {
         self.membership.cluster_id == 0
     }
 
-    /// Whether changes can be signed. A lone node asks nobody; in a group that is being upgraded a member of an earlier build could
-    /// not read them.
+    /// Whether `Command::Attributed` may be proposed. During an upgrade, a member on an earlier release could not read it.
     #[must_use]
     pub fn takes_signatures(&self) -> bool {
         self.is_unjoined() || self.understood >= SIGNATURES_SINCE
@@ -173,7 +174,7 @@ impl State {
         }
     }
 
-    /// Whether an order may be given, or a failover opened, for this name: the one permission to act.
+    /// Whether this cluster may reconfigure a master's servers or open a failover. Every such action depends on this check.
     #[must_use]
     pub fn may_act(&self, master: &MasterName) -> bool {
         let membership = &self.membership;
@@ -183,7 +184,7 @@ impl State {
             && !membership.suspended.contains_key(master)
     }
 
-    /// Whether a member watches a name: probes its servers, and is counted for it.
+    /// Whether a member monitors a master, which means that it probes the servers and its opinion counts.
     #[must_use]
     pub fn monitors(&self, node: NodeId, master: &MasterName) -> bool {
         self.members.get(&node).is_some_and(|member| {
@@ -193,7 +194,7 @@ impl State {
         })
     }
 
-    /// Members that watch a name.
+    /// The members that monitor a master.
     pub fn watchers<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = NodeId> + 'a {
         let members = self.members.keys().copied();
         members.filter(|node| self.monitors(*node, master))
@@ -207,16 +208,16 @@ pub struct Member {
     pub myid: SentinelId,
     /// Where clients and peers reach it.
     pub address: HostPort,
-    /// What it proves on every connection.
+    /// The public key with which it authenticates every connection.
     pub key: PublicKey,
-    /// Names in its file. Shared: each entry of the log begins with a copy of the state.
+    /// The masters in its file. Shared, because applying each log entry starts with a copy of the state.
     pub monitors: Arc<BTreeSet<MasterName>>,
-    /// Its file has `sentinel peer` lines: it watches all names of the group.
+    /// Its file has `sentinel peer` lines, so it monitors all of the cluster's masters.
     pub monitors_all: bool,
 }
 
 impl Member {
-    /// A member that watches everything, without a key: as earlier builds recorded it. Nobody can prove to be it.
+    /// A member as earlier releases recorded it. It monitors all masters and has no key, so no peer can authenticate as it.
     #[must_use]
     pub fn unproven(myid: SentinelId, address: HostPort) -> Self {
         Self {
@@ -245,16 +246,16 @@ pub struct Group {
     /// Known replicas by address; never contains `address`.
     #[serde(with = "crate::model::small_map")]
     pub replicas: LiteMap<HostPort, KnownReplica>,
-    /// The open failover, if any. Boxed: it is half of a group, and most have none.
+    /// The failover in progress, if any. Boxed, because it would be half of the struct's size and most groups have none.
     pub plan: Option<Box<Plan>>,
     /// Finished failovers, oldest first, at most [`HISTORY_LENGTH`].
     pub history: VecDeque<ClosedPlan>,
-    /// How servers of this group are told from foreign ones.
+    /// The replication history and server records, which distinguish the group's servers from unrelated ones.
     pub lineage: Arc<Lineage>,
-    /// Servers on which somebody works, see [`Self::downtime`]: some may be over. Stored apart from the group.
+    /// Planned maintenance by server, possibly expired; see [`Self::downtime`]. Stored apart from the group.
     #[serde(skip)]
     pub downtimes: SparseMap<HostPort, Downtime>,
-    /// Present while `durability sync` is in force. Stored apart from the group.
+    /// The replicas that may have confirmed a write, while `durability sync` is in force. Stored apart from the group.
     #[serde(skip)]
     pub ledger: Option<Box<crate::model::durability::Ledger>>,
     /// The servers that are draining. Stored apart from the group.
@@ -273,7 +274,7 @@ pub struct KnownReplica {
 }
 
 impl Group {
-    /// A plan is open, and has not switched yet.
+    /// Whether a failover is in progress and has not switched the address yet.
     #[must_use]
     pub fn is_replacing_master(&self) -> bool {
         self.plan
@@ -281,7 +282,7 @@ impl Group {
             .is_some_and(|plan| !matches!(plan.phase, super::Phase::Switched { .. }))
     }
 
-    /// Its durability, as clients are told.
+    /// The durability mode that is reported to clients.
     #[must_use]
     pub fn mode(&self) -> Mode {
         match (&self.ledger, self.options.is_sync) {
@@ -296,7 +297,7 @@ impl Group {
         std::iter::once(&self.address).chain(self.replicas.keys())
     }
 
-    /// Of its master and its replicas, in their order.
+    /// The addresses of the master and its replicas, sorted.
     #[must_use]
     pub fn addresses(&self) -> Vec<HostPort> {
         let mut all: Vec<HostPort> = self.servers().cloned().collect();
@@ -311,7 +312,7 @@ impl Group {
         self.servers().any(|server| server == address)
     }
 
-    /// Whether only more was learned of the group since `earlier`: who never hears of that misses no step.
+    /// Whether the group has only gained information since `earlier`, so that a reader can skip that version and miss no transition.
     #[must_use]
     pub fn only_adds_to(&self, earlier: &Self) -> bool {
         let same = self.incarnation == earlier.incarnation
@@ -323,11 +324,11 @@ impl Group {
     }
 }
 
-/// In the place of a gid: an operator paused the name (`SENTINEL PAUSE`), for no other group. It is recorded as a suspension, so that
-/// sentinels of earlier builds keep to it, and read and write the same log.
+/// A reserved cluster ID, which means that an operator paused the master (`SENTINEL PAUSE`). A pause is recorded as a suspension so
+/// that earlier releases honour it and can share the log.
 pub const BY_OPERATOR: u64 = u64::MAX;
 
-/// In the place of a gid: nothing is reconfigured until the state of another cluster has been merged.
+/// A reserved cluster ID, which suspends a master until the state of another cluster has been merged.
 pub const FOR_MERGE: u64 = u64::MAX - 1;
 
 /// Whether a suspension is for the cluster with this ID, rather than a pause or a merge.

@@ -1,8 +1,7 @@
-//! How the options of a master are stored: in the layout of the first builds, so that sentinels of several builds read one log.
+//! Serializes a master's options in a fixed layout, so that sentinels on different releases can share one log.
 //!
-//! Options that came later are among the renamed commands, in lower case, which no renamed command is in, and only where they are not
-//! as usual.
-//! A build that does not know them keeps them, and does nothing about them.
+//! Newer options are stored in the `rename_commands` map, and only if they differ from the default. Their keys are in lower case, so
+//! they cannot collide with the upper-case command names. A release that does not know them preserves and ignores them.
 
 use std::collections::BTreeMap;
 
@@ -99,13 +98,13 @@ mod tests {
     use crate::commit::OptionChange;
 
     #[test]
-    fn later_options_survive_and_usual_ones_take_no_room() {
+    fn newer_options_round_trip_and_defaults_are_not_stored() {
         let usual = GroupOptions::with_quorum(2);
         assert!(Stored::from(usual.clone()).rename_commands.is_empty());
         let mut options = usual;
         options.auto_failover = false;
         options.forget_replicas_after_ms = 7;
-        // Whoever renames a command of that name means no option.
+        // Renaming a command that has an option's name must not affect the option.
         let renamed = OptionChange::RenameCommand("auto-failover".to_owned(), "x".to_owned());
         renamed.make(&mut options);
         let stored = Stored::from(options.clone());
