@@ -1,4 +1,4 @@
-//! How the command line reaches an admin port, and how long it waits for one.
+//! Tests how the CLI connects to an admin port, and how long it waits for a reply.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

@@ -1,5 +1,5 @@
-//! `deploy/prometheus`: every expression of the rules and of the dashboard has data of a running deployment, a healthy one is
-//! silent, and a master that nobody replaces fires the right alerts. With the real Prometheus.
+//! Tests `deploy/prometheus` against a real Prometheus: every rule and dashboard expression returns data, a healthy
+//! deployment fires no alert, and a master that cannot be failed over fires the right ones.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -26,7 +26,7 @@ fn shipped(name: &str) -> Result<String> {
     std::fs::read_to_string(path).context("a file of deploy/prometheus")
 }
 
-/// The shipped rules without their patience, and a configuration that scrapes all sentinels and the proxy.
+/// Writes the shipped rules without their `for:` delays, and a configuration that scrapes all sentinels and the proxy.
 fn write_config(cluster: &Cluster, proxy: u16, folder: &Path) -> Result<()> {
     let rules = shipped("alerts.yml")?;
     let rules: Vec<&str> = rules
@@ -114,7 +114,7 @@ fn needs_sync_or_tls(expression: &str) -> bool {
     expression.contains("sentinel_durability_state") || expression.contains("sentinel_certificate_expiry")
 }
 
-/// Expressions of the dashboard that give no data.
+/// The dashboard expressions that return no data.
 fn empty_panels(port: u16) -> Result<Vec<String>> {
     let dashboard: Value = serde_json::from_str(&shipped("dashboard.json")?).context("the dashboard")?;
     let mut empty = Vec::new();
@@ -135,8 +135,8 @@ fn empty_panels(port: u16) -> Result<Vec<String>> {
 }
 
 #[test]
-fn rules_and_dashboard_speak_of_what_there_is() {
-    let name = "rules_and_dashboard_speak_of_what_there_is";
+fn rules_and_dashboard_use_exported_metrics() {
+    let name = "rules_and_dashboard_use_exported_metrics";
     require("prometheus");
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.require_ours();
@@ -309,7 +309,7 @@ fn every_rule_has_data(port: u16) -> Result<()> {
     })
 }
 
-/// A rule that is true of whatever there is.
+/// Relaxes the thresholds of a rule, so that it matches whenever its metrics exist.
 fn whatever_the_value(rule: &str) -> String {
     let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0.35", "> 0.6", "> 0", "> 1"];
     let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
@@ -328,7 +328,7 @@ fn has_data(port: u16, expression: &str) -> Result<bool> {
     Ok(answer["data"]["result"][0].is_object())
 }
 
-/// Names, units and help, as Prometheus's own tool wants them.
+/// Checks metric names, units and help texts with `promtool check metrics`.
 fn is_by_convention(cluster: &Cluster, folder: &Path) -> Result<()> {
     let (_, page) = get(cluster.node(0)?.admin_port(), "/metrics")?;
     let counted = format!("sentinel_failovers_total{{master=\"{GROUP}\",outcome=\"done\"}} 1");

@@ -1,5 +1,5 @@
-//! The admin API does what its document says: `schemathesis` makes thousands of requests from `/v1/openapi.json`, good and bad ones,
-//! and looks at the answers.
+//! Checks the admin API against its OpenAPI document: `schemathesis` generates thousands of valid and invalid requests
+//! from `/v1/openapi.json` and validates the responses.
 
 use std::process::Command;
 
@@ -11,12 +11,12 @@ use integration::harness::{Cluster, scenario};
 
 /// Requests for each operation.
 const EXAMPLES: &str = "10";
-/// Load balancers are told no with 503, and so is who asks for a change without a majority; 504 is "it may have been done".
+/// 503 is a negative load balancer check, or a change refused for lack of a majority. 504 means that the outcome is unknown.
 const CONFIG: &str = "[checks]\nnot_a_server_error.expected-statuses = [200, \"4xx\", 503, 504]\n";
 
 #[test]
-fn the_admin_api_is_as_its_document_says() {
-    scenario("the_admin_api_is_as_its_document_says", options(), |cluster| {
+fn the_admin_api_matches_its_openapi_spec() {
+    scenario("the_admin_api_matches_its_openapi_spec", options(), |cluster| {
         let (program, folder) = match python(&["schemathesis==4.32.5"])? {
             Runtime::Ready(program, folder) => (program, folder),
             Runtime::Absent(why) => anyhow::bail!("{why}"),
@@ -31,7 +31,7 @@ fn the_admin_api_is_as_its_document_says() {
                 .current_dir(&folder)
                 .args(["-m", "schemathesis.cli", "run"]);
             command.args(["--max-examples", EXAMPLES, "--seed", "1", "--continue-on-failure"]);
-            // A request may be well formed and still concern nobody.
+            // A well-formed request may still name something that does not exist.
             command.args(["--exclude-checks", "positive_data_acceptance"]);
             let output = command.args(args).output().context("schemathesis")?;
             let text = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,4 @@
-//! Who changed what is in the log: the same on all sentinels, after restarts too, and without passwords.
+//! Tests the audit log: it records who changed what, is the same on all sentinels, survives restarts, and hides passwords.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn audit(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
     all.as_array().cloned().context("no list")
 }
 
-/// By whom, and what.
+/// The user and the command of each entry.
 fn told(audit: &[Value]) -> Vec<(String, String)> {
     let text = |entry: &Value, field: &str| entry[field].as_str().unwrap_or_default().to_owned();
     let each = audit.iter().map(|entry| (text(entry, "by"), text(entry, "what")));
@@ -33,7 +33,7 @@ fn set(cluster: &Cluster, node: usize, option: &str, value: &str) -> Result<()> 
     Ok(())
 }
 
-/// Until then changes are made, and not signed.
+/// Waits until changes reach the audit log. A new cluster applies its first changes without attributing them.
 fn wait_signing(cluster: &Cluster) -> Result<()> {
     let mut grace = 40_000;
     wait_for("changes are signed", PATIENCE, || {
@@ -55,8 +55,8 @@ fn same_everywhere(cluster: &Cluster, expected: &[Value]) -> Result<()> {
 }
 
 #[test]
-fn who_changed_what_is_known_everywhere() {
-    let name = "who_changed_what_is_known_everywhere";
+fn all_sentinels_have_the_same_audit_log() {
+    let name = "all_sentinels_have_the_same_audit_log";
     scenario(name, options(), |cluster| {
         cluster.require_ours();
         wait_signing(cluster)?;
@@ -68,7 +68,7 @@ fn who_changed_what_is_known_everywhere() {
         ensure!(paused.is_ok(), "{paused}");
         let answer = cli(cluster, 1, &["resume", GROUP], "")?;
         ensure!(answer.status == 0, "{answer:?}");
-        // Nothing changes: no entry.
+        // A command that changes nothing adds no entry.
         set(cluster, 0, "parallel-syncs", "3")?;
 
         let all = wait_for("the last change is in the audit", PATIENCE, || {
@@ -129,7 +129,7 @@ fn told_to_people_and_clients(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The options are as they were before that entry; the password of then nobody knows.
+/// Checks that `rollback` restores the options from before entry `index`, except the password, which is not recorded.
 fn taken_back(cluster: &Cluster, index: &str) -> Result<()> {
     let syncs = |expected: &str| -> Result<()> {
         let master = cluster.node(0)?.master()?;

@@ -1,4 +1,4 @@
-//! `check` with real servers: it is silent when all is well, finds each planted fault, and changes nothing.
+//! Tests `sentinel-node check`: it reports nothing for a healthy deployment, finds each injected fault, and changes nothing.
 
 use std::time::Duration;
 
@@ -13,13 +13,12 @@ use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What `check` finds.
 fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
     let found = get_json(cluster.node(0)?.admin_port(), "/v1/check")?;
     Ok(found.as_array().context("no list")?.clone())
 }
 
-/// The codes of all findings are these.
+/// Waits until the findings have exactly these codes.
 fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
     wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
         let mut findings = findings(cluster)?;
@@ -39,7 +38,7 @@ fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
     })
 }
 
-/// This one fault is found, and its remedy has these words.
+/// Waits until `code` is the only finding, and checks that its remedy contains `words`.
 fn expect_remedy(cluster: &Cluster, code: &str, words: &str) -> Result<()> {
     let findings = expect(cluster, &[code])?;
     let remedy = findings[0]["remedy"].as_str().unwrap_or_default();
@@ -146,7 +145,7 @@ fn reads_need_no_backlog() {
 }
 
 #[test]
-fn the_manuals_user_is_denied_nothing_that_it_is_not_warned_of() {
+fn the_documented_acl_user_gets_no_unreported_denials() {
     scenario("the_manuals_user_is_denied_nothing", options(), |cluster| {
         cluster.require_ours();
         let manual = include_str!("../../../docs/SECURITY.md");
@@ -186,7 +185,7 @@ fn the_manuals_user_is_denied_nothing_that_it_is_not_warned_of() {
     });
 }
 
-/// Those of a failover, and those of the check itself.
+/// Revokes ACL permissions that a failover or the check itself needs, and expects a finding for each.
 fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
     for (right, code) in [
         ("config|rewrite", "no-right"),
@@ -203,7 +202,7 @@ fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// What comes with load, passwords and dead servers.
+/// Faults caused by write load, passwords and dead servers.
 fn outages(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Result<()> {
     for port in [first, second] {
         order(cluster, port, "CONFIG SET replica-priority 0")?;
@@ -233,7 +232,7 @@ fn outages(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Resul
     Ok(())
 }
 
-/// Faults of how servers are started, and of the deployment.
+/// Covers faults in the servers' startup options and in the layout of the deployment.
 #[test]
 fn faults_of_the_installation_are_found() {
     scenario("faults_of_the_installation_are_found", options(), |cluster| {
@@ -278,7 +277,7 @@ fn faults_of_the_installation_are_found() {
         sentinel(cluster, &["SENTINEL", "REMOVE", "renamed"])?;
         expect(cluster, &[])?;
 
-        // The sentinels know the password of all, the servers know none for each other.
+        // The sentinels have the password, but the servers have no `masterauth`.
         set(cluster, &["auth-pass", "secret"])?;
         order(cluster, first, "CONFIG SET requirepass secret")?;
         let found = expect(cluster, &["no-masterauth", "no-masterauth"])?;

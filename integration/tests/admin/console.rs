@@ -1,4 +1,4 @@
-//! The console: served without a token, and used by an operator in a real browser while the master dies.
+//! Tests the web console: its files are served without a token, and it works in a real browser during a failover.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -55,7 +55,7 @@ fn the_page_needs_no_token_where_reads_do() {
     });
 }
 
-/// Where the pictures go: `target/console`.
+/// The directory for screenshots, `target/console`.
 fn folder() -> Result<PathBuf> {
     let own = std::env::current_exe().context("own path")?;
     let folder = own
@@ -87,7 +87,7 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
         drain(cluster, page)?;
 
         ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
-        // The browser writes down each refused request, also of the question whether the dead server could take over.
+        // The browser logs every refused request, including the dry run of a switchover to the dead server.
         let mut complaints = page.complaints()?.iter();
         let complaint = complaints.find(|text| !text.contains("dry_run=true"));
         ensure!(complaint.is_none(), "the page complains: {complaint:?}");
@@ -95,7 +95,7 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
     });
 }
 
-/// The master dies; its port is returned with that of the new one.
+/// Kills the master, checks that the page shows the failover, and returns the new master's port.
 fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
     let old = cluster.master_port()?;
     page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), PATIENCE)?;
@@ -130,7 +130,7 @@ fn take_pictures(page: &mut Browser) -> Result<()> {
     Ok(())
 }
 
-/// With the keyboard alone: signs in, chooses the only replica that lives, reads whom that demotes, and confirms.
+/// Using only the keyboard, signs in, selects the one live replica, checks which server will be demoted, and confirms.
 fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result<()> {
     ensure!(
         page.value("document.querySelector('[data-do=switchover]')")?
@@ -169,7 +169,7 @@ fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result
     page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), PATIENCE)
 }
 
-/// Somebody is about to work on the dead server, and is done.
+/// Starts and ends a downtime for the dead server.
 fn announce_work(page: &mut Browser) -> Result<()> {
     let dead = ".tree .bad [data-do=downtime]";
     page.focus(dead)?;
@@ -198,7 +198,7 @@ fn announce_work(page: &mut Browser) -> Result<()> {
     page.wait_text("#events", "-downtime", PATIENCE)
 }
 
-/// Presses a button, reads what that would mean, and confirms it.
+/// Presses a button, waits for its confirmation dialog, and confirms.
 fn order(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
     page.focus(button)?;
     page.press(Key::Enter)?;
@@ -214,7 +214,7 @@ fn pause_and_resume(page: &mut Browser) -> Result<()> {
     page.wait_text("#changes", &format!("RESUME {GROUP}"), PATIENCE)
 }
 
-/// The master is to be stopped.
+/// Drains the master, so that it can be stopped.
 fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
     let master = cluster.master_port()?;
     for server in &mut cluster.servers {

@@ -1,4 +1,4 @@
-//! `sentinel-node apply`, `auto` and `set`: what an operator declares, and how it is undone.
+//! Tests `sentinel-node apply`, `auto` and `set`, including the undo commands that `apply` prints.
 
 use std::time::Duration;
 
@@ -21,9 +21,9 @@ fn option(cluster: &Cluster, name: &str, expected: &str) -> Result<()> {
 }
 
 #[test]
-fn masters_become_what_a_file_says_and_what_they_were() {
+fn apply_configures_the_masters_and_can_be_undone() {
     scenario(
-        "masters_become_what_a_file_says_and_what_they_were",
+        "apply_configures_the_masters_and_can_be_undone",
         options(),
         |cluster| {
             cluster.require_ours();

@@ -1,5 +1,5 @@
-//! `SENTINEL DOWNTIME`: a server on which somebody works is not promoted, is no trouble while it is away, and as the master is not
-//! replaced before the time has passed.
+//! Tests `SENTINEL DOWNTIME`, which announces planned work on a server. Until the downtime ends, the server is not
+//! promoted, not reported as a fault when unreachable, and not failed over if it is the master.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Long enough to be seen by all, and beyond what a failover takes here.
+/// Long enough for all sentinels to see the downtime, and longer than a failover takes here.
 const WORK_S: u32 = 8;
 
 fn announce(cluster: &Cluster, port: u16, time: &str) -> Result<()> {
     let server = format!("127.0.0.1:{port}");
-    // A group that was just founded does not know yet that all of it understand.
+    // A newly bootstrapped cluster does not yet know that all its members support downtimes.
     wait_for("the downtime is taken", PATIENCE, || {
         let args = ["downtime", &server, time, "--reason", "a new disk"];
         let answer = cli(cluster, 0, &args, "")?;
@@ -49,7 +49,7 @@ fn announce(cluster: &Cluster, port: u16, time: &str) -> Result<()> {
     })
 }
 
-/// Who would be promoted, as every sentinel sees it.
+/// Waits until every sentinel predicts that the server at `port` would be promoted.
 fn expect_successor(cluster: &Cluster, port: u16) -> Result<()> {
     wait_for(&format!("{port} would take over"), PATIENCE, || {
         for node in &cluster.nodes {
@@ -66,8 +66,8 @@ fn expect_successor(cluster: &Cluster, port: u16) -> Result<()> {
 }
 
 #[test]
-fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
-    let name = "work_on_a_server_is_no_trouble_and_ends_by_itself";
+fn a_downtime_suppresses_failover_until_it_expires() {
+    let name = "a_downtime_suppresses_failover_until_it_expires";
     scenario(name, options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
@@ -79,7 +79,7 @@ fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
         announce(cluster, other, "1h")?;
         expect_successor(cluster, resting)?;
 
-        // It is away: the tree says so, and finds nothing wrong.
+        // `topology` shows the server as down, but does not count that as a fault.
         cluster.server_at_mut(other)?.process()?.kill9()?;
         let tree = wait_for("it is down", PATIENCE, || {
             let tree = cli(cluster, 1, &["topology", GROUP], "")?;
@@ -101,7 +101,7 @@ fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
         announce(cluster, other, "0")?;
         cluster.wait_attached()?;
 
-        // The master: nobody takes its place before the time has passed, and then somebody does.
+        // The master is failed over only after its downtime has ended.
         announce(cluster, master, &format!("{WORK_S}s"))?;
         let start = now();
         cluster.server_at_mut(master)?.process()?.kill9()?;
@@ -117,7 +117,7 @@ fn work_on_a_server_is_no_trouble_and_ends_by_itself() {
             Ok(())
         })?;
         cluster.wait_new_master(master, PATIENCE)?;
-        // Announced a moment before the clock of this test was read.
+        // The downtime began shortly before `start`.
         let waited = ms_since(start);
         let least = f64::from(WORK_S) * 1_000.0 - 2_000.0;
         ensure!(waited >= least, "replaced after {waited} ms");

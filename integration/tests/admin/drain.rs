@@ -1,4 +1,4 @@
-//! `drain`: a data server is taken out of service by plan, while clients write.
+//! Tests `sentinel-node drain`, which takes a Redis server out of service while clients keep writing.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             let mut moments = vec![now()];
             for _ in 0..runs(2, 10) {
                 let old = cluster.master_port()?;
-                // The servers are not restarted, so from the third round on a mark must expire first.
+                // The servers are not restarted, so from the third round on an earlier drain mark must expire first.
                 let drained = cli(cluster, 0, &["drain", &address(old), "--timeout", "90"], "")?;
                 ensure!(drained.status == 0, "{drained:?}");
                 ensure!(cluster.master_port()? != old, "it is the master yet");
@@ -52,7 +52,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             let missing = written.missing(master, None)?;
             ensure!(missing.is_empty(), "lost: {missing:?}");
 
-            // The last one that could take over.
+            // The last replica that could be promoted cannot be drained.
             let last = cluster.ports_but(master);
             let last = last.iter().find(|port| **port != stopped).unwrap().to_string();
             wait_for("the last replica is needed", PATIENCE, || {
@@ -75,7 +75,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
     );
 }
 
-/// Of each server. One whose writes were left paused needs one when its master changes the next time.
+/// Each server's count of full syncs. A server whose writes were left paused needs one at the next change of master.
 fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
     let count = |port| {
         let info = cluster.server_at(port)?.command(&["INFO", "stats"])?;
@@ -86,7 +86,7 @@ fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
     cluster.ports_but(0).into_iter().map(count).collect()
 }
 
-/// Each would be started again as what it is, though their files are written after clients have moved.
+/// Waits until the config files of the old and new master have their new roles. They are rewritten after clients have moved.
 fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
     let master = cluster.master_port()?;
     wait_for("the files say the new roles", PATIENCE, || {
@@ -101,7 +101,7 @@ fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
     })
 }
 
-/// As in `docker compose down`.
+/// `docker compose down` drains all servers at once.
 #[test]
 fn servers_that_drain_at_once_do_not_pass_the_master_around() {
     scenario("servers_that_drain_at_once", options(), |cluster| {

@@ -1,5 +1,5 @@
-//! Connections to the admin port that nobody uses, heads that never end and bodies without end take nothing from clients,
-//! probes and failovers, also where a process may open few files.
+//! Idle connections, unfinished headers and endless bodies on the admin port must not affect clients, probes or
+//! failovers, even under a low limit of open files.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,9 +14,9 @@ use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What many systems give a process.
+/// The default limit of open files on many systems.
 const DESCRIPTORS: u64 = 1_024;
-/// Connections that nobody uses: more than a node may open.
+/// The number of idle connections to open, which exceeds `DESCRIPTORS`.
 fn idle_count() -> usize {
     runs(1_500, 5_000)
 }
@@ -74,8 +74,8 @@ fn expect_served(cluster: &mut Cluster, index: usize, when: &str) -> Result<()> 
 }
 
 #[test]
-fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
-    let name = "idle_admin_connections_take_nothing_from_clients_and_failovers";
+fn idle_admin_connections_do_not_affect_clients_or_failovers() {
+    let name = "idle_admin_connections_do_not_affect_clients_or_failovers";
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.require_ours();
         ensure!(
@@ -86,14 +86,14 @@ fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
         for index in 0..cluster.nodes.len() {
             limit_descriptors(cluster, index)?;
         }
-        // It is the one that executes the failover.
+        // The Raft leader will carry out the failover.
         let flooded = cluster.raft_leader()?;
         let mut events = cluster.events()?;
         let admin = cluster.node(flooded)?.admin_port();
         while idle.len() < idle_count() {
             let mut stream = connect(admin)?;
             if idle.len() % 2 == 0 {
-                // The others have begun a request that they never end. Their place may have been given away already.
+                // Half of the connections start a request and never finish it. The node may have evicted them already.
                 let _ = stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: 127");
             }
             idle.push(stream);
@@ -116,7 +116,7 @@ fn idle_admin_connections_take_nothing_from_clients_and_failovers() {
             down_after_ms + 1000.0,
         )?;
         expect_served(cluster, flooded, "after the failover")?;
-        // Also those that nobody needed the place of are closed.
+        // Connections that were not evicted are eventually closed too.
         wait_for("idle connections are closed", PATIENCE, || {
             let mut last = idle.last().context("none")?;
             last.set_read_timeout(Some(Duration::from_millis(100)))?;
@@ -180,7 +180,7 @@ fn large_requests_are_refused_before_they_are_read() {
     });
 }
 
-/// Who goes on sending a body without a length.
+/// Checks that a client that sends an endless chunked body is disconnected.
 fn is_cut_off(admin: u16, head: &str) -> Result<()> {
     let mut stream = connect(admin)?;
     stream.write_all(format!("{head}Transfer-Encoding: chunked\r\n\r\n").as_bytes())?;

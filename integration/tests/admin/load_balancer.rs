@@ -1,5 +1,4 @@
-//! The sample of `deploy/haproxy.cfg` with the real program: who knows nothing of Sentinel writes to the master, also after a
-//! failover.
+//! Runs HAProxy with `deploy/haproxy.cfg`: clients without Sentinel support reach the master before and after a failover.
 
 use std::path::Path;
 use std::time::Duration;
@@ -86,7 +85,7 @@ fn haproxy_sends_writes_to_the_master_before_and_after_a_failover() {
             Ok(())
         })?;
         ensure!(through(new, &["GET", "k"])? == "2", "it was written elsewhere");
-        // Whoever comes back is no master for anybody.
+        // The old master fails the health check, so it gets no writes if it returns.
         let path = format!("/primary/{GROUP}/127.0.0.1:{old}");
         let (status, body) = get(cluster.node(0)?.admin_port(), &path)?;
         ensure!(

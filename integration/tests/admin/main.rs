@@ -1,4 +1,4 @@
-//! The admin RPC, the command line, the console and the metrics.
+//! End-to-end tests of the admin API, the CLI, the web console and the metrics.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod addresses;

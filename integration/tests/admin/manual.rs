@@ -23,7 +23,7 @@ fn every_alert_and_every_reason_is_explained() {
     let advice = read("sentinel-core/src/decide/quorum/advice.rs");
     let (_, names) = advice.split_once("impl Obstacle {").unwrap();
     let (names, _) = names.split_once("/// What is the case.").unwrap();
-    // Every other part stands between quotation marks.
+    // Every second part is a string literal.
     let reasons = names.split('"').skip(1).step_by(2);
     let wanted: Vec<&str> = alerts.chain(reasons).collect();
     assert!(wanted.len() > 20, "{wanted:?}");

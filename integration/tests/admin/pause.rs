@@ -1,4 +1,4 @@
-//! `SENTINEL PAUSE`: a master that somebody works on is left alone, by all sentinels and over their restarts, until RESUME.
+//! Tests `SENTINEL PAUSE`: no sentinel fails over a paused master until `RESUME`, even after a restart.
 
 use std::time::Duration;
 

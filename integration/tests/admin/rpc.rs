@@ -1,4 +1,4 @@
-//! The admin RPC and `sentinel-node status` of a running deployment, before and after a failover.
+//! Tests the admin API and `sentinel-node status` on a running deployment, before and after a failover.
 
 use std::process::Command;
 use std::time::Duration;
@@ -13,9 +13,9 @@ use serde_json::Value;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
-fn the_admin_rpc_tells_state_and_history() {
+fn the_admin_api_reports_state_and_history() {
     scenario(
-        "the_admin_rpc_tells_state_and_history",
+        "the_admin_api_reports_state_and_history",
         ClusterOptions::default(),
         |cluster| {
             cluster.require_ours();

@@ -1,4 +1,5 @@
-//! What only another sentinel sees, and what nobody commits of a failover, is shown by the one that is asked.
+//! Any sentinel can report what is not in the Raft log: the other sentinels' views of each server, and the uncommitted
+//! steps of a failover's timeline.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ fn at(list: &Value, port: u16) -> Option<&Value> {
         .find(|one| one["address"] == address(port))
 }
 
-/// Whether each sentinel finds that server alive, as the first one tells; `None` = it does not say.
+/// Waits until sentinel 0 reports, for each sentinel, whether it sees `server` alive. `None` means no report.
 fn expect_column(cluster: &Cluster, server: u16, expected: [Option<bool>; 3]) -> Result<()> {
     wait_for(&format!("{server} is seen as {expected:?}"), PATIENCE, || {
         let matrix = get_json(
@@ -54,8 +55,8 @@ fn expect_finding(cluster: &Cluster, code: &str, about: u16, remedy: &str) -> Re
 }
 
 #[test]
-fn one_sentinel_tells_what_each_sees() {
-    scenario("one_sentinel_tells_what_each_sees", options(), |cluster| {
+fn one_sentinel_reports_all_views() {
+    scenario("one_sentinel_reports_all_views", options(), |cluster| {
         let master = cluster.master_port()?;
         let replica = cluster.ports_but(master)[0];
         let (yes, no) = (Some(true), Some(false));
@@ -68,7 +69,7 @@ fn one_sentinel_tells_what_each_sees() {
             cluster.node(2)?.port(),
             "start or upgrade it",
         )?;
-        // The other two keep the connections that they have.
+        // Only the restarted sentinel is locked out: the other two keep their connections.
         let mut client = cluster.server_at(replica)?.client()?;
         ensure!(client.command(&["CONFIG", "SET", "maxclients", "1"])?.is_ok());
         cluster.node_mut(2)?.start()?;

@@ -1,4 +1,4 @@
-//! `switchover` asks before it changes anything, and `topology` shows the servers before and after.
+//! Tests that `switchover` asks for confirmation before it changes anything, and that `topology` shows the result.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ fn address(port: u16) -> String {
 }
 
 #[test]
-fn a_switchover_says_whom_it_demotes_and_asks() {
+fn a_switchover_shows_its_effect_and_asks_first() {
     scenario(
-        "a_switchover_says_whom_it_demotes_and_asks",
+        "a_switchover_shows_its_effect_and_asks_first",
         options(),
         |cluster| {
             cluster.require_ours();
@@ -53,7 +53,7 @@ fn a_switchover_says_whom_it_demotes_and_asks() {
             let back = ["switchover", GROUP, "--yes", "--to", &address(old)];
             ensure!(cli(cluster, 2, &back, "")?.status == 0, "back");
             ensure!(cluster.master_port()? == old, "not back");
-            // Who is offered, and confirmed, is named.
+            // Accepting the suggested replica sends a command that names it explicitly.
             ensure!(
                 cli(cluster, 0, &["switchover"], "\nyes\n")?.status == 0,
                 "the best replica"

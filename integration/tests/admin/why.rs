@@ -1,4 +1,4 @@
-//! `why` with real processes: what it foretells is what happens, and what it gives as the reason is the cause.
+//! Tests `sentinel-node why`: its forecast matches the failover that follows, and the obstacle it reports is the real one.
 
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -27,7 +27,7 @@ fn why(cluster: &Cluster, index: usize) -> Result<Value> {
     get_json(cluster.node(index)?.admin_port(), &path)
 }
 
-/// All running sentinels give this reason, or none.
+/// Waits until all running sentinels report this obstacle, or no obstacle for `None`.
 fn expect_reason(cluster: &mut Cluster, reason: Option<&str>) -> Result<()> {
     wait_for(&format!("the reason is {reason:?}"), PATIENCE, || {
         for index in 0..cluster.nodes.len() {
@@ -60,10 +60,10 @@ fn cli(cluster: &Cluster, args: &[&str]) -> Result<Output> {
     Ok(output)
 }
 
-/// What the group's servers receive for each write of the [`Writer`], bytes.
+/// Bytes of replication stream for each write of the [`Writer`].
 const BYTES_A_WRITE: u64 = 42;
 
-/// How right the forecasts were.
+/// The accuracy of the forecasts.
 #[derive(Debug, Default)]
 struct Tally {
     failovers: usize,
@@ -71,7 +71,7 @@ struct Tally {
     losses_within: usize,
     losses_unknown: usize,
     writes_lost: usize,
-    /// How much later than foretold the new address came.
+    /// How much later than forecast the new address was announced.
     hangs_late_ms: Vec<i64>,
     crashes_late_ms: Vec<i64>,
 }
@@ -84,7 +84,7 @@ fn what_is_foretold_is_what_happens() {
             server.command(&["CONFIG", "SET", "replica-priority", priority])?;
             server.command(&["CONFIG", "REWRITE"])?;
         }
-        // Of a replica whose master is well its priority is asked for every 10 s.
+        // While the master is healthy, replica priorities are polled only every 10 s.
         let first = format!("127.0.0.1:{}", cluster.servers[1].port());
         wait_for("the priorities are known", PATIENCE, || {
             let forecast = agreed_forecast(cluster)?;
@@ -108,11 +108,11 @@ fn what_is_foretold_is_what_happens() {
     });
 }
 
-/// A master that clients write to hangs, or is killed.
+/// Freezes or kills a master under write load, and compares the failover with the forecast.
 fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()> {
     cluster.wait_ready()?;
     expect_reason(cluster, None)?;
-    // Who has just come back is none to rely on before the log knows it.
+    // A server that has just returned does not count until the Raft log has recorded it.
     cluster.recorded()?;
     let old = cluster.master_port()?;
     cluster.server_at(old)?.command(&["DEL", "acknowledged"])?;
@@ -160,7 +160,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     cluster.server_at_mut(old)?.restart()
 }
 
-/// What all sentinels say would happen, but for the figures that move with each write.
+/// Waits until all sentinels forecast the same target. The other figures change with each write.
 fn agreed_forecast(cluster: &Cluster) -> Result<Value> {
     wait_for("all foretell the same", PATIENCE, || {
         let mut told = Vec::new();
@@ -175,8 +175,8 @@ fn agreed_forecast(cluster: &Cluster) -> Result<Value> {
 }
 
 #[test]
-fn reasons_are_the_causes() {
-    scenario("reasons_are_the_causes", options(), |cluster| {
+fn why_reports_the_real_cause() {
+    scenario("why_reports_the_real_cause", options(), |cluster| {
         cluster.require_ours();
         let replicas: Vec<u16> = cluster
             .servers
@@ -188,7 +188,7 @@ fn reasons_are_the_causes() {
             let server = cluster.server_at(*port)?;
             server.command(&["CONFIG", "SET", "replica-priority", "0"])?;
         }
-        // Priorities are in INFO, which is asked for every 10 s.
+        // Priorities come from INFO, which is polled every 10 s.
         expect_reason(cluster, Some("no-good-replica"))?;
         let output = cli(cluster, &["why"])?;
         ensure!(output.status.code() == Some(2), "{}", output.status);
@@ -196,7 +196,7 @@ fn reasons_are_the_causes() {
             String::from_utf8_lossy(&output.stdout).contains("its replica-priority is 0"),
             "no reason"
         );
-        // One that may not be promoted by itself may be by name.
+        // A replica with priority 0 can still be promoted explicitly.
         let target = format!("127.0.0.1:{}", replicas[0]);
         let old = cluster.master_port()?;
         ensure!(
@@ -213,7 +213,7 @@ fn reasons_are_the_causes() {
             "to {target}"
         );
         ensure!(cluster.master_port()? == replicas[0], "another one");
-        // The former master has its priority yet.
+        // The former master still has a non-zero priority.
         expect_reason(cluster, None)?;
 
         for index in 1..cluster.nodes.len() {

@@ -1,5 +1,5 @@
-//! Why a master is not replaced: each cause is made with real processes, `why` must name it before the master dies and after, and when
-//! the cause is taken away the master is replaced. So the reason that was given was the reason.
+//! Tests the reasons that `why` gives for a blocked failover. `why` must report each injected cause before and after the
+//! master dies. Removing the cause must then unblock the failover, which proves that the reported reason was the real one.
 
 mod passing;
 mod rare;
@@ -18,7 +18,7 @@ use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// Does something to a cluster whose master is at that port.
+/// An action on the deployment. The second argument is the master's port.
 type Act = fn(&mut Cluster, u16) -> Result<()>;
 
 struct Cause {
@@ -27,7 +27,7 @@ struct Cause {
     end: Act,
 }
 
-/// All running sentinels give this reason, or none.
+/// Waits until all running sentinels report this obstacle, or no obstacle for `None`.
 fn expect_reason(cluster: &mut Cluster, reason: Option<&str>) -> Result<Value> {
     let running = cluster.running();
     let first = wait_for(&format!("the reason is {reason:?}"), PATIENCE, || {
@@ -52,7 +52,7 @@ fn why(cluster: &Cluster, index: usize) -> Result<Value> {
     )
 }
 
-/// The reason why a replica would not be promoted.
+/// Waits until the forecast rejects `replica` for `reason`.
 fn expect_refused(cluster: &mut Cluster, replica: u16, reason: &str) -> Result<()> {
     let address = format!("127.0.0.1:{replica}");
     wait_for(&format!("{address} is refused: {reason}"), PATIENCE, || {
@@ -101,7 +101,7 @@ fn announce(cluster: &Cluster, port: u16, seconds: &str) -> Result<()> {
     sentinel(cluster, &["DOWNTIME", "127.0.0.1", &port.to_string(), seconds])
 }
 
-/// One of the replicas is never promoted, and somebody works on the other one.
+/// Sets the priority of one replica and the downtime of the other.
 fn rest_of_replicas(cluster: &Cluster, master: u16, priority: &str, seconds: &str) -> Result<()> {
     let replicas = cluster.ports_but(master);
     order(
@@ -160,8 +160,8 @@ const CAUSES: [Cause; 7] = [
 ];
 
 #[test]
-fn the_reason_given_is_the_reason() {
-    scenario("the_reason_given_is_the_reason", options(), |cluster| {
+fn removing_the_cause_unblocks_failover() {
+    scenario("removing_the_cause_unblocks_failover", options(), |cluster| {
         cluster.require_ours();
         for cause in &CAUSES {
             cluster.wait_ready()?;
@@ -185,7 +185,7 @@ fn replaced_after(cluster: &mut Cluster, cause: &Cause) -> Result<()> {
     cluster.server_at_mut(master)?.restart()
 }
 
-/// The master is down, it is not replaced, and that is the reason.
+/// Checks that the master is down and that `reason` blocks its failover.
 fn expect_held(cluster: &mut Cluster, master: u16, reason: &str) -> Result<()> {
     wait_for("the sentinels notice", PATIENCE, || {
         let state = why(cluster, 0)?["state"].clone();
@@ -212,7 +212,7 @@ fn a_master_that_only_its_replicas_hear_is_not_replaced() {
         cluster.require_ours();
         let master = cluster.master_port()?;
         let mut client = cluster.server_at(master)?.client()?;
-        // Nobody gets a connection any more, and the sentinels lose theirs.
+        // Refuse all new connections, and close those of the sentinels.
         for words in [
             ["CONFIG", "SET", "maxclients", "1"].as_slice(),
             &["CLIENT", "KILL", "TYPE", "pubsub"],
@@ -221,7 +221,7 @@ fn a_master_that_only_its_replicas_hear_is_not_replaced() {
             let reply = client.command(words)?;
             ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
         }
-        // Until it is killed.
+        // Writes until the master is killed.
         let writer = std::thread::spawn(move || {
             while client.command(&["INCR", "writes"]).is_ok() {
                 pause_ms(5);
@@ -235,8 +235,8 @@ fn a_master_that_only_its_replicas_hear_is_not_replaced() {
 }
 
 #[test]
-fn who_is_waited_for_is_named() {
-    scenario("who_is_waited_for_is_named", options(), |cluster| {
+fn a_wait_for_data_is_reported() {
+    scenario("a_wait_for_data_is_reported", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
         let replicas = cluster.ports_but(master);
@@ -248,7 +248,7 @@ fn who_is_waited_for_is_named() {
         holds(cluster, full, 600)?;
         save(cluster, full)?;
         cluster.recorded()?;
-        // Nobody knows of what was written in the moment before all is gone.
+        // Give the sentinels time to observe the last writes before all servers die.
         holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))?;
         for port in [master, full, stale] {
             cluster.server_at_mut(port)?.process()?.kill9()?;
@@ -280,7 +280,7 @@ fn each_refused_replica_has_its_reason() {
         announce(cluster, replica, "600")?;
         expect_refused(cluster, replica, "downtime")?;
         announce(cluster, replica, "0")?;
-        // Else it would be told at once whom to follow.
+        // Otherwise the sentinels would point the replica back at the master at once.
         sentinel(cluster, &["PAUSE", GROUP])?;
         let port = integration::harness::ports::Port::reserve()?;
         let (folder, number) = (tempfile::tempdir()?, port.number().to_string());
@@ -313,7 +313,7 @@ fn each_refused_replica_has_its_reason() {
             }
         }
         expect_reason(cluster, Some("no-good-replica"))?;
-        // What the master listed a moment before they died still counts: an operator would say it again.
+        // The master's last list of replicas may add the dead ones again, so repeat the reset as an operator would.
         wait_for("nobody is listed any more", PATIENCE, || {
             cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
             holds_for("they stay forgotten", Duration::from_millis(1_500), || {
@@ -331,7 +331,7 @@ fn each_refused_replica_has_its_reason() {
 }
 
 #[test]
-fn sentinels_that_are_not_a_group_yet_say_whom_they_wait_for() {
+fn a_forming_cluster_reports_why_failover_is_disabled() {
     let run = || -> Result<()> {
         let mut cluster = Cluster::start_servers(options())?;
         cluster.require_ours();
@@ -346,8 +346,8 @@ fn sentinels_that_are_not_a_group_yet_say_whom_they_wait_for() {
 }
 
 #[test]
-fn a_failed_attempt_is_tried_again_and_that_is_said() {
-    let name = "a_failed_attempt_is_tried_again_and_that_is_said";
+fn a_failed_attempt_is_reported_and_retried() {
+    let name = "a_failed_attempt_is_reported_and_retried";
     scenario(name, options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;

@@ -1,10 +1,10 @@
-//! Reasons that pass by themselves within a second, or that only a failover under way has.
+//! Tests the transient reasons of `why`: those that last under a second, or that apply only during a failover.
 
 use integration::harness::redis::Access;
 
 use super::*;
 
-/// One of these sentinels gives the reason within that time.
+/// Waits until any of `nodes` reports `reason`.
 fn glimpse(cluster: &Cluster, nodes: &[usize], reason: &str, within: Duration) -> Result<()> {
     wait_for(&format!("somebody says {reason}"), within, || {
         let told = nodes.iter().map(|node| why(cluster, *node));
@@ -19,7 +19,7 @@ fn glimpse(cluster: &Cluster, nodes: &[usize], reason: &str, within: Duration) -
 fn an_election_is_not_called_a_lost_majority() {
     let name = "passing::an_election_is_not_called_a_lost_majority";
     scenario(name, options(), |cluster| {
-        // It may be over between two questions.
+        // The election may finish between two polls, so retry.
         wait_for("an election is seen", PATIENCE, || {
             let raft_leader = cluster.raft_leader()?;
             kill_nodes(cluster, &[raft_leader])?;
@@ -51,7 +51,7 @@ fn a_replica_that_wakes_up_is_given_time_to_report() {
 }
 
 #[test]
-fn a_group_that_yields_says_so_before_its_members_go_over() -> Result<()> {
+fn a_dissolved_cluster_is_reported_until_its_members_rejoin() -> Result<()> {
     let mut cluster = Cluster::start_servers(options())?;
     let (master, mut settings) = (cluster.servers[0].port(), options().settings);
     cluster
@@ -74,8 +74,8 @@ fn a_group_that_yields_says_so_before_its_members_go_over() -> Result<()> {
 }
 
 #[test]
-fn a_failover_under_way_names_its_choice_and_who_failed() {
-    let name = "passing::a_failover_under_way_names_its_choice_and_who_failed";
+fn a_running_failover_reports_its_target_and_failed_replica() {
+    let name = "passing::a_running_failover_reports_its_target_and_failed_replica";
     scenario(name, options(), |cluster| {
         let master = cluster.master_port()?;
         let replicas = cluster.ports_but(master);
@@ -85,7 +85,7 @@ fn a_failover_under_way_names_its_choice_and_who_failed() {
             replicas[0],
             &["ACL", "SETUSER", "default", "-slaveof", "-replicaof"],
         )?;
-        // With the executor the majority goes, and the failover stands still.
+        // The failover leader's crash also costs the majority, which stalls the failover.
         let failover_leader = cluster.raft_leader()?;
         let (away, left) = ((failover_leader + 1) % 3, (failover_leader + 2) % 3);
         kill_nodes(cluster, &[away])?;

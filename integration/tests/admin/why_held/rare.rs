@@ -1,4 +1,4 @@
-//! Reasons that take more than one fault, and what waits for an operator beside a master that is well.
+//! Tests the reasons of `why` that need several faults, and its remarks on servers that need an operator while the master is up.
 
 use integration::harness::cli::cli;
 use integration::harness::data::{UnrelatedServer, remove_snapshot};
@@ -10,7 +10,7 @@ fn follow(cluster: &Cluster, server: u16, master: u16) -> Result<()> {
     order(cluster, server, &["REPLICAOF", "127.0.0.1", &master.to_string()])
 }
 
-/// All sentinels make this one remark, in `why` and as a metric; returns its remedy.
+/// Waits until the remark appears in every sentinel's metrics and in `why`, and returns its remedy.
 fn expect_remark(cluster: &Cluster, server: u16, reason: &str) -> Result<String> {
     let server = format!("127.0.0.1:{server}");
     wait_for(&format!("{server}: {reason}"), PATIENCE, || {
@@ -30,9 +30,9 @@ fn expect_remark(cluster: &Cluster, server: u16, reason: &str) -> Result<String>
 }
 
 #[test]
-fn servers_that_are_left_alone_are_named_with_what_ends_that() {
+fn protected_and_unrelated_servers_are_reported_with_a_remedy() {
     scenario(
-        "rare::servers_that_are_left_alone_are_named_with_what_ends_that",
+        "rare::protected_and_unrelated_servers_are_reported_with_a_remedy",
         options(),
         |cluster| {
             let master = cluster.master_port()?;
@@ -58,12 +58,12 @@ fn servers_that_are_left_alone_are_named_with_what_ends_that() {
 }
 
 #[test]
-fn a_replica_on_its_way_out_and_back_has_a_reason_at_each_step() {
+fn a_replica_that_fails_and_recovers_has_a_reason_at_each_step() {
     // Setting this later would renew the links, and a replica that hangs in the handshake is `disconnected`.
     let mut options = options();
     options.settings.down_after_ms = 120_000;
     scenario(
-        "rare::a_replica_on_its_way_out_and_back_has_a_reason_at_each_step",
+        "rare::a_replica_that_fails_and_recovers_has_a_reason_at_each_step",
         options,
         |cluster| {
             let master = cluster.master_port()?;
@@ -73,7 +73,7 @@ fn a_replica_on_its_way_out_and_back_has_a_reason_at_each_step() {
             expect_refused(cluster, replica, "stale-ping")?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
             expect_refused(cluster, replica, "disconnected")?;
-            // Its copy takes longer than the test.
+            // Make the full sync outlast the test.
             order(
                 cluster,
                 master,
@@ -87,16 +87,16 @@ fn a_replica_on_its_way_out_and_back_has_a_reason_at_each_step() {
             sentinel(cluster, &["PAUSE", GROUP])?;
             order(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
             expect_refused(cluster, replica, "not-a-replica")?;
-            // So that the child that makes the copy ends, too.
+            // SIGTERM also ends the child process that writes the RDB.
             cluster.server_at_mut(master)?.process()?.terminate().map(drop)
         },
     );
 }
 
 #[test]
-fn beside_another_master_the_sentinel_that_is_away_is_waited_for() {
+fn a_second_master_causes_a_wait_for_the_unreachable_sentinel() {
     scenario(
-        "rare::beside_another_master_the_sentinel_that_is_away_is_waited_for",
+        "rare::a_second_master_causes_a_wait_for_the_unreachable_sentinel",
         options(),
         |cluster| {
             let replicas = cluster.ports_but(cluster.master_port()?);
@@ -113,15 +113,15 @@ fn beside_another_master_the_sentinel_that_is_away_is_waited_for() {
 }
 
 #[test]
-fn a_master_that_became_a_replica_is_said_to_serve_again() {
+fn a_master_that_became_a_replica_is_reported_and_restored() {
     scenario(
-        "rare::a_master_that_became_a_replica_is_said_to_serve_again",
+        "rare::a_master_that_became_a_replica_is_reported_and_restored",
         options(),
         |cluster| {
             let master = cluster.master_port()?;
             order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
             expect_reason(cluster, Some("no-good-replica"))?;
-            // Else it is over before anybody can ask.
+            // Otherwise the sentinels would restore the master before the test could ask.
             order(cluster, master, &["ACL", "SETUSER", "default", "-slaveof"])?;
             follow(cluster, master, cluster.ports_but(master)[0])?;
             expect_reason(cluster, Some("serves-again"))?;
@@ -134,7 +134,7 @@ fn a_master_that_became_a_replica_is_said_to_serve_again() {
 }
 
 #[test]
-fn of_two_groups_on_one_master_one_says_that_it_is_suspended() -> Result<()> {
+fn one_of_two_clusters_on_the_same_master_reports_suspended() -> Result<()> {
     let mut cluster = Cluster::start_servers(options())?;
     let mut settings = options().settings;
     settings.odown_quorum = 1;
@@ -159,9 +159,9 @@ fn of_two_groups_on_one_master_one_says_that_it_is_suspended() -> Result<()> {
 }
 
 #[test]
-fn what_is_too_old_to_choose_by_is_said() {
+fn stale_links_and_reports_are_explained() {
     scenario(
-        "rare::what_is_too_old_to_choose_by_is_said",
+        "rare::stale_links_and_reports_are_explained",
         options(),
         |cluster| {
             let master = cluster.master_port()?;
