@@ -1,5 +1,5 @@
-//! The rules of the architecture that a compiler does not check: direction of dependencies, what pure crates may
-//! use, where openraft and actix may be named, sizes, and that nothing tracked names a machine.
+//! Enforces the architecture rules that the compiler cannot: the direction of dependencies, what the pure (IO-free) crates may
+//! use, where openraft and actix may appear, size limits, and the absence of machine-specific paths in tracked files.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,8 +8,8 @@ use std::process::Command;
 
 use serde_json::Value;
 
-/// Normal dependencies (with theirs) that `sentinel-proto` and `sentinel-core` may have. Procedural macros count,
-/// what those are built from does not.
+/// The normal dependencies, direct or transitive, that `sentinel-proto` and `sentinel-core` may have. Procedural macros
+/// count, but their own dependencies do not.
 const PURE_MAY_USE: [&str; 14] = [
     "arrayvec",
     "bytes",
@@ -27,7 +27,7 @@ const PURE_MAY_USE: [&str; 14] = [
     "thiserror-impl",
 ];
 
-/// Workspace crates that each crate may name.
+/// The workspace crates that each crate may depend on.
 const DIRECTION: [(&str, &[&str]); 5] = [
     ("sentinel-proto", &[]),
     ("sentinel-core", &["sentinel-proto"]),
@@ -75,10 +75,10 @@ const LAYERS: [(&str, &str); 8] = [
 
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
-/// From the bans of clippy.toml. Lower it when one goes.
+/// The most exemptions allowed from the bans in `clippy.toml`. Lower it when one is removed.
 const EXEMPTIONS: usize = 10;
 
-/// The one file whose names are not ours: a later Redis may have more.
+/// The only file that may map names with a catch-all: Redis defines those names, and a later version may add more.
 const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
 
 const FILE_LINES: usize = 800;
@@ -262,7 +262,7 @@ fn code_of(line: &str) -> String {
     code
 }
 
-/// Whether `word` stands in `code` by itself.
+/// Whether `code` contains `word` as a whole word.
 fn has_word(code: &str, word: &str) -> bool {
     code.split(|c: char| !c.is_alphanumeric() && c != '_')
         .any(|part| part == word)
@@ -314,7 +314,7 @@ fn openraft_and_actix_are_named_in_one_crate_each() {
     });
 }
 
-/// Each room of a folder names, behind `prefix`, only rooms that come before it.
+/// Checks that each module in `folder` imports, through `prefix`, only modules listed before it.
 fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
     let place = |room: &str| rooms.iter().position(|known| *known == room);
     let mut wrong = BTreeSet::new();
@@ -360,7 +360,7 @@ fn only_the_gate_constructs_role_changes() {
     assert_eq!(files, ["sentinel-core/src/decide/data/gate.rs"]);
 }
 
-/// The crates of the program, without their tests.
+/// The source files of the product crates, without their tests.
 fn product() -> Vec<(String, String)> {
     let crates = ["sentinel-proto", "sentinel-core", "raft-store", "sentinel-node"];
     let files = crates.into_iter().flat_map(sources);
@@ -371,7 +371,7 @@ fn product() -> Vec<(String, String)> {
         .collect()
 }
 
-/// docs/dev/ARCHITECTURE.md. The rooms named `quorum` are those of the quorum actor.
+/// Identifiers must say which one they mean; see `docs/dev/ARCHITECTURE.md`. The quorum actor's `quorum` modules are exempt.
 #[test]
 fn no_name_is_a_bare_leader_quorum_or_epoch() {
     let mut wrong = Vec::new();
@@ -389,7 +389,7 @@ fn no_name_is_a_bare_leader_quorum_or_epoch() {
     assert!(wrong.is_empty(), "say which one:\n{}", wrong.join("\n"));
 }
 
-/// Lines with a catch-all that gives a name to the rest of an enum, or makes a variant of any other name.
+/// The line numbers of `_ =>` arms that map all remaining variants to one string, or all remaining strings to one variant.
 fn catch_alls(text: &str) -> Vec<usize> {
     let is_variant = |text: &str| {
         let path = text.split(['(', ' ', ',']).next().unwrap_or_default();
@@ -410,7 +410,7 @@ fn catch_alls(text: &str) -> Vec<usize> {
         let mut patterns = before
             .filter(|other| indent(other) == indent(line))
             .filter_map(|arm| Some(arm.trim().split_once(" => ")?.0));
-        // What is not known may be said to be so.
+        // Mapping an unknown string to an `Error` or `Unknown` variant is fine.
         let guesses = is_variant(rest) && !["Error", "Unknown"].iter().any(|word| rest.contains(word));
         if patterns.any(|pattern| is_variant(pattern) && is_name(rest) || is_name(pattern) && guesses) {
             found.push(at + 1);
@@ -527,7 +527,7 @@ fn functions(lines: &[&str]) -> Vec<(usize, usize)> {
 }
 
 #[test]
-fn no_tracked_file_names_a_machine() {
+fn no_tracked_file_has_a_machine_specific_path() {
     let listed = Command::new("git")
         .current_dir(root())
         .args(["ls-files"])
@@ -544,7 +544,7 @@ fn no_tracked_file_names_a_machine() {
         }
     };
     assert!(files.len() > 10, "no files found");
-    // Spelled in two parts, so that this file does not name them either.
+    // Split in two, so that this file passes its own check.
     let marks = [
         ["/wo", "rk/"],
         ["/tmp", "/wt-"],
