@@ -1,5 +1,5 @@
-//! Acceptance 8, on the wire: whatever is sent to the client port, the node answers with an error or closes, its
-//! memory stays bounded, and failovers work meanwhile.
+//! Sends malformed and excessive input to the client port. The node must reply with an error or close the connection,
+//! keep its memory bounded, and still fail over.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -33,7 +33,7 @@ fn connect(port: u16) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Sends bytes and reads until the node closes or is silent for the deadline. A write may fail: it may have closed.
+/// Sends `bytes`, then reads until the connection closes or is idle for `silence`. The write may fail if the node closes early.
 fn send_and_drain(port: u16, bytes: &[u8], silence: Duration) -> Result<Vec<u8>> {
     let mut stream = connect(port)?;
     stream.set_read_timeout(Some(silence)).context("timeout")?;
@@ -71,7 +71,7 @@ fn expect_alive(cluster: &mut Cluster, index: usize, before: u64) -> Result<()> 
     Ok(())
 }
 
-/// Kills the master and expects the failover in the usual time, as told by some of the nodes.
+/// Kills the master, and expects `nodes` to report a new one within the usual time.
 fn expect_failover(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
     let old = cluster.master_port()?;
     let killed = now();
@@ -87,7 +87,7 @@ fn expect_failover(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// A thread that sends garbage to some ports until told to stop; counts what it sent.
+/// Sends random bytes to `ports` until `stop` is set, and counts the connections.
 fn garbage(ports: Vec<u16>, seed: u64, stop: Arc<AtomicBool>, count: Arc<AtomicU64>) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !stop.load(Ordering::Relaxed) {

@@ -1,8 +1,8 @@
 //! Unmodified client libraries find the master by name, keep writing through failovers and the loss of any sentinel, read
 //! from replicas, and authenticate. docs/COMPATIBILITY.md has the results.
 //!
-//! All libraries work on one deployment at the same time. `SENTINEL_TEST_CLIENTS=fred,predis` runs some of them only,
-//! `SENTINEL_TEST_DRIVERS` those of others, `SENTINEL_PROGRAM=stock` the same against the system's `redis-sentinel`.
+//! All libraries share one deployment and run at the same time. `SENTINEL_TEST_CLIENTS=fred,predis` selects some of them,
+//! `SENTINEL_TEST_DRIVERS` selects external drivers, and `SENTINEL_PROGRAM=stock` tests the system's `redis-sentinel`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -17,10 +17,10 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-/// How long a library may take for its next success; node-redis looks by itself every ten seconds.
+/// How long a library may take to recover. node-redis polls the sentinels only every ten seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A library at work.
+/// A library and its running driver program.
 struct Client {
     library: Library,
     driver: Driver,
@@ -28,10 +28,10 @@ struct Client {
     back_ms: Vec<f64>,
 }
 
-/// Who the drivers say they are.
+/// The credentials of the drivers.
 #[derive(Clone, Default)]
 struct Identity {
-    /// What all of them say at the sentinels; `own_users`: each its own name.
+    /// Credentials for the sentinels. With `own_users`, each library substitutes its own user name.
     sentinel: Option<Credentials>,
     own_users: bool,
     server: Option<Credentials>,
@@ -49,7 +49,7 @@ impl Identity {
     }
 }
 
-/// The library's user at the sentinels.
+/// The library's ACL user on the sentinels.
 fn user_of(library: &Library) -> String {
     library.name.replace([' ', '(', ')'], "-")
 }
@@ -97,7 +97,7 @@ fn start_all(cluster: &Cluster, installed: &[Installed], identity: &Identity) ->
     Ok(clients)
 }
 
-/// Waits until `done` holds for each client; says which ones it does not hold for.
+/// Waits until `done` holds for every client. On a timeout, the error lists the remaining ones.
 fn wait_all(
     clients: &mut [Client],
     what: &str,
@@ -139,8 +139,8 @@ fn all_reads(client: &Client) -> usize {
     client.driver.reads() + client.driver.stray_reads()
 }
 
-/// All write, and read: at the start from a replica. Later some may stay with one that became the master: a library that
-/// asks again between promotion and switch gets the old answer, and keeps that connection.
+/// Waits until all clients write and read. Only the first reads must come from a replica: a library that asks between the
+/// promotion and the switch gets the old replica list, and then keeps reading from the new master.
 fn wait_working(clients: &mut [Client]) -> Result<()> {
     let before: Vec<(usize, usize)> = clients
         .iter()
@@ -155,7 +155,7 @@ fn wait_working(clients: &mut [Client]) -> Result<()> {
     })
 }
 
-/// All write to the server at `port`, which became the master just now.
+/// Waits until all clients write to the new master at `port`.
 fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Instant) -> Result<()> {
     for client in clients.iter_mut() {
         client.driver.listen().context(client.library.name)?;
@@ -170,7 +170,7 @@ fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Insta
         let Some(last) = client.driver.written().last().copied() else {
             return Ok(false);
         };
-        // The old master may still have taken one before it was demoted: only what the new one has counts.
+        // The old master may have accepted a write before its demotion, so look for the write on the new one.
         if last <= mark {
             return Ok(false);
         }
@@ -183,7 +183,7 @@ fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Insta
     })
 }
 
-/// The master crashes; its restart makes it a replica.
+/// Kills the master, waits for the clients to move, and restarts it as a replica.
 fn crash_master(cluster: &mut Cluster, clients: &mut [Client]) -> Result<()> {
     let old = cluster.master_port()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
@@ -195,8 +195,8 @@ fn crash_master(cluster: &mut Cluster, clients: &mut [Client]) -> Result<()> {
     wait_working(clients).with_context(|| replica_flags(cluster))
 }
 
-/// One sentinel dies, then the master is replaced by command while it lives on: whoever talked to that sentinel, or relied
-/// on its messages, has to find out through another one.
+/// Kills one sentinel, then runs `SENTINEL FAILOVER` on a live master. Clients that queried or subscribed to that sentinel
+/// must learn of the switch from another one.
 fn lose_sentinel(cluster: &mut Cluster, clients: &mut [Client], index: usize) -> Result<()> {
     cluster.node_mut(index)?.process()?.kill9()?;
     let old = cluster.master_port()?;
@@ -215,7 +215,7 @@ fn lose_sentinel(cluster: &mut Cluster, clients: &mut [Client], index: usize) ->
     wait_working(clients).with_context(|| replica_flags(cluster))
 }
 
-/// What each sentinel says about the replicas: what libraries choose by.
+/// The replica flags that each sentinel reports. Libraries choose a replica by them.
 fn replica_flags(cluster: &Cluster) -> String {
     let flags = |index: usize| -> Result<String> {
         let reply = cluster.node(index)?.command(&["SENTINEL", "REPLICAS", GROUP])?;
@@ -233,7 +233,7 @@ fn replica_flags(cluster: &Cluster) -> String {
     said.collect::<Vec<_>>().join("\n")
 }
 
-/// What users were refused at the sentinels.
+/// The denials in the sentinels' `ACL LOG`.
 fn refusals(cluster: &Cluster) -> String {
     let refused = |index: usize| -> Result<Vec<String>> {
         let log = cluster.node(index)?.command(&["ACL", "LOG"])?;
@@ -330,7 +330,7 @@ fn clients_authenticate_at_sentinels_and_servers() {
         options,
         |cluster| {
             let installed = install_all(&[Lack::SentinelPassword, Lack::User])?;
-            // With the password of the sentinels' default user; then as users that may do nothing but look.
+            // First as the sentinels' default user, then as read-only users.
             let mut clients = start_all(cluster, &installed, &identity(false))?;
             wait_all(&mut clients, "it writes", |client, _| {
                 Ok(!client.driver.written().is_empty())

@@ -1,4 +1,4 @@
-//! Client libraries, access control and misbehaving clients.
+//! End-to-end tests of client libraries, access control, misbehaving clients and running as a service.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod bad_input;

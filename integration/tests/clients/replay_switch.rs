@@ -1,4 +1,4 @@
-//! `sentinel replay-switch yes`: who subscribes after a switch is told of it, and nobody else.
+//! Tests `sentinel replay-switch yes`: a client that subscribes to `+switch-master` after a switch still receives it.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use integration::harness::{ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What comes after the confirmations of a subscription, up to the answer of a PING.
+/// Sends a subscription and a PING, and returns all messages that arrive before the PING's reply.
 fn after(node: &Daemon, words: &[&str]) -> Result<Vec<Vec<String>>> {
     let mut client = node.client()?;
     client.send(words)?;

@@ -1,4 +1,4 @@
-//! What client libraries rely on, whichever they are.
+//! Tests the Sentinel behaviour that all client libraries rely on.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Rule 12: connections of clients to the servers that change their role.
+/// Idle and subscribed connections to each Redis server, which a failover must close.
 struct Bystanders(Vec<(String, Client)>);
 
 impl Bystanders {
@@ -31,7 +31,7 @@ impl Bystanders {
         Ok(Self(clients))
     }
 
-    /// All are disconnected: one master became a replica, one replica a master, and one follows another master.
+    /// Waits until all connections are closed. Every server is affected: one is demoted, one promoted, and one reconfigured.
     fn wait_closed(&mut self) -> Result<()> {
         for (name, client) in &mut self.0 {
             wait_for(&format!("{name} is disconnected"), PATIENCE, || {
@@ -51,7 +51,7 @@ impl Bystanders {
     }
 }
 
-/// Rules 3, 6 and 10: what node `index` says about the deployment, once all is well.
+/// Checks that node `index` reports the right master, plain flags and all other sentinels.
 fn says_the_same(cluster: &Cluster, index: usize, master: u16) -> Result<()> {
     let node = cluster.node(index)?;
     let described = node.master()?;
@@ -84,7 +84,7 @@ fn says_the_same(cluster: &Cluster, index: usize, master: u16) -> Result<()> {
     Ok(())
 }
 
-/// Rules 1 and 2: each node publishes the switch once, answers the new address from then on, and names all replicas anew.
+/// Runs one failover. Each node must publish the switch once, return the new address from then on, and announce all replicas.
 fn one_switch(cluster: &mut Cluster) -> Result<()> {
     let old = cluster.master_port()?;
     let mut events = cluster.events()?;
@@ -143,7 +143,7 @@ fn a_switch_is_published_once_and_leaves_no_trace() {
         "a_switch_is_published_once_and_leaves_no_trace",
         ClusterOptions::default(),
         |cluster| {
-            // Each node has its turn as the executor, or at least not always the same one.
+            // Repeat, so that different nodes can be the failover leader.
             for _ in 0..3 {
                 one_switch(cluster)?;
             }
@@ -152,7 +152,7 @@ fn a_switch_is_published_once_and_leaves_no_trace() {
     );
 }
 
-/// Rule 11: answers do not wait for other sentinels, even when those hang without anyone knowing it yet.
+/// Replies must not wait for other sentinels, even before their hang has been detected.
 #[test]
 fn addresses_are_answered_at_once_while_the_other_sentinels_hang() {
     scenario(
@@ -167,7 +167,7 @@ fn addresses_are_answered_at_once_while_the_other_sentinels_hang() {
             let mut slowest: f64 = 0.0;
             let start = now();
             let mut asked = 0;
-            // Over the time in which the node finds out that it is alone.
+            // Covers the time that the node takes to notice that it is alone.
             while ms_since(start) < 3_000.0 {
                 let before = now();
                 let port = master_port(&mut client)?;
@@ -191,7 +191,7 @@ fn addresses_are_answered_at_once_while_the_other_sentinels_hang() {
     );
 }
 
-/// Rule 8: the handshakes of all libraries, at a node that monitors nothing.
+/// Sends the handshake commands of all libraries to a node that monitors nothing.
 #[test]
 fn handshakes_work_without_a_master() {
     scenario(
@@ -207,7 +207,7 @@ fn handshakes_work_without_a_master() {
                 &["NOSUCH", "COMMAND"],
                 &["SELECT", "0"],
             ] {
-                // A sentinel does not know them: an error, and the connection stays.
+                // A sentinel does not support these commands. It returns an error and keeps the connection open.
                 let reply = client.command(words)?;
                 let text = reply.error().with_context(|| format!("{words:?}: {reply}"))?;
                 ensure!(text.starts_with("ERR "), "{words:?}: {text}");

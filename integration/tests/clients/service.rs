@@ -1,5 +1,5 @@
-//! How the process behaves towards its operator and its service manager: signals, systemd and its watchdog, links named
-//! redis-sentinel, limits of open files, planned ends, pauses of clients, renamed commands.
+//! Tests the process as a service: signals, systemd and its watchdog, a `redis-sentinel` symlink, limits of open files,
+//! graceful shutdown, `CLIENT PAUSE` and renamed commands.
 
 use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,10 @@ use integration::harness::{ClusterOptions, scenario};
 use rustix::process::{Pid, Signal, kill_process};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Long enough for an answer that is not held back.
+/// Long enough for a reply to a client that is not paused.
 const A_MOMENT: Duration = Duration::from_millis(400);
 
-/// Debian's file, where it cannot be read here.
+/// Debian's `sentinel.conf`, used if the installed one is unreadable.
 const STOCK: &str = "protected-mode no\nport 26379\ndaemonize yes\npidfile /run/sentinel/redis-sentinel.pid\n\
 logfile /var/log/redis/redis-sentinel.log\ndir /var/lib/redis\nsentinel monitor mymaster 127.0.0.1 6379 2\n\
 sentinel down-after-milliseconds mymaster 30000\nacllog-max-len 128\nsentinel parallel-syncs mymaster 1\n\
@@ -32,7 +32,7 @@ fn program() -> Result<PathBuf> {
     }
 }
 
-/// A node on its own, with arguments and an environment.
+/// A single node outside any cluster, started with custom arguments and environment.
 struct Unjoined {
     child: Child,
     dir: tempfile::TempDir,
@@ -41,7 +41,7 @@ struct Unjoined {
 }
 
 impl Unjoined {
-    /// Starts `command` (the program, or what starts it) on a file with these lines.
+    /// Runs `command`, the program or a wrapper, on a config file with these lines.
     fn start(command: impl FnOnce(&Path, &Path) -> Command, lines: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let (port, admin) = (Port::reserve()?, Port::reserve()?);
@@ -110,7 +110,7 @@ impl Unjoined {
         std::fs::read_to_string(path).unwrap_or_default()
     }
 
-    /// That these lines are in the log, in this order.
+    /// Checks that the log has these lines in this order.
     fn logged(&self, lines: &[&str]) -> Result<()> {
         let log = self.log();
         let mut rest = log.as_str();
@@ -143,8 +143,8 @@ fn run(name: &str, body: impl FnOnce() -> Result<()>) {
 const ALONE: &str = "sentinel monitor mymaster 127.0.0.1 6379 2";
 
 #[test]
-fn signals_end_it_as_they_end_redis_sentinel() {
-    run("signals_end_it_as_they_end_redis_sentinel", || {
+fn signals_are_handled_as_in_redis_sentinel() {
+    run("signals_are_handled_as_in_redis_sentinel", || {
         let mut node = Unjoined::plain(ALONE)?;
         let pidfile = node.dir.path().join("sentinel.pid");
         ensure!(pidfile.exists(), "there is no pid file");
@@ -165,10 +165,10 @@ fn signals_end_it_as_they_end_redis_sentinel() {
     });
 }
 
-/// Scripts get the first three descriptors.
+/// Scripts inherit descriptors 0 to 2, so all three must point to `/dev/null`.
 #[test]
-fn a_daemon_leaves_the_terminal_with_all_descriptors() {
-    run("a_daemon_leaves_the_terminal_with_all_descriptors", || {
+fn a_daemon_redirects_all_standard_descriptors() {
+    run("a_daemon_redirects_all_standard_descriptors", || {
         let program = program()?;
         let started = |file: &Path, _: &Path| {
             let mut command = Command::new(program);
@@ -197,10 +197,10 @@ fn a_daemon_leaves_the_terminal_with_all_descriptors() {
 }
 
 #[test]
-fn a_second_signal_ends_it_at_once() {
-    run("a_second_signal_ends_it_at_once", || {
+fn a_second_signal_exits_at_once() {
+    run("a_second_signal_exits_at_once", || {
         let mut node = Unjoined::plain(ALONE)?;
-        // Both wait for it when it goes on.
+        // Stop the process, so that both signals are pending when it resumes.
         node.signal(Signal::STOP)?;
         node.signal(Signal::TERM)?;
         node.signal(Signal::INT)?;
@@ -251,8 +251,8 @@ fn scripts_do_not_learn_how_the_process_was_started() {
 }
 
 #[test]
-fn shutdown_closes_the_connection_and_ends_it() {
-    run("shutdown_closes_the_connection_and_ends_it", || {
+fn shutdown_closes_the_connection_and_exits() {
+    run("shutdown_closes_the_connection_and_exits", || {
         for words in [&["SHUTDOWN"][..], &["SHUTDOWN", "SAVE", "NOW", "FORCE"]] {
             let mut node = Unjoined::plain(ALONE)?;
             let reply = node.client()?.command(words);
@@ -265,7 +265,7 @@ fn shutdown_closes_the_connection_and_ends_it() {
     });
 }
 
-/// Every line as it is, but for ports and paths, which [`Unjoined::start`] adds at the end.
+/// Debian's config file without its port and paths, which [`Unjoined::start`] appends.
 fn stock_lines() -> String {
     let text = std::fs::read_to_string("/etc/redis/sentinel.conf").unwrap_or_else(|_| STOCK.to_owned());
     let moved = ["pidfile", "logfile", "dir", "port"];
@@ -276,7 +276,7 @@ fn stock_lines() -> String {
         .collect()
 }
 
-/// The next message to systemd with this line.
+/// Waits for a systemd notification with a line that starts with `line`.
 fn told(systemd: &UnixDatagram, line: &str) -> Result<()> {
     wait_for(&format!("systemd is told {line}"), PATIENCE, || {
         let mut bytes = [0; 1024];
@@ -325,7 +325,7 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
             )?;
             told(&systemd, "WATCHDOG=1")?;
             node.signal(Signal::STOP)?;
-            // What it sent before; then nothing for several periods.
+            // Discard the earlier messages, then expect silence for several watchdog periods.
             systemd.set_nonblocking(true)?;
             let mut bytes = [0; 1024];
             while systemd.recv(&mut bytes).is_ok() {}
@@ -347,7 +347,7 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
     );
 }
 
-/// Started by a shell that lowers the limit of open files first.
+/// Starts a node through a shell that first lowers the limit of open files.
 fn limited(files: u32, lines: &str) -> Result<Unjoined> {
     let program = program()?;
     let started = |file: &Path, _: &Path| {
@@ -412,9 +412,9 @@ fn clients_beyond_maxclients_are_refused() {
 }
 
 #[test]
-fn a_planned_end_hands_the_raft_leadership_over() {
+fn a_graceful_shutdown_transfers_raft_leadership() {
     scenario(
-        "a_planned_end_hands_the_raft_leadership_over",
+        "a_graceful_shutdown_transfers_raft_leadership",
         ClusterOptions::default(),
         |cluster| {
             let leader = cluster.raft_leader()?;
@@ -440,9 +440,9 @@ fn a_planned_end_hands_the_raft_leadership_over() {
 }
 
 #[test]
-fn paused_clients_wait_while_the_group_works() {
+fn client_pause_does_not_block_a_failover() {
     scenario(
-        "paused_clients_wait_while_the_group_works",
+        "client_pause_does_not_block_a_failover",
         ClusterOptions::default(),
         |cluster| {
             let old = cluster.master_port()?;
@@ -456,7 +456,7 @@ fn paused_clients_wait_while_the_group_works() {
             ensure!(status == 200, "the admin port answers {status}");
             cluster.server_at_mut(old)?.process()?.kill9()?;
             cluster.wait_new_master_at(&[1, 2], old, PATIENCE)?;
-            // The paused one takes part, and tells its subscribers.
+            // The paused sentinel still takes part in the failover and notifies its subscribers.
             events.wait("node 0 publishes +switch-master", PATIENCE, |event| {
                 event.node == 0 && event.name == "+switch-master"
             })?;
@@ -469,9 +469,9 @@ fn paused_clients_wait_while_the_group_works() {
 }
 
 #[test]
-fn a_sentinel_with_renamed_commands_belongs_to_its_group() {
+fn a_sentinel_with_renamed_commands_stays_in_its_cluster() {
     scenario(
-        "a_sentinel_with_renamed_commands_belongs_to_its_group",
+        "a_sentinel_with_renamed_commands_stays_in_its_cluster",
         ClusterOptions::default(),
         |cluster| {
             let node = cluster.node_mut(2)?;

@@ -1,4 +1,4 @@
-//! Users with real processes: sentinels that prove themselves as users, and files that must be refused.
+//! Tests ACL users: sentinels authenticate to each other with them, and invalid user definitions prevent startup.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use integration::harness::{Cluster, ClusterOptions};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Each sentinel has a user of its own on all of them; none of them shares a secret with another.
+/// Each sentinel has its own user and password, defined on all three.
 fn options() -> ClusterOptions {
     let mut options = ClusterOptions::down_after(1_000);
     let rules = "resetchannels -@all +ping +sentinel|peer";
@@ -59,7 +59,7 @@ fn sentinels_prove_themselves() -> Result<()> {
     for index in 0..3 {
         wait_for("all are usable", PATIENCE, || usable(&cluster, index, 3))?;
     }
-    // Who is switched off is turned away when it dials (the others may still dial it).
+    // A sentinel whose user is disabled cannot connect to the others, although they can still connect to it.
     for index in [0, 1] {
         let reply = ask(&cluster, index, &["ACL", "SETUSER", "sentinel-2", "off"])?;
         ensure!(reply.contains("OK"), "{reply}");
@@ -96,7 +96,7 @@ fn sentinels_prove_themselves_as_users() {
     }
 }
 
-/// The end of the process that must refuse this file, and what it printed.
+/// Checks that the node exits with status 1 on this configuration, and returns its output.
 fn refused(lines: &str, users: Option<&str>) -> Result<String> {
     let folder = tempfile::tempdir().context("folder")?;
     let port = Port::reserve()?;
@@ -129,7 +129,7 @@ fn refused(lines: &str, users: Option<&str>) -> Result<String> {
 }
 
 #[test]
-fn wrong_users_stop_the_start() {
+fn invalid_users_prevent_startup() {
     for (lines, users, text) in [
         (
             "user a on >p foo",
