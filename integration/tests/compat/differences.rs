@@ -1,9 +1,9 @@
-//! Where our replies are not those of Redis 7.0.15, and why. An entry that no longer differs fails the test.
+//! Lists the replies that differ from Redis 7.0.15, with reasons. An entry that no longer differs fails the test.
 
 /// A reason, and the cases that it explains.
 pub(crate) type Difference = (&'static str, &'static [&'static str]);
 
-/// Of `locked.txt`.
+/// Expected differences for `locked.txt`.
 pub(crate) const LOCKED_DIFFERENCES: &[Difference] = &[
     (
         "later versions: the text names the <proto> argument",
@@ -15,10 +15,10 @@ pub(crate) const LOCKED_DIFFERENCES: &[Difference] = &[
     ),
 ];
 
-/// Of `acl.txt`.
+/// Expected differences for `acl.txt`.
 pub(crate) const ACL_DIFFERENCES: &[Difference] = &[];
 
-/// Of `commands.txt`.
+/// Expected differences for `commands.txt`.
 pub(crate) const DIFFERENCES: &[Difference] = &[
     (
         "7.2 and later: CONFIG GET and SET take several parameters, and know loglevel",

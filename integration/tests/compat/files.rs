@@ -1,4 +1,4 @@
-//! Files and options on the command line: what `redis-sentinel` refuses is refused with its words, what it takes runs.
+//! Config files and command-line options must be accepted or rejected as `redis-sentinel` does, with the same error text.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,7 +26,7 @@ const OPTIONS: &[(&[&str], bool)] = &[
     (&["--sentinel", "--save", "--requirepass", "--x"], false),
 ];
 
-/// Files that run: of what Redis takes, what one would not expect.
+/// Unusual files that Redis accepts.
 const TAKEN: &[&[u8]] = &[
     b"sentinel\nsave\nclient-output-buffer-limit\nreplicaof no one\nlua-enable-deprecated-api yes\r\n",
     b"# a comment in Latin-1: \xe9\n\t # \xff\nsentinel monitor m 127.1 1 99999999999",
@@ -35,7 +35,7 @@ const TAKEN: &[&[u8]] = &[
     b"sentinel announce-port 70000\nSENTINEL down-after-milliseconds m 5\nsentinel monitor m 0x7f.1 0 1x\r\n",
 ];
 
-/// A program, and a folder with a file for it.
+/// A program and a temporary directory with its config file.
 struct Run {
     folder: tempfile::TempDir,
     port: Port,
@@ -64,7 +64,7 @@ impl Run {
         Process::spawn("sentinel", &self.program, &args, folder, &out)
     }
 
-    /// Number, text and reason of the line that it refused.
+    /// The number and text of the rejected line, and the reason.
     fn refusal(&self) -> Result<String> {
         let status = self.start()?.wait_exit(PATIENCE)?;
         let printed = tail(&self.folder.path().join("out"), 50);

@@ -1,4 +1,4 @@
-//! INFO: every line of `redis-sentinel` is there, in its order, with its sections; values of the same kind.
+//! Checks that INFO has every field of `redis-sentinel`, in the same section and order, and with the same type of value.
 
 use anyhow::{Context, Result, ensure};
 
@@ -16,7 +16,7 @@ fn lines(text: &str) -> Vec<(String, String, String)> {
     lines
 }
 
-/// Numbers stay numbers, with as many decimals.
+/// Whether the value is a number, and how many decimals it has.
 fn kind(value: &str) -> (bool, usize) {
     let decimals = value.split_once('.').map_or(0, |(_, decimals)| decimals.len());
     match value.parse::<f64>() {

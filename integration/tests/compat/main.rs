@@ -1,6 +1,7 @@
-//! Our replies and those of the system's `redis-sentinel` in the same situation, byte for byte.
+//! Compares our replies byte for byte with those of the system's `redis-sentinel`.
 //!
-//! `commands.txt` has the requests, `normal.rs` what must differ (ids, ports, ages), `differences.rs` the rest.
+//! The `.txt` files hold the requests. `normalize.rs` masks values that always differ (IDs, ports, ages), and
+//! `differences.rs` lists the intended differences.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
 
 mod differences;
@@ -48,9 +49,9 @@ const ACL_USERS: &[&str] = &[
 struct List {
     cases: &'static str,
     differences: &'static [Difference],
-    /// Clients must give a password: only RESP2, as HELLO 3 needs it (such lists have it in their cases).
+    /// Clients must authenticate. Such lists run in RESP2 only, because `HELLO 3` needs the password; their cases cover it.
     locked: bool,
-    /// Replies are about users.
+    /// Also apply `normalize_acl` to the replies.
     acl: bool,
 }
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -64,7 +65,7 @@ fn raw_bytes(text: &str) -> Vec<u8> {
     text.replace("\\\\", "\\").into_bytes()
 }
 
-/// One deployment: the port of its first sentinel, and names for what differs in it.
+/// One side of the comparison: a deployment, the port of its first sentinel, and the placeholders for its ports.
 struct Side {
     port: u16,
     names: Names,
@@ -102,7 +103,7 @@ impl Side {
         })
     }
 
-    /// Sends a case on a new connection, ends it, and gives everything that came back.
+    /// Sends a case on a new connection, half-closes it, and returns all replies, normalized.
     fn ask(&self, case: &str, resp3: bool, acl: bool) -> Result<String> {
         let mut bytes = Vec::new();
         if resp3 {
@@ -132,7 +133,7 @@ impl Side {
         let mut answer = Vec::new();
         match stream.read_to_end(&mut answer) {
             Ok(_) => {}
-            // Closed by the other side with bytes of ours unread.
+            // The sentinel closed the connection before it had read all our input.
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionReset => {}
             Err(error) => return Err(error).with_context(|| format!("no end of the answer to {case}")),
         }
@@ -150,7 +151,7 @@ impl Side {
     }
 }
 
-/// Both answer with what monitors learn from the first reports: wait for it.
+/// Waits until the sentinel has a first report from every instance, because its replies depend on them.
 fn settle(cluster: &Cluster) -> Result<()> {
     let sentinel = cluster.node(0)?;
     wait_for("every instance has reported", PATIENCE, || {
@@ -215,7 +216,7 @@ fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
                 ))
             };
             let (mut theirs, mut mine) = ask()?;
-            // New credentials are tried on new connections; which side is the first to have them is chance.
+            // Changing credentials makes both sides reconnect, and either may finish first.
             if theirs != mine && (theirs.contains("disconnected") || mine.contains("disconnected")) {
                 settle(&stock.cluster)?;
                 settle(&ours.cluster)?;
@@ -254,7 +255,7 @@ fn run(name: &str, options: &ClusterOptions, list: &List) {
     hold(name, compare(options, list));
 }
 
-/// Fails the test of that name, with the line that repeats it.
+/// On an error, fails the test and prints the command that reproduces it.
 fn hold(name: &str, outcome: Result<()>) {
     if let Err(error) = outcome {
         eprintln!("FAILED: {error:#}");
@@ -292,7 +293,7 @@ fn replies_before_authentication_are_those_of_redis_sentinel() {
 }
 
 #[test]
-fn replies_under_other_names_are_those_of_redis_sentinel() {
+fn replies_to_renamed_commands_are_those_of_redis_sentinel() {
     let list = List {
         cases: RENAMED_COMMANDS,
         differences: &[],
@@ -306,7 +307,7 @@ fn replies_under_other_names_are_those_of_redis_sentinel() {
         "rename-command ACL rights",
     ];
     run(
-        "replies_under_other_names_are_those_of_redis_sentinel",
+        "replies_to_renamed_commands_are_those_of_redis_sentinel",
         &single(&lines),
         &list,
     );
@@ -337,7 +338,7 @@ fn single(lines: &[&str]) -> ClusterOptions {
     options
 }
 
-/// Both alone, so that nothing of a cluster changes between the two questions.
+/// Each side runs a single sentinel, so that no cluster state changes between the two queries.
 fn compare_info(options: &ClusterOptions) -> Result<()> {
     require("redis-sentinel");
     let stock = Side::start(Program::Stock, options.clone(), false).context("redis-sentinel")?;

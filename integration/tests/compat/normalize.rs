@@ -1,8 +1,8 @@
-//! What must differ between two deployments is replaced by a name for it; nothing else is.
+//! Replaces the values that always differ between two deployments, such as IDs, ports and ages, with placeholders.
 
 use super::reply::Reply;
 
-/// Fields whose value is an age, an identity of a process or a place in a stream: replaced where it is a number.
+/// Fields that hold an age, an ID or a replication offset. Only numeric values are replaced.
 const MEASURED: &[&str] = &[
     "last-ping-sent",
     "last-ok-ping-reply",
@@ -13,13 +13,13 @@ const MEASURED: &[&str] = &[
     "s-down-time",
     "o-down-time",
     "slave-repl-offset",
-    // A request may be on its way.
+    // A request may be in flight.
     "link-pending-commands",
-    // HELLO's number of the connection.
+    // The connection ID in HELLO.
     "id",
 ];
 
-/// Fields of CLIENT LIST and CLIENT INFO that are measured.
+/// Fields of CLIENT LIST and CLIENT INFO that vary between runs.
 const CLIENT_MEASURED: &[&str] = &[
     "id",
     "addr",
@@ -39,7 +39,7 @@ const CLIENT_MEASURED: &[&str] = &[
     "tot-mem",
 ];
 
-/// Names for the ports of one deployment.
+/// Placeholders for the ports of one deployment.
 pub(crate) struct Names {
     ports: Vec<(u16, String)>,
 }
@@ -54,14 +54,14 @@ impl Names {
         }
     }
 
-    /// A command of the list for this deployment.
+    /// Replaces the placeholders in `command` with this deployment's ports.
     pub(crate) fn fill(&self, command: &str) -> String {
         self.ports.iter().fold(command.to_owned(), |text, (port, name)| {
             text.replace(name, &port.to_string())
         })
     }
 
-    /// The reply with names for what differs.
+    /// Replaces the variable values in `reply` with placeholders.
     pub(crate) fn normal(&self, reply: &Reply) -> Reply {
         match reply {
             Reply::Line(kind, text) => Reply::Line(*kind, self.text(text)),
@@ -118,7 +118,7 @@ impl Names {
         }
     }
 
-    /// INFO: every line; values only of the section that is about sentinels.
+    /// Keeps every key of INFO, but only the values of the Sentinel section.
     fn info(&self, text: &str) -> String {
         let mut sentinel = false;
         let mut lines: Vec<String> = Vec::new();
@@ -134,7 +134,7 @@ impl Names {
         lines.join("\n")
     }
 
-    /// Ids and ports inside a text.
+    /// Replaces the IDs and ports within `text`.
     fn text(&self, text: &str) -> String {
         let mut out = String::new();
         let mut word = String::new();

@@ -1,4 +1,4 @@
-//! What must differ between two deployments in replies about users.
+//! Normalizes the parts of ACL replies that depend on the run or on the Redis version.
 
 use super::reply::Reply;
 
@@ -23,7 +23,7 @@ const ADDITIONS: &[&str] = &[
     "sentinel|resume",
 ];
 
-/// The reply to a case of `acl.txt`.
+/// Normalizes the reply to a case of `acl.txt`.
 pub(crate) fn normal(case: &str, reply: Reply) -> Reply {
     match reply {
         // Lists of commands come in the order of a hash table.
@@ -47,7 +47,7 @@ fn is_hexadecimal(text: &str) -> bool {
     text.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f'))
 }
 
-/// Entries of ACL LOG have an age.
+/// Masks the age of ACL LOG entries.
 fn fields(case: &str, items: Vec<Reply>) -> Vec<Reply> {
     let mut all: Vec<Reply> = Vec::new();
     for item in items {
@@ -61,7 +61,7 @@ fn fields(case: &str, items: Vec<Reply>) -> Vec<Reply> {
     all
 }
 
-/// Single commands in canonical rules come in the order of a hash table; 7.2 added fields to lines about clients.
+/// Sorts the commands in ACL rules, which Redis lists in hash table order, and drops the client fields added in 7.2.
 fn commands(text: &str) -> String {
     if text.starts_with("id=") || text.starts_with("txt:id=") {
         let line = text.trim_end();
@@ -79,7 +79,7 @@ fn commands(text: &str) -> String {
     words.join(" ")
 }
 
-/// Later versions name the user, and word it in another way.
+/// Normalizes a permission error. Later Redis versions name the user and use different wording.
 fn refusal(text: &str) -> String {
     const CHANNEL: &str = "this user has no permissions to access one of the channels used as arguments";
     let text = text.replace(CHANNEL, "No permissions to access a channel");

@@ -1,4 +1,4 @@
-//! Replies as trees that keep every byte that matters: types, both kinds of null, lengths of aggregates.
+//! Parses RESP replies into trees that preserve wire details: types, both kinds of null, and the lengths of aggregates.
 
 use anyhow::{Context, Result, bail};
 
@@ -14,7 +14,7 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
-    /// A readable form with one line an element. Two replies are equal byte for byte exactly if these are.
+    /// A readable form with one line per element. Two replies have the same form only if their bytes are equal.
     pub(crate) fn shown(&self) -> String {
         let mut text = String::new();
         self.show(0, &mut text);

@@ -1,4 +1,4 @@
-//! Conversations of two clients: what one does to the other, and sees of it.
+//! Compares two-client sessions with `redis-sentinel`, for commands by which one client sees or affects the other.
 
 use std::collections::BTreeMap;
 use std::io::{Read as _, Write as _};
@@ -16,7 +16,7 @@ use integration::harness::sentinel::Program;
 
 const CONVERSATIONS: &str = include_str!("several.txt");
 
-/// One of the two, and what of its replies was not read yet.
+/// One client and its unparsed input.
 struct Talker {
     stream: TcpStream,
     input: Vec<u8>,
@@ -44,7 +44,7 @@ impl Talker {
     }
 
     fn send(&mut self, words: &[&str]) -> Result<()> {
-        // A closed connection is told by the reply.
+        // `replies` reports a closed connection.
         match self.stream.write_all(&encode(words)) {
             Ok(()) => Ok(()),
             Err(error) if is_closed(&error) => Ok(()),
@@ -52,7 +52,7 @@ impl Talker {
         }
     }
 
-    /// So many replies; fewer when the connection is closed.
+    /// Reads `count` replies, or fewer if the connection closes.
     fn replies(&mut self, count: usize) -> Result<Vec<Reply>> {
         let mut buffer = [0; 4096];
         loop {
@@ -82,7 +82,7 @@ fn is_closed(error: &std::io::Error) -> bool {
     matches!(error.kind(), BrokenPipe | ConnectionReset)
 }
 
-/// Everything that both were answered.
+/// Runs one case and returns the normalized replies to both clients.
 fn converse(port: u16, names: &Names, case: &str) -> Result<String> {
     let mut talkers = BTreeMap::from([("a", Talker::connect(port)?), ("b", Talker::connect(port)?)]);
     let marks: Vec<(String, String)> = talkers
@@ -110,7 +110,7 @@ fn converse(port: u16, names: &Names, case: &str) -> Result<String> {
         talker.send(&words)?;
         let confirmations = words[0].ends_with("SUBSCRIBE").then(|| words.len() - 1);
         for reply in talker.replies(confirmations.unwrap_or(1).max(1))? {
-            // 7.2 added fields.
+            // Redis 7.2 added these fields.
             let shown = names.normal(&reply).shown().replace(" lib-name= lib-ver=", "");
             let shown = marks.iter().fold(shown, |shown, (mark, number)| {
                 shown.replace(&format!(":{number}\n"), &format!(":{mark}\n"))
