@@ -1,4 +1,4 @@
-//! Acceptance 8, at start: a broken configuration file is refused with file, line and reason, exit status 1.
+//! An invalid config file must be rejected at startup with its line number, a reason and exit status 1.
 
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

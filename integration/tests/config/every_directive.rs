@@ -1,10 +1,10 @@
-//! Every directive of the installed `redis-server`, with the value that it shows itself, loads unchanged.
+//! Every directive in `CONFIG GET *` of the installed `redis-server` must load, with the value that the server reports.
 
 use integration::harness::Daemon;
 use integration::harness::ports::Port;
 use integration::harness::{Cluster, ClusterOptions};
 
-/// What the process would act on in a way that this test cannot have.
+/// Directives whose effects would interfere with the test.
 const LEFT_OUT: [&str; 8] = [
     "port",
     "dir",
@@ -37,7 +37,7 @@ fn every_directive_of_the_installed_server_loads() {
         folder.path().display()
     );
     for (name, value) in all.iter().filter(|(name, _)| !LEFT_OUT.contains(&name.as_str())) {
-        // An unset `replicaof` is shown as nothing, and is not a line then.
+        // An unset `replicaof` has an empty value, which is not valid in a file.
         if name.ends_with("of") && value.is_empty() {
             continue;
         }

@@ -1,4 +1,4 @@
-//! Host names: everywhere, in several spellings, moving, gone, and with a resolver that hangs.
+//! Tests host names: aliases of one address, names that move or disappear, and a resolver that hangs.
 
 use std::collections::BTreeMap;
 use std::net::UdpSocket;
@@ -13,7 +13,7 @@ use integration::harness::wait::{holds_for, wait_for};
 
 const GROUP: &str = "m";
 
-/// Three data servers at one port of three addresses, three sentinels.
+/// Three Redis servers on the same port of three IPs, and three sentinels.
 struct Deployment {
     group: LocatedGroup,
     names: Option<PrivateNames>,
@@ -93,7 +93,7 @@ impl Deployment {
         Ok(values)
     }
 
-    /// Pairs of lines that say that a replica was corrected, in any sentinel's log.
+    /// The lines in all sentinels' logs that report a reconfigured replica.
     fn corrections(&self) -> Vec<String> {
         let lines = |node: &Daemon| -> Vec<String> {
             let log = node.log();
@@ -127,7 +127,7 @@ fn named_server(index: usize, port: u16) -> String {
     );
     match index {
         0 => own,
-        // In a spelling of its own.
+        // This replica refers to the master by IP.
         1 => format!("{own}replicaof 127.0.0.11 {port}\n"),
         _ => format!("{own}replicaof db1 {port}\n"),
     }
@@ -139,7 +139,7 @@ fn named_node(index: usize, port: u16, peers: &[u16]) -> String {
     monitor("db1", port) + &announced + &peers.collect::<String>()
 }
 
-/// Runs a scenario in a private world of names.
+/// Runs a scenario with a private hosts file and resolver.
 fn named(name: &str, scenario: impl FnOnce(&mut Deployment) -> Result<()>) {
     named_with(name, named_server, scenario);
 }
@@ -234,7 +234,7 @@ fn names_are_followed_shown_and_announced() {
         deployment.servers[0].process()?.kill9()?;
         let new = deployment.wait_new_master(&format!("db1 {port}"))?;
         let master = if new == format!("db2 {port}") { 1 } else { 2 };
-        // As it is announced, so it is told to the replicas.
+        // Replicas are given the master's address in its announced form.
         deployment.wait_replica_of(3 - master, &format!("db{}", master + 1))?;
         let payload = format!("+switch-master {GROUP} db1 {port} db{} {port}", master + 1);
         deployment.wait_logged(&payload)?;
@@ -246,9 +246,9 @@ fn names_are_followed_shown_and_announced() {
 }
 
 #[test]
-fn a_replica_that_spells_its_master_otherwise_is_left_alone() {
+fn a_replica_that_uses_an_alias_of_its_master_is_left_alone() {
     named(
-        "a_replica_that_spells_its_master_otherwise_is_left_alone",
+        "a_replica_that_uses_an_alias_of_its_master_is_left_alone",
         |deployment| {
             deployment.wait_ready()?;
             holds_for("no replica is corrected", Duration::from_secs(3), || {
@@ -260,13 +260,13 @@ fn a_replica_that_spells_its_master_otherwise_is_left_alone() {
                 Ok::<_, anyhow::Error>(deployment.servers[index].info("replication")?["master_host"].clone())
             };
             ensure!(followed(1)? == "127.0.0.11" && followed(2)? == "db1");
-            // Other spellings of one master are one master; a name that does not resolve is none.
+            // A host name and its IP denote the same master. A name that does not resolve is rejected.
             let port = deployment.port.to_string();
             for (host, expected) in [("db1", "OK"), ("127.0.0.11", "OK")] {
                 let reply = deployment.nodes[0].command(&["SENTINEL", "MONITOR", GROUP, host, &port, "2"])?;
                 ensure!(reply.text()? == expected, "{host}: {reply}");
             }
-            // As in Sentinel the name is looked at before the port.
+            // As in Redis Sentinel, the host is validated before the port.
             let no_host = "ERR Invalid IP address or hostname specified";
             for (host, port, expected) in [
                 ("nosuch.invalid", port.as_str(), no_host),
@@ -350,12 +350,12 @@ fn a_script_may_move_the_masters_name_to_the_new_master() {
 
 #[test]
 fn a_resolver_that_hangs_delays_nothing() {
-    // Redis itself waits for its resolver, so that the servers follow IPs here.
+    // Redis itself blocks on the resolver, so the servers replicate from IPs here.
     let server =
         |index: usize, port: u16| named_server(index, port).replace("replicaof db1", "replicaof 127.0.0.11");
     named_with("a_resolver_that_hangs_delays_nothing", server, |deployment| {
         deployment.wait_ready()?;
-        // All names are only known to a resolver that never answers: each lookup takes a minute.
+        // Every lookup goes to a resolver that never answers, and takes a minute.
         let silent = UdpSocket::bind("127.0.0.77:53").context("cannot listen at port 53")?;
         let names = deployment.names.clone().context("private names")?;
         names.set_resolver("nameserver 127.0.0.77\noptions timeout:30 attempts:2\n")?;
@@ -368,7 +368,7 @@ fn a_resolver_that_hangs_delays_nothing() {
         let mut asked = [0; 512];
         silent.set_read_timeout(Some(PATIENCE))?;
         silent.recv(&mut asked).context("the resolver was never asked")?;
-        // A restarted node finds its servers by what it remembered, and stops at once.
+        // The node stops without waiting for lookups, and after the restart uses the IPs that it saved.
         deployment.nodes[0].process()?.terminate()?;
         deployment.nodes[0].start()?;
         wait_for("the restarted node is connected", PATIENCE, || {

@@ -1,4 +1,4 @@
-//! A group on `::1`: every address that is written, parsed or shown has colons in it.
+//! Runs a deployment on `::1`, so that every address that is written, parsed or displayed contains colons.
 
 use std::net::TcpListener;
 
@@ -51,7 +51,7 @@ fn scenario(group: &mut LocatedGroup) -> Result<()> {
     group.wait_ready()
 }
 
-/// Bracketed only in the names of replicas, as in Sentinel.
+/// As in Redis Sentinel, only replica names put the IP in brackets.
 fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
     let node = &group.nodes[0];
     ensure!(node.master_address(GROUP)? == format!("{HOST} {master}"));
@@ -75,7 +75,7 @@ fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
         ensure!(sentinel["ip"] == HOST, "{sentinel:?}");
     }
     let port = master.to_string();
-    // The same IP in another spelling.
+    // Two notations of the same IP.
     for host in [HOST, "0:0:0:0:0:0:0:1"] {
         let words = ["SENTINEL", "IS-MASTER-DOWN-BY-ADDR", host, &port, "0", "*"];
         ensure!(node.command(&words)?.array()?[0].text()? == "0");
@@ -87,7 +87,7 @@ fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
 }
 
 #[test]
-fn a_group_lives_on_ipv6() {
+fn a_group_fails_over_on_ipv6() {
     TcpListener::bind((HOST, 0)).expect("this test needs IPv6 on the loopback interface");
     let mut group = start().unwrap();
     if let Err(why) = scenario(&mut group) {

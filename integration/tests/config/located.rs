@@ -1,4 +1,4 @@
-//! A group whose servers and sentinels are at addresses of the test's choice: host names, IPv6, or several IPs.
+//! A fixture that runs servers and sentinels at addresses of the test's choice: host names, IPv6, or several IPs.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -10,15 +10,15 @@ use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Daemon, Deployment};
 
-/// Longest wait of a scenario for anything.
+/// The timeout of every wait.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
-/// Where its processes are.
+/// The addresses of the processes.
 #[derive(Debug, Clone)]
 pub(crate) struct Locations {
     /// IP and port of each data server; the first one is the master at the start.
     pub(crate) servers: Vec<(String, u16)>,
-    /// The same of each sentinel.
+    /// IP and port of each sentinel.
     pub(crate) nodes: Vec<(String, u16)>,
 }
 
@@ -79,7 +79,7 @@ impl LocatedGroup {
         Ok(Self { name, deployment })
     }
 
-    /// Every sentinel sees two replicas, two sentinels and a healthy master, and says that its group acts on it.
+    /// Waits until every sentinel sees two replicas, two other sentinels and a healthy master, and has failover enabled.
     pub(crate) fn wait_ready(&self) -> Result<()> {
         for node in &self.nodes {
             wait_for("a sentinel sees the whole deployment", PATIENCE, || {
@@ -98,7 +98,7 @@ impl LocatedGroup {
         Ok(())
     }
 
-    /// All sentinels name one address (`host port`) that is not `old`; which.
+    /// Waits until all sentinels agree on a master other than `old`, and returns it as `host port`.
     pub(crate) fn wait_new_master(&self, old: &str) -> Result<String> {
         wait_for("all sentinels name the same new master", PATIENCE, || {
             let named = self.nodes.iter().map(|node| node.master_address(self.name));
@@ -111,7 +111,7 @@ impl LocatedGroup {
         })
     }
 
-    /// A data server is attached to the master at this host and port.
+    /// Waits until the server replicates from this host and port, with its link up.
     pub(crate) fn wait_replica_of(&self, replica: usize, (host, port): (&str, u16)) -> Result<()> {
         wait_for(
             &format!("server {replica} follows {host} {port}"),
@@ -126,7 +126,7 @@ impl LocatedGroup {
         )
     }
 
-    /// Every sentinel's log has this text: a state is shown a moment before its events are logged.
+    /// Waits until every sentinel has logged `text`. A change is visible to clients shortly before its events are logged.
     pub(crate) fn wait_logged(&self, text: &str) -> Result<()> {
         self.nodes.iter().try_for_each(|node| {
             wait_for(text, PATIENCE, || {

@@ -1,4 +1,4 @@
-//! What operators see of a process: its log in all forms, syslog, rotation, and its title.
+//! Tests log formats, log rotation, syslog and the process title.
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
@@ -25,7 +25,7 @@ fn lines(path: &Path) -> Vec<String> {
 }
 
 #[test]
-fn every_line_has_the_form_that_the_file_asks_for() {
+fn every_log_line_has_the_configured_format() {
     for (format, timestamps) in [
         ("legacy", "iso8601"),
         ("logfmt", "milliseconds"),
@@ -57,7 +57,7 @@ fn every_line_has_the_form_that_the_file_asks_for() {
 }
 
 #[test]
-fn a_renamed_log_is_begun_anew() {
+fn a_rotated_log_is_recreated() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let mut node = Daemon::on_text(
@@ -79,7 +79,7 @@ fn a_renamed_log_is_begun_anew() {
 }
 
 #[test]
-fn syslog_gets_the_messages_and_may_be_away() {
+fn syslog_gets_messages_even_if_it_starts_late() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let socket = folder.path().join("syslog");
@@ -87,7 +87,7 @@ fn syslog_gets_the_messages_and_may_be_away() {
                 sentinel monitor m 127.0.0.1 1 1";
     let file = folder.path().join("sentinel.conf");
     std::fs::write(&file, text(&port, &admin, more)).unwrap();
-    // Nobody listens there yet: that must not matter.
+    // The syslog socket does not exist yet, which must not prevent startup.
     let args = [
         format!("SENTINEL_SYSLOG_SOCKET={}", socket.display()),
         Program::ours().unwrap().display().to_string(),
@@ -127,7 +127,7 @@ fn syslog_gets_the_messages_and_may_be_away() {
     );
 }
 
-/// The first word of a process, as `ps` shows it.
+/// The process's `argv[0]`, as `ps` shows it.
 fn title(pid: u32) -> Result<String> {
     let bytes = std::fs::read(format!("/proc/{pid}/cmdline"))?;
     let first = bytes.split(|byte| *byte == 0).next().context("no command line")?;

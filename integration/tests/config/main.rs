@@ -1,4 +1,4 @@
-//! Configuration files, addresses, scripts, logging and the data directory.
+//! End-to-end tests of configuration files, addresses, scripts, logging and the data directory.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod credentials;

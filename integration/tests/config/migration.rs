@@ -1,5 +1,5 @@
-//! Take-over: classic sentinels that have been running for a while are stopped, and our nodes start on the very files
-//! that they rewrote. Uses the system's `redis-sentinel`.
+//! Tests migration: running Redis Sentinels are stopped, and our nodes start on the config files that they rewrote.
+//! Needs the system's `redis-sentinel`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +20,7 @@ fn redis_sentinel() -> ClusterOptions {
     }
 }
 
-/// What must not be lost.
+/// The state that must survive the migration.
 #[derive(Debug, PartialEq, Eq)]
 struct Seen {
     myid: String,
@@ -49,7 +49,7 @@ fn all_seen(cluster: &Cluster) -> Result<Vec<Seen>> {
     cluster.nodes.iter().map(seen).collect()
 }
 
-/// A number that the file of a node says.
+/// The number that follows the prefix `line` in the node's config file.
 fn number_in_file(node: &Daemon, line: &str) -> Result<u64> {
     let text = std::fs::read_to_string(node.file())?;
     let rest = text.lines().find_map(|found| found.strip_prefix(line));
@@ -65,7 +65,7 @@ fn flush(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// The master dies; all nodes name the same new one, of a higher epoch.
+/// Kills the master, and waits for a new one with a higher config epoch. Returns the old and new port.
 fn fail_over(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let old = cluster.master_port()?;
     let before = all_seen(cluster)?;
@@ -115,8 +115,8 @@ fn files(cluster: &Cluster) -> Result<Vec<String>> {
 }
 
 #[test]
-fn our_nodes_go_on_where_classic_sentinels_stopped() {
-    let name = "our_nodes_go_on_where_classic_sentinels_stopped";
+fn our_nodes_continue_where_redis_sentinels_stopped() {
+    let name = "our_nodes_continue_where_redis_sentinels_stopped";
     require("redis-sentinel");
     scenario(name, redis_sentinel(), |cluster| {
         let (old, _) = fail_over(cluster)?;
@@ -164,7 +164,7 @@ fn our_nodes_go_on_where_classic_sentinels_stopped() {
             ensure!(after - before == 1, "{} switches were published", after - before);
         }
 
-        // The files still name the former master: nobody edited them, so they mean nothing any more.
+        // The files still name the former master. They were not edited, so the Raft state takes precedence.
         stop(cluster)?;
         start(cluster)?;
         cluster.wait_ready()?;

@@ -1,5 +1,5 @@
-//! `sentinel rewrite-config yes`: the file is written as Sentinel writes it, follows the group, and loads again, here and in
-//! the system's `redis-sentinel`.
+//! Tests `sentinel rewrite-config yes`: the file is written in Redis Sentinel's format, tracks the cluster's state, and
+//! loads both in our node and in the system's `redis-sentinel`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -40,7 +40,7 @@ fn has(node: &Daemon, line: &str) -> Result<()> {
     Ok(())
 }
 
-/// A machine that does other work meanwhile may be without a raft_leader for a moment.
+/// Retries until the command succeeds, because a cluster on a busy machine may briefly have no Raft leader.
 fn ask(node: &Daemon, words: &[&str]) -> Result<()> {
     wait_for("the command is done", PATIENCE, || {
         let reply = node.command(words)?;
@@ -49,7 +49,7 @@ fn ask(node: &Daemon, words: &[&str]) -> Result<()> {
     })
 }
 
-/// Every file says who is who.
+/// Waits until every config file lists this master, these replicas and the other sentinels.
 fn files_say_what_is(cluster: &Cluster, master: u16, replicas: &[u16]) -> Result<()> {
     wait_for("the files say what is", PATIENCE, || {
         for node in &cluster.nodes {
@@ -87,8 +87,8 @@ fn restart_all(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[test]
-fn the_file_follows_the_group_and_an_edit_of_it_counts_at_the_next_start() {
-    let name = "the_file_follows_the_group_and_an_edit_of_it_counts_at_the_next_start";
+fn the_file_tracks_the_cluster_and_edits_apply_at_the_next_start() {
+    let name = "the_file_tracks_the_cluster_and_edits_apply_at_the_next_start";
     scenario(name, rewriting(), |cluster| {
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         let [first, others @ ..] = &ports[..] else {
@@ -117,7 +117,7 @@ fn the_file_follows_the_group_and_an_edit_of_it_counts_at_the_next_start() {
             );
         }
 
-        // The edit of one node counts for all; nothing else changes, and no line is taken for an edit.
+        // An edit on one node applies to all. Lines that the nodes wrote themselves must not be mistaken for edits.
         for node in &mut cluster.nodes {
             node.process()?.terminate()?;
         }
@@ -145,7 +145,7 @@ fn the_file_follows_the_group_and_an_edit_of_it_counts_at_the_next_start() {
     });
 }
 
-/// MONITOR, REMOVE, SET, CONFIG SET and FLUSHCONFIG.
+/// Checks that the files reflect MONITOR, REMOVE, SET, CONFIG SET and FLUSHCONFIG.
 fn follows_commands(cluster: &Cluster) -> Result<()> {
     let node = cluster.node(0)?;
     ask(
@@ -184,7 +184,7 @@ fn follows_commands(cluster: &Cluster) -> Result<()> {
         Ok(())
     })?;
     ensure!(!file(node)?.contains("announce-port"), "{}", file(node)?);
-    // A file that was lost is written again, all of it.
+    // A deleted file is recreated in full.
     let before: BTreeSet<String> = file(node)?.lines().map(str::to_owned).collect();
     std::fs::remove_file(node.file())?;
     ask(node, &["SENTINEL", "FLUSHCONFIG"])?;
@@ -225,9 +225,9 @@ fn an_edit_of_a_running_node_is_not_lost_to_a_failover() {
     });
 }
 
-/// What both write, but for what only one of them has.
+/// The lines of a rewritten file, without the parts that always differ between the two programs.
 fn comparable(text: &str) -> BTreeSet<String> {
-    // The number of an epoch; the id of a sentinel; and what is ours alone.
+    // Drop the values of epochs and IDs, and our own directives.
     const CUT: [&str; 4] = [
         "sentinel myid",
         "sentinel current-epoch",
@@ -245,7 +245,7 @@ fn comparable(text: &str) -> BTreeSet<String> {
     lines.map(normal).collect()
 }
 
-/// A file with a bit of everything. One rule for commands: redis-sentinel writes several in an order of its own each time.
+/// A file with many kinds of directive. Its user has one command rule, because `redis-sentinel` writes several in random order.
 fn rich(port: u16, dir: &Path, master: u16) -> String {
     format!(
         "# head\nport {port}\nDIR {}\n\n\n# two blank lines above\nsentinel monitor m 127.0.0.1 {master} 1\n\
@@ -311,7 +311,7 @@ fn compare(master: u16) -> Result<()> {
     })?;
     node.process().unwrap().terminate()?;
 
-    // Without the lines of our own, Sentinel starts on our file.
+    // Redis Sentinel starts on our file once our own directives are removed.
     let written = std::fs::read_to_string(&path)?;
     let back: String = written
         .lines()
@@ -323,7 +323,7 @@ fn compare(master: u16) -> Result<()> {
     let address = theirs.ask(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m"])?;
     ensure!(address.contains(&master.to_string()), "it names {address}");
     theirs.process().unwrap().terminate()?;
-    // And we on what it has made of it.
+    // Our node starts on the file that Redis Sentinel then rewrote.
     let again = format!(
         "{}sentinel rewrite-config yes\nadmin-port {}\n",
         std::fs::read_to_string(&path)?,
@@ -335,7 +335,7 @@ fn compare(master: u16) -> Result<()> {
     Ok(())
 }
 
-/// A node on a file of its own, in a mount namespace where `script` was run first. `None` where that is not permitted.
+/// Starts a node in a new mount namespace, after running `script` there. Panics if that is not permitted.
 fn start_mounted(folder: &Path, script: &str, port: &Port) -> Result<Daemon> {
     let unshare = require("unshare");
     let probe = std::process::Command::new(&unshare)
@@ -373,7 +373,7 @@ fn unjoined_file(folder: &Path, port: &Port, admin: &Port) -> String {
 }
 
 #[test]
-fn a_file_that_is_a_mount_of_its_own_is_written_in_place() {
+fn a_file_that_is_a_mount_point_is_written_in_place() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let text = unjoined_file(folder.path(), &port, &admin);
@@ -422,7 +422,7 @@ fn a_file_that_cannot_be_written_stops_the_start() {
 }
 
 #[test]
-fn what_an_included_file_says_is_not_repeated_and_a_failed_write_is_told() {
+fn included_lines_are_not_repeated_and_a_failed_write_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
     let inner = folder.path().join("etc");

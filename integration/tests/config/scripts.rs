@@ -1,5 +1,5 @@
-//! Notification and client-reconfig scripts through a failover with real servers: which sentinel calls which, with what.
-//! Retries, limits and time-outs are tests of `sentinel_core::clients::scripts`.
+//! Tests which sentinels run the notification and client-reconfig scripts during a failover, and with which arguments.
+//! Retries, limits and timeouts are tested in `sentinel_core::clients::scripts`.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Both append one line of arguments to a file in the folder that they are run in: the `dir` of their sentinel.
+/// Both scripts append their arguments as one line to a file in their working directory, the sentinel's `dir`.
 const NOTIFY: &str = "#!/bin/sh\nprintf '%s|' \"$@\" | sed 's/$/\\n/' >> notified.txt\n";
 const RECONFIG: &str = "#!/bin/sh\nprintf '%s|' \"$@\" | sed 's/$/\\n/' >> reconfigured.txt\n\
                         ls -l /proc/$$/fd > descriptors.tmp; mv descriptors.tmp descriptors.txt\n";
@@ -64,7 +64,7 @@ fn both_scripts_are_called_on_each_sentinel_through_a_failover() {
     );
 }
 
-/// Returns how many were called as `leader`.
+/// Returns how many sentinels ran the script with the role `leader`.
 fn each_is_reconfigured_once(cluster: &Cluster, old: u16, new: u16) -> Result<usize> {
     let mut leaders = 0;
     for node in &cluster.nodes {
@@ -85,11 +85,11 @@ fn each_is_reconfigured_once(cluster: &Cluster, old: u16, new: u16) -> Result<us
     Ok(leaders)
 }
 
-/// Every warning about the group, and nothing else, reached the notification script.
+/// Checks that the notification script received the group's warning events and nothing else.
 fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
     let switch = format!("+switch-master|{GROUP} 127.0.0.1 {old} 127.0.0.1 {new}|");
     let what = format!("the notification script of node {}", node.index());
-    // Who hears that the others have replaced the master before it misses it itself never calls it down.
+    // A sentinel that learns of the switch before its own timeout never reports SDOWN.
     let mut expected = vec!["+monitor|master ", "+new-epoch|", "+vote-for-leader|"];
     if node.log_count("+sdown master")? >= 1 {
         expected.push("+sdown|master ");
@@ -122,8 +122,8 @@ fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
     Ok(())
 }
 
-/// Beside stdin, stdout and stderr the shell has only its script open, and what the test itself inherited: no socket,
-/// no file of the node, no event queue.
+/// Checks that the script inherits none of the node's sockets, files or event queues. It may have the standard
+/// descriptors, its own file, and whatever the test itself inherited.
 fn no_descriptor_leaked(node: &Daemon) -> Result<()> {
     let path = node.dir().join("descriptors.txt");
     let text = wait_for("descriptors.txt", PATIENCE, || {
@@ -149,7 +149,7 @@ fn no_descriptor_leaked(node: &Daemon) -> Result<()> {
     Ok(())
 }
 
-/// A client may not set a path, and what runs is what the files name.
+/// Checks that clients cannot change a script path, and that the paths from the config file remain.
 fn denied(cluster: &Cluster) -> Result<()> {
     let node = cluster.node(0)?;
     for option in ["notification-script", "client-reconfig-script"] {
@@ -166,7 +166,7 @@ fn denied(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Node 0 has a script in its file, node 1 takes the group's, node 2 has neither.
+/// Node 0 has a script in its file, node 1 accepts the cluster's path, and node 2 does neither.
 #[test]
 fn a_path_of_the_group_is_only_run_where_the_file_allows_it() {
     let folder = tempfile::tempdir().unwrap();

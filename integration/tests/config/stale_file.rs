@@ -1,5 +1,5 @@
-//! Files that classic sentinels wrote, two of them stale: the former master answers, as a master, and the sentinel whose
-//! file names the true one is the last to speak. The true master must keep its data, whoever says what and when.
+//! Starts three sentinels on files from Redis Sentinel. Two files are stale and name the former master, which still runs
+//! as a master. The sentinel with the current file starts last. The current master must keep its data throughout.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,13 +13,13 @@ use integration::harness::{Cluster, ClusterOptions};
 
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// What Sentinel adds to a file at a failover.
+/// The lines that Redis Sentinel adds to its file after a failover.
 fn learned(epoch: u64, replicas: [u16; 2]) -> String {
     let [one, two] = replicas.map(|port| format!("sentinel known-replica {GROUP} 127.0.0.1 {port}\n"));
     format!("sentinel config-epoch {GROUP} {epoch}\nsentinel current-epoch {epoch}\n{one}{two}")
 }
 
-/// The first server was the master once and is alone; the third follows the second.
+/// Imitates a past failover: the second server becomes the master of the third, and the first remains a master alone.
 fn move_on(cluster: &Cluster) -> Result<[u16; 3]> {
     let [old, new, other] = cluster.servers.as_slice() else {
         anyhow::bail!("not three servers");
@@ -82,12 +82,12 @@ fn the_last_file_wins(cluster: &mut Cluster) -> Result<()> {
         );
         Ok(())
     })?;
-    // Longer than it takes to settle, to look at a server, and to re-point one.
+    // Longer than it takes to enable failover, probe a server and reconfigure it.
     for _ in 0..150 {
         pause_ms(100);
         holds_the_truth(cluster, new)?;
     }
-    // They would settle, if they did not see that another server is a master, too, and wait for the third.
+    // They see a second master, so they wait for the third sentinel before they enable failover.
     wait_for("they say what they wait for", PATIENCE, || {
         let names = stale
             .iter()

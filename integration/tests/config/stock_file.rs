@@ -15,14 +15,14 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Debian's, where it cannot be read here.
+/// Debian's `sentinel.conf`, used if the installed one is unreadable.
 const STOCK: &str = "protected-mode no\nport 26379\ndaemonize yes\npidfile /run/sentinel/redis-sentinel.pid\n\
 logfile /var/log/redis/redis-sentinel.log\ndir /var/lib/redis\nsentinel monitor mymaster 127.0.0.1 6379 2\n\
 sentinel down-after-milliseconds mymaster 30000\nacllog-max-len 128\nsentinel parallel-syncs mymaster 1\n\
 sentinel failover-timeout mymaster 180000\nsentinel deny-scripts-reconfig yes\nSENTINEL resolve-hostnames no\n\
 SENTINEL announce-hostnames no\nSENTINEL master-reboot-down-after-period mymaster 0\n";
 
-/// Every line as it is, but for ports and paths.
+/// The packaged file, with its paths moved into `dir`.
 fn stock_file(dir: &Path) -> String {
     let text = std::fs::read_to_string("/etc/redis/sentinel.conf").unwrap_or_else(|_| STOCK.to_owned());
     let moved = |line: &str| match line.split(' ').next() {
@@ -34,7 +34,7 @@ fn stock_file(dir: &Path) -> String {
     text.lines().map(|line| moved(line) + "\n").collect()
 }
 
-/// Started with a port on standard input; the process that runs, by its pid file.
+/// Starts the daemon, passing the `port` directive on stdin, and returns the PID from its pid file.
 fn start(program: &Path, dir: &Path, port: u16, admin: u16) -> Result<u32> {
     let file = dir.join("sentinel.conf");
     std::fs::write(&file, stock_file(dir))?;
@@ -96,7 +96,7 @@ fn stops(dir: &Path, pid: u32) -> Result<()> {
     kill_process(process, Signal::TERM)?;
     wait_for("it ends and takes its pid file away", PATIENCE, || {
         ensure!(!dir.join("sentinel.pid").exists(), "the pid file is there");
-        // Whoever adopted the process may not have collected it yet.
+        // The process may remain a zombie until its new parent reaps it.
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
         ensure!(stat.is_empty() || stat.contains(") Z "), "it runs: {stat}");
         Ok(())

@@ -1,5 +1,5 @@
-//! Acceptance 8, on disk: a data directory that is read-only, full, a copy, or of another group. A clear error, and
-//! nothing overwritten.
+//! Tests data directories that are read-only, full, copied, or from another version or cluster. The node must report a
+//! clear error and overwrite nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ impl Drop for Tmpfs {
     }
 }
 
-/// Every file below a folder with its content. The lock file names the process that looked last: it is left out.
+/// The contents of all files under `folder`, except the lock file, which names the last process that opened it.
 fn snapshot(folder: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut files = BTreeMap::new();
     let mut queue = vec![folder.to_path_buf()];
@@ -88,7 +88,7 @@ fn raft_dir(folder: &Path) -> Result<PathBuf> {
         .with_context(|| format!("no raft directory in {}", folder.display()))
 }
 
-/// What a node printed and logged since its log was `seen` bytes long.
+/// The last 40 lines of the node's log and of its output.
 fn said(cluster: &Cluster, index: usize) -> Result<String> {
     let node = cluster.node(index)?;
     Ok(format!(
@@ -98,7 +98,7 @@ fn said(cluster: &Cluster, index: usize) -> Result<String> {
     ))
 }
 
-/// Starts a node that must end by itself with status 1 and say `word`.
+/// Starts a node that must exit with status 1 and print one of `words`.
 fn expect_refusal(cluster: &mut Cluster, index: usize, words: &[&str]) -> Result<()> {
     let node = cluster.node_mut(index)?;
     node.launch()?;
@@ -113,7 +113,7 @@ fn expect_refusal(cluster: &mut Cluster, index: usize, words: &[&str]) -> Result
     Ok(())
 }
 
-/// One node on a small file system of its own.
+/// Moves the node's data directory to a new tmpfs.
 fn on_tmpfs(cluster: &mut Cluster, index: usize, size: &str) -> Result<Tmpfs> {
     let node = cluster.node_mut(index)?;
     if !node.is_running() {
@@ -122,7 +122,7 @@ fn on_tmpfs(cluster: &mut Cluster, index: usize, size: &str) -> Result<Tmpfs> {
     let folder = node.dir().join("data");
     std::fs::create_dir_all(&folder)?;
     let mounted = Tmpfs::mount(&folder, size).context("this test needs the right to mount a file system")?;
-    // The log stays on the big file system: it must be able to say what is wrong.
+    // Keep the log file off the tmpfs, so that the node can still report errors.
     let log = node.log_path().display().to_string();
     node.edit(
         &format!("dir {}\n", node.dir().display()),
@@ -154,7 +154,7 @@ fn with_servers(name: &str, body: impl FnOnce(&mut Cluster) -> Result<()>) {
 }
 
 #[test]
-fn a_read_only_data_directory_by_default_gives_way_to_the_folder_of_the_file() -> Result<()> {
+fn a_read_only_data_directory_falls_back_to_the_config_folder() -> Result<()> {
     let [home, read_only, elsewhere] = [tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?];
     let mounted =
         Tmpfs::mount(read_only.path(), "1m").context("this test needs the right to mount a file system")?;
@@ -291,11 +291,10 @@ fn fill(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The group fails over with one node's disk full, whether or not that node still has room in what it reserved; started
-/// again it is refused until there is space.
+/// Failover works while one node's disk is full, whether or not that node has reserved space left. The node also restarts.
 #[test]
-fn a_disk_that_fills_up_does_not_stop_the_group() {
-    with_servers("a_disk_that_fills_up_does_not_stop_the_group", |cluster| {
+fn a_disk_that_fills_up_does_not_stop_the_cluster() {
+    with_servers("a_disk_that_fills_up_does_not_stop_the_cluster", |cluster| {
         let mounted = on_tmpfs(cluster, 0, "16m")?;
         start_some(cluster, &[0, 1, 2])?;
         cluster.wait_ready()?;
@@ -349,7 +348,7 @@ fn a_copied_data_directory_is_refused() {
     );
 }
 
-/// CRC-32 of IEEE 802.3, as the small files of the data directory end with it.
+/// The CRC-32 (IEEE 802.3) that ends each small file in the data directory.
 fn crc32(bytes: &[u8]) -> u32 {
     let bit = |crc: u32, _| (crc >> 1) ^ (0xedb8_8320 * (crc & 1));
     let byte = |crc: u32, byte: &u8| (0..8).fold(crc ^ u32::from(*byte), bit);
@@ -387,9 +386,9 @@ fn a_directory_of_another_version_is_refused_with_a_remedy() {
 }
 
 #[test]
-fn a_node_of_another_group_is_kept_out() {
+fn a_node_of_another_cluster_is_kept_out() {
     scenario(
-        "a_node_of_another_group_is_kept_out",
+        "a_node_of_another_cluster_is_kept_out",
         ClusterOptions::default(),
         |ours| {
             if !ours.is_ours() {
@@ -399,14 +398,14 @@ fn a_node_of_another_group_is_kept_out() {
             theirs.wait_ready()?;
             let stranger_id = theirs.node(0)?.myid()?;
             theirs.node_mut(0)?.process()?.terminate()?;
-            // Its file now names our nodes, its data directory is that of the other group.
+            // Its config file now names our nodes, while its data directory belongs to the other cluster.
             for index in [1, 2] {
                 let from = format!("sentinel peer 127.0.0.1 {}\n", theirs.node(index)?.port());
                 let to = format!("sentinel peer 127.0.0.1 {}\n", ours.node(index)?.port());
                 theirs.node_mut(0)?.edit(&from, &to)?;
             }
             theirs.node_mut(0)?.launch()?;
-            // Sentinels that watch other servers have nothing in common, whatever their masters are called.
+            // Sentinels that monitor different servers are unrelated, even if their masters have the same name.
             wait_for("it says that it is not trusted there", PATIENCE, || {
                 let text = said(&theirs, 0)?.to_lowercase();
                 ensure!(
@@ -437,7 +436,7 @@ fn a_node_of_another_group_is_kept_out() {
     );
 }
 
-/// The harness itself: a process that was killed is not counted as running.
+/// Tests the harness: a killed process does not count as running.
 #[test]
 fn an_ended_process_is_noticed() {
     let folder = tempfile::tempdir().unwrap();
