@@ -1,5 +1,5 @@
-//! `boot-role`: data servers ask what they are to be before they start. After an outage of everything no data is lost, in any order of
-//! starts: not even to a master that comes back empty, or with an old snapshot.
+//! Tests `boot-role`, with which a Redis server asks the sentinels for its role before it starts. A total outage must
+//! lose no data in any start order, even if the master returns empty or with an old snapshot.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Keys that a snapshot has more than the one before it: less than a KiB is not worth another master (docs/DATA.md).
+/// Keys written between snapshots. A difference below 1 KiB does not affect the choice of master (`docs/DATA.md`).
 const STEP: i64 = 100;
 
-/// The role that a server is told, as the arguments that say so; `None` = it has to wait.
+/// The server's role as `redis-server` arguments, or `None` if it must wait.
 fn role(cluster: &Cluster, port: u16) -> Result<Option<Vec<String>>> {
     let server = format!("127.0.0.1:{port}");
     let dir = cluster.server_at(port)?.file().with_file_name("");
@@ -36,7 +36,7 @@ fn role(cluster: &Cluster, port: u16) -> Result<Option<Vec<String>>> {
     Ok(Some(words.split_whitespace().map(str::to_owned).collect()))
 }
 
-/// Starts each server as soon as it is told what to be, in this order where nobody has to wait.
+/// Starts the servers in the given order, each as soon as it gets a role.
 fn start_all(cluster: &mut Cluster, mut waiting: Vec<u16>) -> Result<()> {
     wait_for("all are told what to be", PATIENCE, || {
         let mut left = Vec::new();
@@ -74,7 +74,7 @@ fn expect_keys(cluster: &mut Cluster, expected: i64) -> Result<()> {
     cluster.wait_ready()
 }
 
-/// The log knows the present history of the data: by that a server is told from somebody else's when it comes back.
+/// Waits until the Raft log has the master's replication ID, which tells a returning server from an unrelated one.
 fn expect_recorded(cluster: &mut Cluster) -> Result<()> {
     cluster.recorded()?;
     wait_for("the log knows the master's history", PATIENCE, || {
@@ -90,7 +90,7 @@ fn expect_recorded(cluster: &mut Cluster) -> Result<()> {
     })
 }
 
-/// The log has that there is something to lose.
+/// Waits until the Raft log records that all three servers have keys and are persistent.
 fn expect_recorded_keys(cluster: &Cluster) -> Result<()> {
     wait_for("the log knows who holds data", PATIENCE, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
@@ -102,8 +102,8 @@ fn expect_recorded_keys(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn nobody_copies_an_empty_master() {
-    scenario("nobody_copies_an_empty_master", options(), |cluster| {
+fn no_replica_copies_an_empty_master() {
+    scenario("no_replica_copies_an_empty_master", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
         write(cluster, master, "key", 100)?;
@@ -135,7 +135,7 @@ fn nobody_copies_an_empty_master() {
     });
 }
 
-/// Nothing is left of the time for which servers were waited for: in outages that follow each other at once it is summed.
+/// Waits until the time spent waiting for servers is reset. It accumulates over outages in quick succession.
 fn expect_calm(cluster: &Cluster) -> Result<()> {
     wait_for("the master is back for good", PATIENCE, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
@@ -145,14 +145,14 @@ fn expect_calm(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// What a server keeps its data in.
+/// A server's persistence mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Keeps {
     Snapshots,
     AppendOnlyFile,
 }
 
-/// Everything is killed, and starts in any order; each data server as the shipped unit has it.
+/// Kills all processes and restarts them in random order. Servers use `boot-role`, as in the shipped systemd unit.
 fn cold_starts(name: &str, keeps: &[Keeps]) {
     scenario(name, options(), |cluster| {
         cluster.require_ours();
@@ -195,7 +195,7 @@ fn append_only(cluster: &Cluster, port: u16) -> Result<()> {
     tell(cluster, port, &["CONFIG", "REWRITE"])
 }
 
-/// Returns after how many milliseconds all were up, from the last start on.
+/// Returns the milliseconds from the last start until the group has recovered.
 fn cold_start(
     cluster: &mut Cluster,
     kept: &[Keeps],
@@ -210,7 +210,7 @@ fn cold_start(
         .zip(kept.iter().copied())
         .collect();
     servers.shuffle(rng);
-    // Each has an older snapshot than the one after it.
+    // Each server saves a newer snapshot than the previous one.
     for (port, keeps) in &servers {
         let master = cluster.master_port()?;
         write(cluster, master, &format!("{round}:{port}"), STEP)?;
@@ -254,7 +254,7 @@ fn cold_start(
     Ok(took)
 }
 
-/// The data servers come first.
+/// Indexes the servers first, then the sentinels.
 fn process(cluster: &mut Cluster, index: usize) -> Result<&mut Process> {
     match index.checked_sub(cluster.servers.len()) {
         Some(node) => cluster.node_mut(node)?.process(),
@@ -274,13 +274,13 @@ fn cold_starts_with_append_only_files_lose_nothing() {
 }
 
 #[test]
-fn an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet() {
-    let name = "an_empty_master_is_none_beside_keys_that_the_log_does_not_know_yet";
-    // It is back long before anybody would replace it.
+fn an_empty_master_is_replaced_even_before_any_keys_are_recorded() {
+    let name = "an_empty_master_is_replaced_even_before_any_keys_are_recorded";
+    // The master returns long before it would be considered down.
     scenario(name, ClusterOptions::down_after(60_000), |cluster| {
         let old = cluster.master_port()?;
         cluster.recorded()?;
-        // Else that lasts for ten seconds at most.
+        // Stop the periodic INFO, or the sentinels would see the new keys within ten seconds.
         for period in ["100", "600000"] {
             for node in &cluster.nodes {
                 ensure!(
@@ -315,7 +315,7 @@ fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
         write(cluster, master, "recorded", STEP)?;
         save(cluster, master)?;
         expect_recorded_keys(cluster)?;
-        // The snapshot has all that the log knows of.
+        // The snapshot includes every write that the Raft log knows of.
         let nodes = cluster.end_sentinels()?;
         save(cluster, master)?;
         write(cluster, master, "later", STEP)?;
@@ -334,8 +334,8 @@ fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
 }
 
 #[test]
-fn the_time_without_sentinels_is_none_in_which_others_were_waited_for() {
-    let name = "the_time_without_sentinels_is_none_in_which_others_were_waited_for";
+fn time_without_sentinels_does_not_count_toward_data_grace() {
+    let name = "time_without_sentinels_does_not_count_toward_data_grace";
     const GRACE_MS: u64 = 6_000;
     scenario(name, options(), |cluster| {
         let grace = GRACE_MS.to_string();

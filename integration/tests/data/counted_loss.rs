@@ -1,4 +1,4 @@
-//! What a failover lost is counted once its old master is made a replica, and the count is the real loss.
+//! Once the old master becomes a replica, a failover's `loss_bound_bytes` must equal the bytes that were really lost.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use integration::harness::{Cluster, ClusterOptions, scenario};
 const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 200;
 const LOST: i64 = 50;
-/// What else may be in a stream: a few PINGs of the master to its replicas.
+/// Tolerance for four 14-byte PINGs in the replication stream.
 const PINGS: u64 = 14 * 4;
 
 fn number(cluster: &Cluster, port: u16, field: &str) -> Result<u64> {
@@ -46,7 +46,7 @@ fn the_loss_of_a_hung_master_is_counted_when_it_wakes() {
                 holds(cluster, *port, KEYS)?;
             }
             cluster.recorded()?;
-            // Acknowledged by the master, and received by nobody: replicas may not synchronise any more.
+            // Cut off the replicas, so that the master acknowledges writes that none of them receives.
             let mut client = cluster.server_at(old)?.client()?;
             for words in [
                 &["ACL", "SETUSER", "default", "-psync", "-sync"][..],

@@ -1,5 +1,5 @@
-//! A master without persistence that is restarted at once comes back empty. Its replicas would copy the emptiness
-//! within seconds; one of them is promoted before that (stock Sentinel notices nothing).
+//! A master without persistence comes back empty from a quick restart, and its replicas would copy it within seconds.
+//! The sentinels must promote a replica first. Redis Sentinel does not detect this case.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn the_data_of_a_master_that_restarts_empty_is_kept() {
         "the_data_of_a_master_that_restarts_empty_is_kept",
         ClusterOptions::down_after(5_000),
         |cluster| {
-            // Of stock sentinels nothing can be expected here.
+            // Redis Sentinel would lose the data.
             if !cluster.is_ours() {
                 return Ok(());
             }
@@ -34,7 +34,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     stop_reading_info(cluster)?;
-    // None of the sentinels has heard of this data when the master goes.
+    // No sentinel sees these keys before the master dies.
     let mut client = cluster.server_at(old)?.client()?;
     for number in 0..KEYS {
         client.command(&["SET", &format!("data:{number}"), &format!("of round {round}")])?;
@@ -51,7 +51,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
         })?;
     }
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    // What it once received as a replica would be loaded again.
+    // Otherwise it would load the snapshot of an earlier full sync.
     let dump = cluster.server_at(old)?.file().with_file_name("dump.rdb");
     if dump.exists() {
         std::fs::remove_file(dump)?;
@@ -66,7 +66,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()
 }
 
-/// No INFO from here on but what the sentinels ask for because something is wrong.
+/// Stops the periodic INFO. The sentinels still send INFO when they detect a fault.
 fn stop_reading_info(cluster: &mut Cluster) -> Result<()> {
     for node in cluster.running() {
         let mut client = cluster.node(node)?.client()?;

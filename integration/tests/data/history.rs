@@ -1,5 +1,5 @@
-//! I6: a server that holds the data of others is neither overwritten nor adopted when it answers at an address of the
-//! group, and a server of the group is known again whatever became of it.
+//! Tests how the sentinels identify servers by replication history. An unrelated server at one of the group's addresses is
+//! neither overwritten nor adopted, and the group's own servers are recognised when they return.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const REQUEST: Duration = Duration::from_secs(2);
 const KEYS: i64 = 50;
 
-/// A folder with the snapshot of a database that has nothing to do with the group.
+/// Creates a directory with the snapshot of an unrelated database.
 fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<PathBuf> {
     let dir = cluster.base().join(name);
     std::fs::create_dir_all(&dir)?;
@@ -40,7 +40,7 @@ fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<Pat
         })?;
         replica.kill9()?;
     }
-    // Refused while the child that fed the replica is still about.
+    // SAVE is refused while the child process of the full sync still runs.
     wait_for("the snapshot is written", PATIENCE, || {
         let reply = client.command(&["SAVE"])?;
         ensure!(reply.is_ok(), "SAVE was answered {reply}");
@@ -87,7 +87,7 @@ fn untouched(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// The log knows whose data this is.
+/// Writes some keys, and waits until the Raft log has the group's replication ID and config file paths.
 fn wait_recorded(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
@@ -130,9 +130,9 @@ fn info(cluster: &Cluster, port: u16, section: &str, field: &str) -> Result<Stri
 }
 
 #[test]
-fn a_foreign_server_at_a_replicas_address_is_left_alone() {
+fn an_unrelated_server_at_a_replicas_address_is_left_alone() {
     scenario(
-        "a_foreign_server_at_a_replicas_address_is_left_alone",
+        "an_unrelated_server_at_a_replicas_address_is_left_alone",
         ClusterOptions::default(),
         |cluster| {
             for with_replica in [false, true] {
@@ -159,14 +159,14 @@ fn foreign_replica(cluster: &mut Cluster, with_replica: bool) -> Result<()> {
     holds_for("the foreign server is untouched", Duration::from_secs(3), || {
         untouched(taken)
     })?;
-    // It is no candidate either, and keeps no failover up.
+    // The unrelated server is not promoted, and does not delay the failover.
     cluster.server_at_mut(master)?.process()?.kill9()?;
     let new = cluster.wait_new_master(master, PATIENCE)?;
     ensure!(new != taken, "the foreign server was promoted");
     holds_for("the foreign server is untouched", Duration::from_secs(2), || {
         untouched(taken)
     })?;
-    // The real one comes back.
+    // The real replica returns.
     foreign.kill9()?;
     for port in [taken, master] {
         cluster.server_at_mut(port)?.restart()?;
@@ -175,9 +175,9 @@ fn foreign_replica(cluster: &mut Cluster, with_replica: bool) -> Result<()> {
 }
 
 #[test]
-fn a_foreign_server_in_the_masters_place_is_not_adopted() {
+fn an_unrelated_server_at_the_masters_address_is_not_adopted() {
     scenario(
-        "a_foreign_server_in_the_masters_place_is_not_adopted",
+        "an_unrelated_server_at_the_masters_address_is_not_adopted",
         ClusterOptions::down_after(5_000),
         |cluster| {
             wait_recorded(cluster)?;
@@ -207,7 +207,7 @@ fn a_foreign_server_in_the_masters_place_is_not_adopted() {
     );
 }
 
-/// With an append-only file a server has a new replication id after each start, and none from before.
+/// A server that starts from an AOF gets a new replication ID and forgets the previous one.
 #[test]
 fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
     scenario(
@@ -230,7 +230,7 @@ fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
             let before = cluster.server_at(old)?.info("replication")?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             cluster.wait_new_master(old, PATIENCE)?;
-            // All sentinels start anew: what they saw themselves is forgotten.
+            // Restart all sentinels, so that they lose their own observations.
             for node in cluster.running() {
                 cluster.node_mut(node)?.process()?.terminate()?;
             }
@@ -253,9 +253,9 @@ fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
 }
 
 #[test]
-fn a_replica_that_a_stranger_promoted_is_attached_again() {
+fn a_manually_promoted_replica_without_writes_is_reattached() {
     scenario(
-        "a_replica_that_a_stranger_promoted_is_attached_again",
+        "a_manually_promoted_replica_without_writes_is_reattached",
         ClusterOptions::default(),
         |cluster| {
             wait_recorded(cluster)?;
@@ -263,7 +263,7 @@ fn a_replica_that_a_stranger_promoted_is_attached_again() {
             let replica = *cluster.ports_but(master).first().context("no replica")?;
             let mut events = cluster.events()?;
             let server = cluster.server_at(replica)?;
-            // Nothing is written to it: that would be kept (data_by_hand.rs).
+            // Write nothing to it, or it would be protected (see `manual_promotion.rs`).
             ensure!(server.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
             cluster.wait_ready()?;
             let seen = events.first(|e| e.name == "+foreign-instance");

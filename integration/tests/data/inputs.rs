@@ -1,5 +1,5 @@
-//! Small inputs and sequences from the field about what is seen of servers: credentials that are set where there are none, a
-//! killed server, a node without descriptors, a node that slept.
+//! Tests monitoring in real-world edge cases: credentials for servers that need none, killed servers, a sentinel that is
+//! out of file descriptors, and a sentinel that was suspended.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -16,7 +16,7 @@ use integration::harness::wait::{holds_for, wait_for};
 const NAME: &str = "mymaster";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// One master, two replicas and three sentinels that act.
+/// Starts one master, two replicas and three sentinels, and waits until failover is enabled.
 fn acting(world: &mut Deployment, down_after_ms: u64) -> Result<Vec<usize>> {
     let master = world.group(Access::Open, 2)?;
     let master = world.servers[master].port();
@@ -56,11 +56,11 @@ fn nobody_is_missed(world: &Deployment, nodes: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// `SENTINEL SET auth-pass` where no server has a password: a hint, said once, and nothing else changes.
+/// `SENTINEL SET auth-pass` for servers without a password only logs a hint, once.
 #[test]
-fn a_password_that_no_server_has_changes_nothing_and_is_said_once() {
+fn an_unneeded_password_changes_nothing_and_is_logged_once() {
     alone(
-        "a_password_that_no_server_has_changes_nothing_and_is_said_once",
+        "an_unneeded_password_changes_nothing_and_is_logged_once",
         &|world| {
             let nodes = acting(world, 1_000)?;
             for word in ["auth-pass", "auth-user"] {
@@ -75,7 +75,7 @@ fn a_password_that_no_server_has_changes_nothing_and_is_said_once() {
             for node in &nodes {
                 for server in &world.servers {
                     let said = format!(":{} does not accept 'sentinel auth-pass'", server.port());
-                    // Once for the password, and once more for the user, which is refused with other words.
+                    // Once for the password, and once more for the user, which gets a different error.
                     let count = world.nodes[*node].logged(&said);
                     ensure!((1..=2).contains(&count), "node {node} says {count} times {said}");
                 }
@@ -90,7 +90,7 @@ fn number(instance: &BTreeMap<String, String>, field: &str) -> Result<u64> {
     value.parse().with_context(|| format!("{field} {value}"))
 }
 
-/// As an exporter looks at somebody who was killed: the PING is unanswered for longer and longer.
+/// Checks the fields that exporters read: for a killed instance, the age of the unanswered PING keeps growing.
 fn is_confirmed_by_status(
     what: &str,
     mut look: impl FnMut() -> Result<BTreeMap<String, String>>,
@@ -124,8 +124,8 @@ fn is_confirmed_by_status(
 }
 
 #[test]
-fn of_a_killed_server_the_last_ping_is_unanswered() {
-    alone("of_a_killed_server_the_last_ping_is_unanswered", &|world| {
+fn a_killed_server_shows_an_unanswered_ping() {
+    alone("a_killed_server_shows_an_unanswered_ping", &|world| {
         let nodes = acting(world, 2_000)?;
         wait_for("answered PINGs are not pending", PATIENCE, || {
             let master = world.nodes[nodes[0]].master_of(NAME)?;
@@ -133,7 +133,7 @@ fn of_a_killed_server_the_last_ping_is_unanswered() {
             ensure!(number(&master, "link-pending-commands")? == 0, "{master:?}");
             Ok(())
         })?;
-        // The replicas first: nobody is left to be promoted.
+        // Kill the replicas first, so that no failover can happen.
         for index in [1, 2, 0] {
             world.servers[index].kill()?;
         }
@@ -161,16 +161,16 @@ fn limit_files(pid: u32, limit: &str) -> Result<()> {
     Ok(())
 }
 
-/// EMFILE: a sentinel that has no descriptor left calls nobody down for it, says so, and goes on when it has some.
+/// On EMFILE, a sentinel logs the fault, marks no server as down, and recovers when descriptors are available again.
 #[test]
-fn a_node_without_descriptors_calls_nobody_down() {
-    alone("a_node_without_descriptors_calls_nobody_down", &|world| {
+fn a_node_without_descriptors_reports_no_sdown() {
+    alone("a_node_without_descriptors_reports_no_sdown", &|world| {
         let nodes = acting(world, 1_000)?;
         let poor = nodes[0];
         let pid = world.nodes[poor].process()?.id();
-        // Asked over a connection that is there already.
+        // Connect while that is still possible.
         let mut client = world.nodes[poor].client()?;
-        // Standard input, output and error: a connection that is closed makes room for no other.
+        // Allow only stdin, stdout and stderr, so that a closed connection frees no usable descriptor.
         limit_files(pid, "3")?;
         for server in &world.servers {
             server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"])?;
@@ -216,8 +216,8 @@ fn a_node_without_descriptors_calls_nobody_down() {
 
 /// A node that is stopped while the others fail over never names the old master again.
 #[test]
-fn a_node_that_wakes_does_not_name_the_master_of_before() {
-    alone("a_node_that_wakes_does_not_name_the_master_of_before", &|world| {
+fn a_resumed_node_does_not_return_the_old_master() {
+    alone("a_resumed_node_does_not_return_the_old_master", &|world| {
         let mut nodes = acting(world, 1_000)?;
         for round in 0..3 {
             let sleeper = nodes.remove(0);
@@ -228,7 +228,7 @@ fn a_node_that_wakes_does_not_name_the_master_of_before() {
             world.nodes[sleeper].process()?.freeze()?;
             let frozen = now();
             let (old, new) = world.fail_over(&nodes, NAME, PATIENCE)?;
-            // The old master is back before the node wakes, as a server that may be named if it says so.
+            // The old master returns before the node wakes, so the node finds it reachable.
             world.return_as_replica(old, new, PATIENCE)?;
             wait_for("8 s have passed", PATIENCE, || {
                 ensure!(
@@ -237,7 +237,7 @@ fn a_node_that_wakes_does_not_name_the_master_of_before() {
                 );
                 Ok(())
             })?;
-            // All ask before it wakes: they are answered first.
+            // Queue the queries now, so that the node handles them as soon as it wakes.
             for client in &mut clients {
                 client.send(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
             }
@@ -254,7 +254,7 @@ fn a_node_that_wakes_does_not_name_the_master_of_before() {
                         ensure!(named == Some(new), "it names {named:?}: {status}");
                         Ok(Ok(()))
                     }
-                    // No use in waiting longer.
+                    // Fail at once instead of retrying.
                     Err(reason) => Ok(Err(reason)),
                 }
             })??;
@@ -271,7 +271,7 @@ fn a_node_that_wakes_does_not_name_the_master_of_before() {
     });
 }
 
-/// The port that is named, if any; an error if it is `old`.
+/// The port in the reply, if any. Fails if it is `old`.
 fn is_not(reply: &Value, old: u16) -> Result<Option<u16>> {
     let Ok(words) = reply.array() else {
         return Ok(None);

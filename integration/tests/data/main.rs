@@ -1,4 +1,4 @@
-//! Data safety: restarts, outages, manual promotions and unrelated servers.
+//! End-to-end tests of the rules in `docs/DATA.md`: restarts, outages, manual promotions and unrelated servers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod boot_role;

@@ -1,4 +1,5 @@
-//! Masters that somebody made by hand: what was written to them is not given up for an older copy.
+//! Tests replicas that an operator promotes with `REPLICAOF NO ONE`. Their writes must not be replaced by an older copy:
+//! the server either becomes the master, or is protected from overwriting until `ACCEPT-LOSS` (see `docs/DATA.md`).
 
 use std::time::Duration;
 
@@ -19,9 +20,9 @@ fn make_master(cluster: &Cluster, port: u16) -> Result<()> {
 }
 
 #[test]
-fn a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted() {
+fn a_manual_promotion_while_the_master_is_dead_is_adopted() {
     scenario(
-        "a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted",
+        "a_manual_promotion_while_the_master_is_dead_is_adopted",
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;
@@ -33,7 +34,7 @@ fn a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted() {
             }
             let made = *replicas.first().context("no replica")?;
             cluster.recorded()?;
-            // No sentinel is there when it is needed: an operator helps himself.
+            // The sentinels are down, so an operator promotes a replica manually.
             let nodes = cluster.end_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             make_master(cluster, made)?;
@@ -53,9 +54,9 @@ fn a_replica_made_master_by_hand_while_the_master_is_dead_is_adopted() {
 }
 
 #[test]
-fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
+fn a_manually_promoted_replica_with_writes_is_protected() {
     scenario(
-        "a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said",
+        "a_manually_promoted_replica_with_writes_is_protected",
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;
@@ -82,7 +83,7 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
                 ensure!(keys(cluster, made)? == 2 * KEYS);
                 Ok(())
             })?;
-            // An operator gives them up. Unless they are paused, the sentinels fence it again before it has synced.
+            // The operator discards the writes. Unless paused, the sentinels would fence the server again before it has synced.
             ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
             let server = cluster.server_at(made)?;
             server.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
@@ -98,11 +99,11 @@ fn a_master_by_hand_with_writes_of_its_own_is_left_alone_and_said() {
     );
 }
 
-/// R2 is made a master, clients go there, and only then R1 is told to follow it.
+/// A replica is promoted and receives writes, and only later is the old master pointed at it.
 #[test]
-fn a_slow_switchover_by_hand_loses_nothing() {
+fn a_slow_manual_switchover_loses_nothing() {
     scenario(
-        "a_slow_switchover_by_hand_loses_nothing",
+        "a_slow_manual_switchover_loses_nothing",
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;
@@ -137,7 +138,7 @@ fn a_slow_switchover_by_hand_loses_nothing() {
     );
 }
 
-/// R2 was made a master by hand and written to: the group, with that held.
+/// Promotes a replica manually, writes to it, and waits until it is protected. Returns the master's port, then its own.
 fn held(cluster: &mut Cluster) -> Result<(u16, u16, Events)> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
@@ -166,9 +167,9 @@ fn accept_loss(cluster: &Cluster, words: &[&str]) -> Result<()> {
 }
 
 #[test]
-fn an_operator_gives_up_what_the_master_does_not_have() {
+fn accept_loss_overwrites_the_protected_server() {
     scenario(
-        "an_operator_gives_up_what_the_master_does_not_have",
+        "accept_loss_overwrites_the_protected_server",
         ClusterOptions::default(),
         |cluster| {
             let (master, made, mut events) = held(cluster)?;
@@ -178,7 +179,7 @@ fn an_operator_gives_up_what_the_master_does_not_have() {
             ensure!(cluster.node(0)?.master_port()? == master);
             ensure!(keys(cluster, master)? == KEYS);
             holds(cluster, made, KEYS)?;
-            // The word was about what was there then: what the same server is given by hand later is kept again.
+            // ACCEPT-LOSS covers only the data at that time, so a second manual promotion is protected again.
             cluster.recorded()?;
             make_master(cluster, made)?;
             write(cluster, made, "again", KEYS)?;
@@ -191,9 +192,9 @@ fn an_operator_gives_up_what_the_master_does_not_have() {
 }
 
 #[test]
-fn an_operator_says_that_another_server_holds_the_truth() {
+fn accept_loss_with_an_address_promotes_that_server() {
     scenario(
-        "an_operator_says_that_another_server_holds_the_truth",
+        "accept_loss_with_an_address_promotes_that_server",
         ClusterOptions::default(),
         |cluster| {
             let (master, made, _events) = held(cluster)?;
@@ -212,9 +213,9 @@ fn an_operator_says_that_another_server_holds_the_truth() {
 }
 
 #[test]
-fn a_truth_that_nobody_can_see_is_refused_with_a_remedy() {
+fn accept_loss_refuses_a_dead_or_unknown_server() {
     scenario(
-        "a_truth_that_nobody_can_see_is_refused_with_a_remedy",
+        "accept_loss_refuses_a_dead_or_unknown_server",
         ClusterOptions::down_after(60_000),
         |cluster| {
             cluster.wait_ready()?;
@@ -241,9 +242,9 @@ fn a_truth_that_nobody_can_see_is_refused_with_a_remedy() {
 }
 
 #[test]
-fn a_planned_failover_keeps_what_a_master_by_hand_was_given() {
+fn a_planned_failover_keeps_the_writes_of_a_protected_server() {
     scenario(
-        "a_planned_failover_keeps_what_a_master_by_hand_was_given",
+        "a_planned_failover_keeps_the_writes_of_a_protected_server",
         ClusterOptions::default(),
         |cluster| {
             let (master, made, _events) = held(cluster)?;
@@ -273,18 +274,18 @@ fn a_planned_failover_keeps_what_a_master_by_hand_was_given() {
     );
 }
 
-/// A sentinel says a hello on it before any has seen that it is no replica any more: that moves its offset, and is no write.
+/// A sentinel may publish a hello on the server before it notices the promotion. That moves the offset, but is not a write.
 #[test]
-fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
+fn a_hello_after_a_manual_promotion_is_not_a_write() {
     scenario(
-        "a_hello_on_a_master_by_hand_is_no_reason_to_hold_it",
+        "a_hello_after_a_manual_promotion_is_not_a_write",
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;
             cluster.recorded()?;
             let master = cluster.master_port()?;
             let made = *cluster.ports_but(master).first().context("no replica")?;
-            // Its count of changes is another one than at the last look.
+            // Change the server's write counter from the value that the sentinels last saw.
             write(cluster, master, "group", KEYS)?;
             holds(cluster, made, KEYS)?;
             let mut events = cluster.events()?;
@@ -307,11 +308,11 @@ fn a_hello_on_a_master_by_hand_is_no_reason_to_hold_it() {
     );
 }
 
-/// Its offset is higher than the master's, and counts in another stream.
+/// The target's offset is higher than the master's, but belongs to a different replication stream.
 #[test]
-fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
+fn a_target_that_replicates_from_another_server_is_not_caught_up() {
     scenario(
-        "a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date",
+        "a_target_that_replicates_from_another_server_is_not_caught_up",
         ClusterOptions::default(),
         |cluster| {
             let (master, made, mut events) = held(cluster)?;
@@ -341,11 +342,11 @@ fn a_named_replica_that_follows_somebody_else_is_not_taken_for_up_to_date() {
     );
 }
 
-/// The master by hand dies before anybody has decided about it: its replica has the only copy of what it was written.
+/// The manually promoted server dies while it is protected, which leaves its replica with the only copy of its writes.
 #[test]
-fn the_replica_of_a_master_by_hand_keeps_its_copy() {
+fn a_replica_of_a_manually_promoted_server_keeps_its_copy() {
     scenario(
-        "the_replica_of_a_master_by_hand_keeps_its_copy",
+        "a_replica_of_a_manually_promoted_server_keeps_its_copy",
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;

@@ -1,4 +1,4 @@
-//! Servers that come back, empty or with an older copy, one after the other: the best data that is there wins.
+//! After an outage, servers return one by one, some empty or with older data. The one with the best data must be promoted.
 
 use std::time::Duration;
 
@@ -25,12 +25,12 @@ fn filled(cluster: &mut Cluster) -> Result<(u16, Vec<u16>)> {
     Ok((master, replicas))
 }
 
-/// Nobody knows of what was written in the moment before all is gone.
+/// Gives the sentinels time to observe the latest writes.
 fn observed() -> Result<()> {
     holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))
 }
 
-/// One replica has a snapshot of `KEYS` keys, the other one of twice as many, as the master has.
+/// Gives one replica a snapshot of `KEYS` keys and the other one of all `2 * KEYS`. Returns the master and these two.
 fn an_older_and_a_newer(cluster: &mut Cluster) -> Result<(u16, u16, u16)> {
     let (old, replicas) = filled(cluster)?;
     let stale = *replicas.first().context("no replica")?;
@@ -60,7 +60,7 @@ fn a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_maste
                 kill(cluster, *port)?;
             }
             remove_snapshot(cluster, old)?;
-            // Its file does not make it a replica any more.
+            // Remove `replicaof` from its file, so that it starts as a master.
             let path = cluster.server_at(full)?.file();
             let text = std::fs::read_to_string(&path)?;
             let kept: String = text
@@ -97,7 +97,7 @@ fn a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority() {
             server.command(&["CONFIG", "REWRITE"])?;
             kill(cluster, blank)?;
             remove_snapshot(cluster, blank)?;
-            // Nobody can feed it any more.
+            // Freeze the master, so that the empty replica cannot sync.
             cluster.server_at_mut(old)?.process()?.freeze()?;
             cluster.server_at_mut(blank)?.restart()?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
@@ -147,11 +147,11 @@ fn after_a_power_loss_the_first_to_return_does_not_win_with_an_older_copy() {
 }
 
 #[test]
-fn who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master() {
+fn an_older_copy_is_promoted_when_data_grace_expires() {
     let mut options = ClusterOptions::default();
     options.settings.extra = vec![format!("sentinel data-grace {GROUP} 6000")];
     scenario(
-        "who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master",
+        "an_older_copy_is_promoted_when_data_grace_expires",
         options,
         |cluster| {
             let (old, stale, best) = an_older_and_a_newer(cluster)?;
@@ -161,7 +161,7 @@ fn who_is_waited_for_in_vain_does_not_leave_the_group_without_a_master() {
             cluster.server_at_mut(stale)?.restart()?;
             let new = cluster.wait_new_master(old, PATIENCE)?;
             ensure!(new == stale);
-            // What was not waited for is still there to go back to.
+            // A server that returns too late keeps its data, so that an operator can still choose it.
             write(cluster, new, "new", 10)?;
             cluster.server_at_mut(best)?.restart()?;
             holds_for("nobody wipes the better data", Duration::from_secs(5), || {
@@ -281,8 +281,8 @@ fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
 }
 
 #[test]
-fn a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted() {
-    let name = "a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted";
+fn a_chosen_replica_that_restarts_empty_is_not_promoted() {
+    let name = "a_chosen_replica_that_restarts_empty_is_not_promoted";
     scenario(name, ClusterOptions::default(), |cluster| {
         let (old, replicas) = filled(cluster)?;
         let (chosen, full) = (replicas[0], replicas[1]);
@@ -296,7 +296,7 @@ fn a_chosen_replica_that_restarts_empty_before_its_order_is_not_promoted() {
             ensure!(known.any(|replica| replica["slave-priority"] == "1"));
             Ok(())
         })?;
-        // Without a majority nobody takes the failover over.
+        // Without a majority, no other sentinel can take over the failover.
         let away = (failover_leader + 1) % 3;
         cluster.node_mut(away)?.process()?.kill9()?;
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"];

@@ -1,4 +1,4 @@
-//! A selection of `make parity`, with our sentinels and the system's server.
+//! Runs some scenarios of `make parity`, the comparison with Redis Sentinel, on our sentinels and the system's Redis.
 
 use integration::harness::cases::seed;
 use integration::harness::sentinel::Program;

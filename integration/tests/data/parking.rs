@@ -1,5 +1,5 @@
-//! `data-park yes`: a master that comes back with less than servers that are away may hold is read-only until they are back, or
-//! `data-grace` is over.
+//! Tests `data-park yes`. A restarted master that may have less data than an unreachable server is parked, that is, made a
+//! read-only replica of `127.0.0.1:0`, until that server returns or `data-grace` expires.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn kill(cluster: &mut Cluster, port: u16) -> Result<()> {
     cluster.server_at_mut(port)?.process()?.kill9()
 }
 
-/// All servers are gone; the master has an older snapshot than one of the replicas, and nobody has the last keys. Returns both.
+/// Kills all servers, and returns the master and a replica with a newer snapshot. The final `last` keys are in no snapshot.
 fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
@@ -66,7 +66,7 @@ fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
     Ok((old, best))
 }
 
-/// Then the master is started.
+/// Restarts only the master after a power loss, and waits until it is parked.
 fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let (old, best) = power_loss(cluster, 0)?;
     let mut events = cluster.events()?;
@@ -81,9 +81,9 @@ fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
     Ok((old, best))
 }
 
-/// Or the replica with the later snapshot, and then the master.
+/// After a power loss, restarts the replica with the newer snapshot, and then the master.
 fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
-    // Its file says whom it follows, as after any failover.
+    // Save `replicaof` in the config files, as any failover does.
     for server in &cluster.servers {
         ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
     }
@@ -99,7 +99,7 @@ fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
     Ok((old, best))
 }
 
-/// Says the command with which the remedy for a parked master ends, once that has these words.
+/// Waits until the remedy for the parked master contains `words`, and runs the command at its end.
 fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
     let remedy = wait_for("why says what to do", PATIENCE, || {
         let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
@@ -141,8 +141,8 @@ fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
     });
 }
 
-/// All is lost, the sentinels first, which are back now. Returns the servers, the master first: each has a later snapshot than the one
-/// before it, and all that the log knows of.
+/// Stops the sentinels, kills the servers, and restarts the sentinels. Returns the servers from the oldest snapshot (the
+/// master's) to the newest. Every snapshot includes all writes that the Raft log knows of.
 fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
     let old = cluster.master_port()?;
     let replicas = cluster.ports_but(old);
@@ -181,8 +181,8 @@ fn starts_and_is_parked(cluster: &mut Cluster, port: u16) -> Result<()> {
 }
 
 #[test]
-fn a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more() {
-    let name = "a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more";
+fn a_master_is_parked_even_if_its_snapshot_has_all_recorded_writes() {
+    let name = "a_master_is_parked_even_if_its_snapshot_has_all_recorded_writes";
     scenario(name, parking(30_000), |cluster| {
         let [old, second, best] = unseen_power_loss(cluster)?;
         starts_and_is_parked(cluster, old)?;
@@ -194,8 +194,8 @@ fn a_snapshot_with_all_that_the_log_knows_is_no_proof_that_nobody_has_more() {
 }
 
 #[test]
-fn a_replica_stays_held_for_the_third_when_the_master_is_parked() {
-    let name = "a_replica_stays_held_for_the_third_when_the_master_is_parked";
+fn promotion_waits_for_the_third_server_while_the_master_is_parked() {
+    let name = "promotion_waits_for_the_third_server_while_the_master_is_parked";
     scenario(name, parking(30_000), |cluster| {
         let [old, second, best] = unseen_power_loss(cluster)?;
         starts_and_is_parked(cluster, second)?;
@@ -222,11 +222,11 @@ fn a_replica_that_came_back_first_is_not_wiped_either() {
 }
 
 #[test]
-fn whoever_is_waited_for_in_vain_does_not_keep_the_master_from_serving() {
-    let name = "whoever_is_waited_for_in_vain_does_not_keep_the_master_from_serving";
+fn a_parked_master_is_released_when_data_grace_expires() {
+    let name = "a_parked_master_is_released_when_data_grace_expires";
     scenario(name, parking(8_000), |cluster| {
         let (old, _) = master_is_back(cluster)?;
-        // All sentinels die meanwhile: what is in the log is not forgotten.
+        // The parking is in the Raft log, so it survives a restart of all sentinels.
         let nodes = cluster.end_sentinels()?;
         holds_for("nobody releases it", Duration::from_secs(3), || {
             ensure!(refuses_writes(cluster, old)?, "it takes writes");
@@ -245,8 +245,8 @@ fn whoever_is_waited_for_in_vain_does_not_keep_the_master_from_serving() {
 }
 
 #[test]
-fn an_operator_lets_it_serve_and_its_name_is_not_removed_before() {
-    let name = "an_operator_lets_it_serve_and_its_name_is_not_removed_before";
+fn a_parked_master_can_be_released_but_not_removed() {
+    let name = "a_parked_master_can_be_released_but_not_removed";
     scenario(name, parking(60_000), |cluster| {
         let (old, _) = master_is_back(cluster)?;
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
@@ -261,11 +261,11 @@ fn an_operator_lets_it_serve_and_its_name_is_not_removed_before() {
 }
 
 #[test]
-fn beside_better_data_an_operator_is_told_to_go_on_with_that() {
-    let name = "beside_better_data_an_operator_is_told_to_go_on_with_that";
+fn why_recommends_a_failover_to_a_server_with_more_data() {
+    let name = "why_recommends_a_failover_to_a_server_with_more_data";
     scenario(name, parking(600_000), |cluster| {
         let (old, best) = replica_is_back_first(cluster)?;
-        // The log has it some milliseconds before the server: one that still takes writes is not replaced with a loss.
+        // Parking is committed a few milliseconds before it takes effect, and a writable master is not replaced with a loss.
         wait_for("it is seen to be parked", PATIENCE, || {
             let master = cluster
                 .node(0)?

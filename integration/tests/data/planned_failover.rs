@@ -1,5 +1,5 @@
-//! `SENTINEL FAILOVER`, plain and coordinated, under a client that writes every 2 ms, with servers that cannot do all that is
-//! asked of them, and with somebody who dies in the middle: no acknowledged write is lost, and none waits for longer than 5 s.
+//! Tests plain and coordinated `SENTINEL FAILOVER` while a client writes every 2 ms, with servers that lack commands and
+//! processes that fail midway. No acknowledged write may be lost, and no write may be paused for more than 5 s.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -12,18 +12,18 @@ use integration::harness::{Cluster, ClusterOptions, runs};
 
 const PATIENCE: Duration = Duration::from_secs(40);
 const EVERY: Duration = Duration::from_millis(2);
-/// Writes wait for at most 5 s; the rest is for the client, which looks for its master again.
+/// Writes are paused for at most 5 s. The rest allows the client to rediscover the master.
 const LONGEST_GAP: Duration = Duration::from_millis(6_500);
 
-/// What happens on the way.
+/// The fault injected during the failover.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
-    /// The replica with the better priority does not take orders.
+    /// The preferred replica refuses `SLAVEOF`.
     TargetRefuses,
-    /// It is stopped once writes are paused.
+    /// The preferred replica is frozen once writes are paused.
     TargetStops,
-    /// The executor is killed once writes are paused.
+    /// The failover leader is killed once writes are paused.
     FailoverLeaderDies,
 }
 
@@ -78,7 +78,7 @@ fn start(case: &Case) -> Result<Cluster> {
     }
     cluster.wait_ready()?;
     if case.lines.starts_with("user") {
-        // Who writes may see the role of its server.
+        // Only the sentinels get the restricted user, because the writer needs ROLE.
         let words = [
             "SENTINEL",
             "SET",
@@ -95,7 +95,7 @@ fn start(case: &Case) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Waits until the master holds writes back, or is none any more.
+/// Waits until the master has paused writes or has been demoted.
 fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
     wait_for("writes are held back", PATIENCE, || {
         let blocked = cluster.server_at(master)?.info("clients")?;
@@ -131,7 +131,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     if case.fault == Fault::TargetRefuses {
         refuse(cluster, target, true)?;
     }
-    // Every second time the pause is held open: a replica that stands still never gets everything.
+    // In every second round, prolong the pause: a stalled replica never catches up.
     let dies = matches!(case.fault, Fault::TargetStops | Fault::FailoverLeaderDies);
     let stands = dies && round % 2 == 0;
     if stands {
@@ -159,7 +159,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     }
     let enough = writer.acknowledged() + 300;
     wait_for("writes go on", PATIENCE, || {
-        // It may have had everything in that moment: then it is the master sooner or later, and this test holds its writes back.
+        // The target may have caught up before it stalled. It then becomes the master, and this test's pause blocks writes.
         if stands && case.fault != Fault::TargetStops && cluster.master_port()? == target {
             set_standing(cluster, target, false)?;
         }
@@ -188,7 +188,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     judge(cluster, &name, old, &written)
 }
 
-/// Waits until all is well.
+/// Waits until the failover has ended and the group is healthy, then stops the writer.
 fn finish(cluster: &mut Cluster, writer: Writer) -> Result<Written> {
     wait_for("the plan is over", PATIENCE, || {
         for node in &cluster.nodes {
@@ -222,7 +222,7 @@ fn judge(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<(
     Ok(())
 }
 
-/// This replica is the one to be chosen.
+/// Gives `target` the best replica priority.
 fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
     for port in cluster.ports_but(master).into_iter().chain([master]) {
         let priority = if port == target { "10" } else { "100" };
@@ -243,7 +243,7 @@ fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
     Ok(())
 }
 
-/// The user that the sentinels are may not change whom this server follows.
+/// Denies or allows `SLAVEOF` for the default user, which the sentinels use.
 fn refuse(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
     let server = cluster.server_at(port)?;
     let rule = if refuse { "-slaveof" } else { "+slaveof" };

@@ -1,6 +1,6 @@
-//! A master that is started again within 100 ms, empty or with an older snapshot, wipes its replicas as soon as they have
-//! copied it: after 5 s by default, after some milliseconds with snapshots over the disk or without a delay. One of the
-//! replicas is promoted before, where that can be done at all.
+//! A master that restarts within 100 ms, empty or from an older snapshot, overwrites its replicas at their next full sync.
+//! That takes 5 s by default, or milliseconds with disk-based or undelayed replication. The sentinels must promote a
+//! replica first whenever there is time to.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 100;
 
-/// How a master feeds its replicas.
+/// The master's full sync settings.
 #[derive(Clone, Copy, Debug)]
 struct Sync {
     name: &'static str,
     diskless: &'static str,
     delay_s: &'static str,
-    /// There is time enough, always.
+    /// The sync starts late enough that the sentinels always win the race.
     is_slow: bool,
 }
 
@@ -44,9 +44,9 @@ const SYNCS: [Sync; 3] = [
 ];
 
 #[test]
-fn replicas_keep_their_keys_as_often_as_there_is_time() {
+fn replicas_keep_their_keys_if_there_is_time_to_fail_over() {
     scenario(
-        "replicas_keep_their_keys_as_often_as_there_is_time",
+        "replicas_keep_their_keys_if_there_is_time_to_fail_over",
         ClusterOptions::down_after(5_000),
         |cluster| {
             let mut written = 0;

@@ -1,5 +1,5 @@
-//! What happens once a year: an operator helps himself while the sentinels are away, a power loss follows, data is flushed or
-//! restored. What becomes of the data is what docs/DATA.md says.
+//! Checks that rare events have the outcome described in `docs/DATA.md`: a manual promotion while the sentinels are down
+//! followed by a power loss, flushed data, restored backups, and a majority lost during a failover.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ fn short_grace() -> ClusterOptions {
     options
 }
 
-/// When R3 comes back.
+/// When the stale replica restarts.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stale {
     First,
@@ -60,7 +60,8 @@ enum Stale {
     AfterTheFailover,
 }
 
-/// R1 dies while nobody looks; R2 is made a master and written to; a power loss; R2 and the stale R3 come back.
+/// The master dies while the sentinels are down, and one replica is promoted manually and written to. After a power loss,
+/// that server and the other, stale replica restart.
 fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
     scenario(name, short_grace(), |cluster| {
         let (old, made, stale) = filled(cluster, has_aof)?;
@@ -102,7 +103,7 @@ fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
             "{new} is the master; {made} holds {of_made} keys, {stale} {of_stale}"
         );
         if comes == Stale::AfterTheFailover && !has_aof {
-            // Rule 4: it was not waited for, and no sentinel saw where the master forked from it.
+            // Data rule 4 protects it: it was not waited for, and no sentinel saw where the master forked from it.
             protected(cluster, stale)?;
             ensure!(
                 cluster
@@ -117,7 +118,7 @@ fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
     });
 }
 
-/// A master with a snapshot of an id that nobody knows looks like anybody's: it is left alone, and an operator names it.
+/// A master whose snapshot has an unknown replication ID looks unrelated. It is left alone until `ACCEPT-LOSS` names it.
 fn named(cluster: &mut Cluster, made: u16, stale: u16) -> Result<()> {
     holds_for("it keeps what it has", Duration::from_secs(5), || {
         let role = cluster.server_at(made)?.role()?;
@@ -139,9 +140,9 @@ fn named(cluster: &mut Cluster, made: u16, stale: u16) -> Result<()> {
 }
 
 #[test]
-fn helped_himself_and_the_other_one_is_late() {
+fn manual_promotion_with_a_late_stale_replica() {
     helped_himself(
-        "helped_himself_and_the_other_one_is_late",
+        "manual_promotion_with_a_late_stale_replica",
         false,
         false,
         Stale::AfterTheFailover,
@@ -149,14 +150,14 @@ fn helped_himself_and_the_other_one_is_late() {
 }
 
 #[test]
-fn helped_himself_with_snapshots() {
-    helped_himself("helped_himself_with_snapshots", false, false, Stale::First);
+fn manual_promotion_with_snapshots() {
+    helped_himself("manual_promotion_with_snapshots", false, false, Stale::First);
 }
 
 #[test]
-fn helped_himself_with_snapshots_and_the_file_rewritten() {
+fn manual_promotion_with_snapshots_and_config_rewrite() {
     helped_himself(
-        "helped_himself_with_snapshots_and_the_file_rewritten",
+        "manual_promotion_with_snapshots_and_config_rewrite",
         false,
         true,
         Stale::First,
@@ -164,21 +165,21 @@ fn helped_himself_with_snapshots_and_the_file_rewritten() {
 }
 
 #[test]
-fn helped_himself_with_append_only_files() {
-    helped_himself("helped_himself_with_append_only_files", true, false, Stale::First);
+fn manual_promotion_with_aof() {
+    helped_himself("manual_promotion_with_aof", true, false, Stale::First);
 }
 
 #[test]
-fn helped_himself_with_append_only_files_and_the_file_rewritten() {
+fn manual_promotion_with_aof_and_config_rewrite() {
     helped_himself(
-        "helped_himself_with_append_only_files_and_the_file_rewritten",
+        "manual_promotion_with_aof_and_config_rewrite",
         true,
         true,
         Stale::Second,
     );
 }
 
-/// Whether any sentinel left anything alone.
+/// Checks that no sentinel has logged `+data-held`.
 fn never_held(cluster: &Cluster) -> Result<()> {
     for node in &cluster.nodes {
         let lines = node.log_messages()?;
@@ -189,9 +190,9 @@ fn never_held(cluster: &Cluster) -> Result<()> {
 }
 
 #[test]
-fn an_accidental_replicaof_no_one_in_a_cache_is_put_right() {
+fn an_accidental_replicaof_no_one_in_a_cache_is_reverted() {
     scenario(
-        "an_accidental_replicaof_no_one_in_a_cache_is_put_right",
+        "an_accidental_replicaof_no_one_in_a_cache_is_reverted",
         ClusterOptions::default(),
         |cluster| {
             let (master, made, _) = filled(cluster, false)?;
@@ -233,7 +234,7 @@ fn a_replica_that_missed_a_flush_comes_back() {
     );
 }
 
-/// Puts an older snapshot in the master's place. Returns the master and one of the others.
+/// Kills the master and replaces its snapshot with an older one. Returns the master and a replica.
 fn restored(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let (master, other, _) = filled(cluster, false)?;
     save(cluster, master)?;
@@ -258,9 +259,9 @@ fn restored(cluster: &mut Cluster) -> Result<(u16, u16)> {
 }
 
 #[test]
-fn a_backup_in_the_masters_place_does_not_win_over_newer_data() {
+fn a_backup_restored_on_the_master_does_not_replace_newer_data() {
     scenario(
-        "a_backup_in_the_masters_place_does_not_win_over_newer_data",
+        "a_backup_restored_on_the_master_does_not_replace_newer_data",
         ClusterOptions::down_after(10_000),
         |cluster| {
             let (old, _) = restored(cluster)?;
@@ -273,7 +274,7 @@ fn a_backup_in_the_masters_place_does_not_win_over_newer_data() {
     );
 }
 
-/// As docs/OPERATIONS.md says it is to be done.
+/// Follows the procedure in `docs/OPERATIONS.md`.
 #[test]
 fn a_backup_is_restored_with_data_grace_0() {
     scenario(
@@ -302,11 +303,11 @@ fn a_backup_is_restored_with_data_grace_0() {
     );
 }
 
-/// What an outage is judged by. Nobody waits for that entry, so nothing else would show that it is missing.
+/// Decisions after an outage rely on these positions. Nothing waits for their log entry, so its absence would go unnoticed.
 #[test]
-fn the_log_learns_how_far_the_servers_have_got() {
+fn server_positions_are_recorded_in_the_log() {
     scenario(
-        "the_log_learns_how_far_the_servers_have_got",
+        "server_positions_are_recorded_in_the_log",
         ClusterOptions::default(),
         |cluster| {
             let (master, ..) = filled(cluster, false)?;
@@ -318,7 +319,7 @@ fn the_log_learns_how_far_the_servers_have_got() {
                 ensure!(lineage["servers"].as_array().is_some_and(has_them), "{lineage}");
                 Ok(())
             };
-            // The first keys are news of another kind.
+            // The change from empty to non-empty is recorded separately, so test later progress too.
             wait_for("the first keys are recorded", PATIENCE, || is_recorded(KEYS))?;
             write(cluster, master, "later", KEYS)?;
             // One refresh may come between the master's count and a replica's.
@@ -330,7 +331,7 @@ fn the_log_learns_how_far_the_servers_have_got() {
     );
 }
 
-/// One write in fourteen is as long as a whole number of the master's PINGs.
+/// A replication PING has 14 bytes, so one write in fourteen has the length of a whole number of PINGs.
 #[test]
 fn a_last_write_as_long_as_four_pings_is_kept() {
     scenario(
@@ -394,10 +395,10 @@ fn a_master_that_was_not_waited_for_keeps_what_it_has() {
     );
 }
 
-/// Has the master hand over to its replica while only the executor runs. Returns the other sentinels.
+/// Lets the master hand over to its replica while only the failover leader runs. Returns the other sentinels.
 fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16) -> Result<Vec<usize>> {
     let mut events = cluster.events()?;
-    // It falls behind, so that the master waits for it.
+    // Make the replica lag, so that the master waits for it.
     tell(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
     tell(cluster, master, &["SET", "last", "1"])?;
     let reply = cluster

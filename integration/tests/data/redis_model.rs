@@ -1,5 +1,5 @@
-//! The model Redis server of the simulator beside the real one: the same steps are taken with both, and what both show must be
-//! the same, but for the names of ids and the length of streams.
+//! Validates the simulator's model of Redis. Each script runs against the model and against real servers, and both must
+//! report the same state, apart from the exact replication IDs and offsets.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,26 +15,26 @@ use simulator::data::{ModelServers, Persistence};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// What is waited for where keys expire.
+/// The description of a wait during which the model expires its keys.
 const EXPIRED: &str = "they expired";
 
-/// Of a PING in the replication stream; every write is longer.
+/// The size of a PING in the replication stream. Every write is longer.
 const PING_BYTES: i64 = 14;
 
 type Fields = BTreeMap<String, String>;
 
-/// What a test does with servers, real or not.
+/// The operations that a script performs on real or modelled servers.
 trait Servers {
-    /// Before the first start.
+    /// Applies a setting for the server's next start.
     fn set(&mut self, server: usize, setting: Setting) -> Result<()>;
     fn start(&mut self, server: usize) -> Result<()>;
     fn kill(&mut self, server: usize) -> Result<()>;
     fn order(&mut self, server: usize, order: Order) -> Result<()>;
-    /// INFO; `None` = it is not served.
+    /// The fields of INFO. Fails if the server does not serve it.
     fn info(&mut self, server: usize) -> Result<Fields>;
-    /// First word of the error that a command is answered with.
+    /// The error code in the reply to `command`, or "none".
     fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String>;
-    /// Waits until INFO of a server is like that.
+    /// Waits until the server's INFO satisfies `is`.
     fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields>;
 }
 
@@ -44,24 +44,24 @@ enum Setting {
     Follows(usize),
     PingEverySecond,
     BacklogTtlOneSecond,
-    /// It empties itself before a copy comes, and loads that for seconds.
+    /// Diskless load: the replica empties itself before a full sync, and then loads for seconds.
     LoadsInPlace,
-    /// Its copies are large.
+    /// Large, uncompressed snapshots.
     Large,
     LoadsSlowly,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Order {
-    /// New keys.
+    /// Writes this many new keys.
     Write(u64),
-    /// Keys that expire by themselves within a moment.
+    /// Writes this many keys with a short TTL.
     Expire(u64),
     Flush,
     Save,
     NoOne,
     Follow(usize),
-    /// A script that does not end.
+    /// Runs an endless Lua script.
     Busy,
 }
 
@@ -181,7 +181,7 @@ impl Real {
         })
     }
 
-    /// A copy for a replica may be under way.
+    /// Retries, because SAVE fails during a full sync.
     fn save(&self, server: usize) -> Result<()> {
         wait_for("it is saved", PATIENCE, || self.daemons[server].do_it(&["SAVE"]))
     }
@@ -205,7 +205,7 @@ impl Servers for Real {
         let line = match setting {
             Setting::Persistence(Persistence::Rdb) => "save 3600 100000".to_owned(),
             Setting::Persistence(Persistence::Aof) => {
-                // Every second, a write may wait for the sync of the one before.
+                // With `everysec`, a write may wait for the previous fsync.
                 "save \"\"\nappendonly yes\nappendfsync always".to_owned()
             }
             Setting::Persistence(Persistence::Nothing) => "save \"\"".to_owned(),
@@ -289,7 +289,7 @@ fn replication_of(fields: &Fields) -> Vec<(&String, &String)> {
     fields.iter().filter(|(key, _)| told(key)).collect()
 }
 
-/// Ids as letters, offsets as they stand to marks that the script made.
+/// A comparable transcript: replication IDs become letters, and offsets are given relative to the script's marks.
 #[derive(Default)]
 struct Notes {
     ids: Vec<String>,
@@ -371,7 +371,7 @@ impl Notes {
     }
 }
 
-/// An append-only file is begun anew after a copy; who is killed before it is there has nothing.
+/// Also requires the AOF rewrite after a full sync to have ended: a replica killed before then restarts empty.
 fn is_up(fields: &Fields) -> bool {
     let rewrites = fields.get("aof_rewrite_in_progress").is_some_and(|s| s == "1")
         || fields.get("aof_rewrite_scheduled").is_some_and(|s| s == "1");
@@ -392,7 +392,7 @@ fn has_keys(keys: i64) -> impl Fn(&Fields) -> bool {
 
 type Script = fn(&mut dyn Servers, &mut Notes) -> Result<()>;
 
-/// Runs a script with both, and compares.
+/// Runs `script` against the model and real servers, and compares the transcripts.
 fn compare(count: usize, script: Script) {
     let lines_of = |servers: &mut dyn Servers| {
         let mut notes = Notes::default();
@@ -409,7 +409,7 @@ fn compare(count: usize, script: Script) {
     );
 }
 
-/// Server 0 with a replica 1 that is in sync.
+/// Starts server 0 as the master and server 1 as its replica.
 fn pair(servers: &mut dyn Servers, persistence: Persistence) -> Result<()> {
     servers.set(0, Setting::Persistence(persistence))?;
     servers.set(1, Setting::Persistence(persistence))?;
@@ -420,7 +420,7 @@ fn pair(servers: &mut dyn Servers, persistence: Persistence) -> Result<()> {
     Ok(())
 }
 
-/// Waits until 1 has what 0 has; INFO of 1.
+/// Waits until server 1 has reached the offset of server 0, and returns its INFO.
 fn caught_up(servers: &mut dyn Servers) -> Result<Fields> {
     let of_master = servers.info(0)?;
     let offset = of_master.get("master_repl_offset").cloned();
@@ -451,7 +451,7 @@ fn a_master_that_restarts_from_an_older_snapshot_wipes_its_replica() {
 }
 
 #[test]
-fn who_restarts_with_an_append_only_file_shows_nothing_of_the_past_but_keys() {
+fn a_restart_from_an_aof_keeps_keys_but_no_replication_history() {
     compare(2, |servers, notes| {
         pair(servers, Persistence::Aof)?;
         servers.order(0, Order::Write(10))?;
@@ -487,7 +487,7 @@ fn a_replica_that_restarts_from_a_snapshot_knows_its_position_and_not_its_age() 
 }
 
 #[test]
-fn who_is_promoted_continues_with_a_new_id() {
+fn a_promoted_replica_gets_a_new_replication_id() {
     compare(2, |servers, notes| {
         pair(servers, Persistence::Nothing)?;
         servers.order(0, Order::Write(10))?;
@@ -501,7 +501,7 @@ fn who_is_promoted_continues_with_a_new_id() {
 }
 
 #[test]
-fn a_master_that_follows_itself_keeps_its_data_and_feeds_nobody_who_comes() {
+fn a_replica_of_itself_keeps_its_data_and_serves_no_sync() {
     compare(2, |servers, notes| {
         pair(servers, Persistence::Rdb)?;
         servers.order(0, Order::Write(10))?;
@@ -537,7 +537,7 @@ fn a_master_that_was_written_to_after_the_promotion_is_copied_over() {
 }
 
 #[test]
-fn who_stood_alone_for_longer_than_the_backlog_lives_has_a_new_id_and_a_frozen_offset() {
+fn an_expired_backlog_changes_the_id_and_freezes_the_offset() {
     compare(2, |servers, notes| {
         servers.set(0, Setting::BacklogTtlOneSecond)?;
         pair(servers, Persistence::Nothing)?;
@@ -558,7 +558,7 @@ fn who_stood_alone_for_longer_than_the_backlog_lives_has_a_new_id_and_a_frozen_o
 }
 
 #[test]
-fn who_broke_off_a_load_is_hollow() {
+fn an_interrupted_diskless_load_leaves_the_replica_empty() {
     compare(3, |servers, notes| {
         servers.set(1, Setting::LoadsInPlace)?;
         pair(servers, Persistence::Nothing)?;
@@ -582,7 +582,7 @@ fn who_broke_off_a_load_is_hollow() {
 }
 
 #[test]
-fn who_runs_a_script_answers_busy_to_everything() {
+fn a_server_running_a_script_answers_busy_to_everything() {
     compare(1, |servers, notes| {
         servers.set(0, Setting::Persistence(Persistence::Nothing))?;
         servers.start(0)?;
@@ -592,7 +592,7 @@ fn who_runs_a_script_answers_busy_to_everything() {
 }
 
 #[test]
-fn who_loads_tells_what_it_is_and_takes_no_orders() {
+fn a_loading_server_reports_its_role_but_refuses_replicaof() {
     compare(1, |servers, notes| {
         servers.set(0, Setting::Persistence(Persistence::Rdb))?;
         servers.set(0, Setting::Large)?;

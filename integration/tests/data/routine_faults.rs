@@ -1,5 +1,5 @@
-//! What happens every week, under a client that writes: crashes, restarts, hangs, upgrades, reboots. Nothing of it is ever
-//! held or asked about, and everything is attached afterwards, whatever the servers keep on disk.
+//! Runs routine faults under write load: crashes, restarts, hangs, upgrades and reboots. In every persistence mode, no
+//! server may end up protected or considered unrelated, and all replicas must reattach without an operator.
 
 use std::time::Duration;
 
@@ -17,20 +17,19 @@ use rand::{Rng, SeedableRng};
 const PATIENCE: Duration = Duration::from_secs(60);
 const EVERY: Duration = Duration::from_millis(5);
 
-/// What happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
-    /// The master dies, and comes back once it was replaced.
+    /// The master dies, and restarts after the failover.
     Crash,
-    /// It dies, and is started again at once.
+    /// The master dies and restarts at once.
     Restart,
-    /// It stands still for half of `down-after-milliseconds`.
+    /// The master hangs for half of `down-after-milliseconds`.
     Hang,
-    /// One replica after the other, then the master after a failover by command.
+    /// A rolling restart: each replica, then the master after `SENTINEL FAILOVER`.
     Upgrade,
-    /// A data server and a sentinel on one machine, whichever role they have.
+    /// One server and one sentinel restart together, whatever their roles.
     Reboot,
-    /// All sentinels at once.
+    /// All sentinels restart at once.
     Sentinels,
 }
 
@@ -130,7 +129,7 @@ fn upgrade(cluster: &mut Cluster, master: u16) -> Result<()> {
     cluster.server_at_mut(master)?.restart()
 }
 
-/// No sentinel held or left alone anything.
+/// Checks that no sentinel has reported a protected or unrelated server.
 fn never_asked(cluster: &Cluster) -> Result<()> {
     for node in &cluster.nodes {
         let lines = node.log_messages()?;

@@ -1,5 +1,5 @@
-//! Everything is killed, data servers and sentinels, and comes back in any order: the group has a master again, and that has
-//! the best data that came back, but for what a returning master wiped by itself or an append-only file hides.
+//! Kills all servers and sentinels, and restarts them in random order. The group must get a master with the best data on
+//! any disk. The exceptions are replicas that copied the returning master unprompted, and AOFs, which cannot be compared.
 
 use std::path::Path;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use rand::{Rng, SeedableRng};
 /// How long the group may be without a master, beyond the last start and `data-grace`.
 const PATIENCE: Duration = Duration::from_secs(60);
 const STEP: u64 = 100;
-/// Sentinels that start are a group again, and have looked at a server, after this long.
+/// The time that restarted sentinels need to form their cluster and probe the servers.
 const SETTLING_MS: u64 = 5_000;
 const LAST: &str = "last";
 
@@ -39,7 +39,7 @@ enum Keeps {
     Mixed,
 }
 
-/// A round in numbers, for the note of whoever runs many.
+/// Counts the outcomes of the rounds, for soak runs.
 #[derive(Default, Debug)]
 struct Tally {
     best: usize,
@@ -50,16 +50,16 @@ struct Tally {
     taken_with_less: usize,
 }
 
-/// What the sentinels do about servers that are away.
+/// How the sentinels wait for unreachable servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Waits {
-    /// Longer than anybody is away.
+    /// `data-grace` outlasts every server's absence.
     ForAll,
-    /// The same, and a master that came back with less is read-only meanwhile.
+    /// Like `ForAll`, with `data-park yes`: a master that may have lost data is read-only meanwhile.
     Parked,
-    /// The same, and servers ask what they are to be before they start (`boot-role`).
+    /// Like `Parked`, and servers ask for their role with `boot-role` before they start.
     BeforeStarting,
-    /// Not long enough for everybody.
+    /// `data-grace` may expire before all servers return.
     Briefly,
 }
 
@@ -99,7 +99,7 @@ fn full() -> bool {
     std::env::var_os("SENTINEL_TEST_SOAK").is_some()
 }
 
-/// Gives each server its way to keep data. Returns who has an append-only file.
+/// Sets each server's persistence mode, and returns the modes.
 fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Vec<Keeps>> {
     let mut kept = Vec::new();
     // Any three of these have both kinds.
@@ -122,7 +122,7 @@ fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Ve
     Ok(kept)
 }
 
-/// Draws how masters feed their replicas: that is how long a sentinel has before one that came back wipes them.
+/// Picks random full sync settings. They decide how soon a restarted master overwrites its replicas.
 fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
     let syncs = [
         ("diskless at once", "yes", "0"),
@@ -136,7 +136,7 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
             &["CONFIG", "SET", "repl-diskless-sync-delay", delay_s],
             &["CONFIG", "REWRITE"],
         ] {
-            // One that came last in the round before may still load, and orders close connections.
+            // A server may still be loading from the previous round, and role changes close connections.
             wait_for("the server is configured", PATIENCE, || {
                 let reply = server.command(words)?;
                 ensure!(reply.is_ok(), "{words:?} was answered {reply}");
@@ -147,7 +147,7 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
     Ok(name)
 }
 
-/// One outage, and what came of it.
+/// Runs one outage and tallies its outcome.
 fn one(
     cluster: &mut Cluster,
     kept: &[Keeps],
@@ -184,10 +184,10 @@ fn one(
     if last >= best {
         tally.best += 1;
     } else if kept.iter().all(|keeps| *keeps == Keeps::Nothing) {
-        // What is on disk is what a replica received long ago.
+        // Without persistence, the only snapshots are leftovers of old full syncs.
         tally.nobody_kept_anything += 1;
     } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Keeps::Aof) {
-        // Such a master's own data is what is promised.
+        // For a master with an AOF, only its own data is guaranteed.
         tally.hidden_by_append_only_files += 1;
     } else {
         let better = disks.into_iter().filter(|(_, had)| *had > last).collect();
@@ -196,7 +196,7 @@ fn one(
     Ok(())
 }
 
-/// Each server that came back with more than the master has still holds that, or has copied the old master without an order.
+/// Checks that each server that returned with more data than the master still has it, or copied the old master unprompted.
 fn judge_loss(
     cluster: &Cluster,
     better: Vec<(u16, u64)>,
@@ -235,7 +235,7 @@ fn disks(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
     cluster.servers.iter().map(last).collect()
 }
 
-/// A master that starts last, and with less, serves for the moment that its replacement takes: that is not the end yet.
+/// A master that starts last with less data serves briefly until it is replaced, so allow time for that.
 fn await_replacement(cluster: &Cluster, best: u64) {
     let _ = wait_for(
         "the best data are served",
@@ -247,7 +247,7 @@ fn await_replacement(cluster: &Cluster, best: u64) {
     );
 }
 
-/// Waits until the server has lost what it `had`, or it is said that it is left alone with that.
+/// Waits until the server has been overwritten, or is reported as protected and still has write number `had`.
 fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
     let server = cluster.server_at(port)?;
     wait_for("its data is replaced, or said to be held", PATIENCE, || {
@@ -263,7 +263,7 @@ fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
     })
 }
 
-/// Events are those since the sentinels were started.
+/// Whether any sentinel has published `+data-held` for the server since it started.
 fn is_said_to_be_held(cluster: &Cluster, port: u16) -> bool {
     let whom = format!("slave 127.0.0.1:{port} ");
     let is_it = |event: &serde_json::Value| {
@@ -289,7 +289,7 @@ fn grace(cluster: &Cluster) -> Duration {
     Duration::from_millis(ms.unwrap_or(30_000))
 }
 
-/// Everything is attached; what is held for its data is given up, as an operator would.
+/// Waits until all replicas are attached, running `ACCEPT-LOSS` if a protected server prevents that.
 fn whole(cluster: &mut Cluster) -> Result<()> {
     let _ = wait_for("all are attached without help", Duration::from_secs(15), || {
         let info = cluster.master_server()?.info("replication")?;
@@ -345,7 +345,7 @@ fn fill(
                 save(cluster, server.port())?;
             }
         }
-        // Long enough for it to be looked at, or not.
+        // The sentinels may or may not observe this step.
         pause_ms(rng.random_range(0..2_000));
     }
     Ok(())
@@ -370,17 +370,17 @@ fn kill_all(cluster: &mut Cluster, rng: &mut StdRng) -> Result<()> {
     Ok(())
 }
 
-/// When what was started, in milliseconds.
+/// Start times in milliseconds.
 #[derive(Debug)]
 struct Starts {
-    /// Servers, in that order.
+    /// Time and port of each server, in start order.
     servers: Vec<(u64, u16)>,
-    /// The second of three sentinels.
+    /// When the second of the three sentinels started.
     majority: u64,
 }
 
 impl Starts {
-    /// A majority of the sentinels was there for long enough before these servers met.
+    /// Whether a majority of the sentinels was ready before both servers were running.
     fn were_monitored(&self, pair: [u16; 2]) -> bool {
         let of_pair = self.servers.iter().filter(|(_, port)| pair.contains(port));
         let met = of_pair.map(|(at, _)| *at).max().unwrap_or(0);
@@ -388,7 +388,7 @@ impl Starts {
     }
 }
 
-/// Starts all in any order.
+/// Starts all processes at random times.
 fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<Starts> {
     let longest: u64 = if full() { 60_000 } else { 5_000 };
     let servers = cluster.servers.len();
@@ -437,7 +437,7 @@ fn last_of(client: &mut Client) -> Result<u64> {
     }
 }
 
-/// The last write that is on the disk of a server that does not run: read by another server from a copy.
+/// The last write on a stopped server's disk. A temporary server reads it from a copy of the files.
 fn on_disk(dir: &Path, port: u16) -> Result<u64> {
     let copy = tempfile::tempdir()?;
     copy_files(dir, copy.path())?;
@@ -496,8 +496,8 @@ fn nothing_on_disk() {
 }
 
 #[test]
-fn some_of_each() {
-    rounds("some_of_each", Keeps::Mixed, Waits::ForAll);
+fn mixed_persistence() {
+    rounds("mixed_persistence", Keeps::Mixed, Waits::ForAll);
 }
 
 #[test]
@@ -527,13 +527,13 @@ fn nothing_on_disk_with_a_parked_master() {
 
 #[test]
 #[ignore = "make soak"]
-fn some_of_each_with_a_parked_master() {
-    rounds("some_of_each_with_a_parked_master", Keeps::Mixed, Waits::Parked);
+fn mixed_with_a_parked_master() {
+    rounds("mixed_with_a_parked_master", Keeps::Mixed, Waits::Parked);
 }
 
 #[test]
-fn snapshots_without_patience() {
-    rounds("snapshots_without_patience", Keeps::Rdb, Waits::Briefly);
+fn snapshots_with_a_short_grace() {
+    rounds("snapshots_with_a_short_grace", Keeps::Rdb, Waits::Briefly);
 }
 
 #[test]
@@ -563,12 +563,12 @@ fn nothing_on_disk_with_boot_role() {
 }
 
 #[test]
-fn some_of_each_with_boot_role() {
-    rounds("some_of_each_with_boot_role", Keeps::Mixed, Waits::BeforeStarting);
+fn mixed_with_boot_role() {
+    rounds("mixed_with_boot_role", Keeps::Mixed, Waits::BeforeStarting);
 }
 
 #[test]
-fn the_log_of_a_server_tells_an_order_from_a_copy_of_its_own_accord() {
+fn a_servers_log_distinguishes_commanded_from_unprompted_syncs() {
     scenario("fates", ClusterOptions::default(), |cluster| {
         let master = cluster.master_port()?;
         let replica = cluster.ports_but(master)[0];

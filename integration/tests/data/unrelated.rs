@@ -1,5 +1,5 @@
-//! A server of others in the master's place: neither adopted nor overwritten, whatever its configuration file is called and
-//! whoever looks at it first.
+//! An unrelated server, one with another group's data, takes over an address of the group. It must be neither adopted nor
+//! overwritten, even if its config file has the same path or the sentinels have just restarted.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 300;
 const FOREIGN: i64 = 350;
 
-/// The group with its data known to the log, and the snapshot of a stranger.
+/// Fills the group and waits until the Raft log records that. Returns the master, and a directory with an unrelated snapshot.
 fn prepare(cluster: &mut Cluster) -> Result<(u16, std::path::PathBuf)> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
@@ -35,9 +35,9 @@ fn replaced(cluster: &mut Cluster, old: u16, unrelated: &UnrelatedServer) -> Res
 }
 
 #[test]
-fn a_configuration_file_of_the_same_path_is_no_proof() {
+fn the_same_config_path_does_not_make_a_server_related() {
     scenario(
-        "a_configuration_file_of_the_same_path_is_no_proof",
+        "the_same_config_path_does_not_make_a_server_related",
         ClusterOptions::down_after(5_000),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
@@ -50,13 +50,13 @@ fn a_configuration_file_of_the_same_path_is_no_proof() {
 }
 
 #[test]
-fn sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place() {
+fn restarted_sentinels_detect_an_unrelated_master() {
     scenario(
-        "sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place",
+        "restarted_sentinels_detect_an_unrelated_master",
         ClusterOptions::default(),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
-            // The replicas are out of reach of what comes, as across a partition, until the sentinels look.
+            // Freeze the replicas, as in a partition, so that they cannot copy the unrelated server before the sentinels start.
             let nodes = cluster.end_sentinels()?;
             let replicas = cluster.ports_but(old);
             for port in &replicas {
@@ -77,15 +77,15 @@ fn sentinels_that_start_afresh_do_not_believe_who_is_in_the_masters_place() {
 }
 
 #[test]
-fn a_failover_by_command_leaves_a_stranger_alone() {
+fn a_forced_failover_leaves_an_unrelated_server_alone() {
     scenario(
-        "a_failover_by_command_leaves_a_stranger_alone",
+        "a_forced_failover_leaves_an_unrelated_server_alone",
         ClusterOptions::down_after(20_000),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let unrelated = UnrelatedServer::start(&dir, old, None)?;
-            // It is replaced without being told to, too: whichever comes first.
+            // An automatic failover may start first, so ignore the reply.
             let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
             replaced(cluster, old, &unrelated)
         },
@@ -93,13 +93,13 @@ fn a_failover_by_command_leaves_a_stranger_alone() {
 }
 
 #[test]
-fn a_stranger_is_not_asked_to_hand_over() {
+fn an_unrelated_server_is_not_asked_to_hand_over() {
     scenario(
-        "a_stranger_is_not_asked_to_hand_over",
+        "an_unrelated_server_is_not_asked_to_hand_over",
         ClusterOptions::default(),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
-            // Its replicas copy it while nobody looks, so none of them is put in its place.
+            // Keep the sentinels from replacing the unrelated server automatically.
             ensure!(
                 cluster
                     .node(0)?
@@ -136,9 +136,9 @@ fn a_stranger_is_not_asked_to_hand_over() {
 }
 
 #[test]
-fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
+fn a_flushed_server_stays_unrelated_until_it_is_attached_manually() {
     scenario(
-        "a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow",
+        "a_flushed_server_stays_unrelated_until_it_is_attached_manually",
         ClusterOptions::default(),
         |cluster| {
             let (master, dir) = prepare(cluster)?;
@@ -164,9 +164,9 @@ fn a_stranger_that_is_flushed_is_still_theirs_until_it_is_told_to_follow() {
 }
 
 #[test]
-fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
+fn an_edited_monitor_line_leaves_the_previous_servers_alone() {
     scenario(
-        "an_edited_monitor_line_leaves_the_servers_of_before_alone",
+        "an_edited_monitor_line_leaves_the_previous_servers_alone",
         ClusterOptions::default(),
         |cluster| {
             let (old, dir) = prepare(cluster)?;
@@ -204,15 +204,15 @@ fn an_edited_monitor_line_leaves_the_servers_of_before_alone() {
     );
 }
 
-/// A master without any replica may have no backlog, and then its snapshots name no id. One that was promoted has one.
+/// A master without replicas may have no backlog, and then its snapshots have no replication ID. A promoted one has a backlog.
 #[test]
-fn a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica() {
+fn an_unrelated_server_is_not_mistaken_for_a_master_without_replicas() {
     let options = ClusterOptions {
         replicas: 1,
         ..ClusterOptions::default()
     };
     scenario(
-        "a_stranger_is_not_taken_for_a_promoted_master_that_has_no_replica",
+        "an_unrelated_server_is_not_mistaken_for_a_master_without_replicas",
         options,
         |cluster| {
             let (old, dir) = prepare(cluster)?;
