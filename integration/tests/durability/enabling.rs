@@ -1,4 +1,4 @@
-//! Turning `durability sync` on and off, and broken assumptions.
+//! Tests turning `durability sync` on and off, and the alarms for a group that breaks its requirements (`docs/DURABILITY.md`).
 
 use anyhow::ensure;
 use integration::harness::sentinel::GROUP;

@@ -1,4 +1,4 @@
-//! The failover leader dies at each step, and its commands arrive late.
+//! Under `durability sync`, no confirmed write may be lost if the failover leader dies at any step or its commands arrive late.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Three servers, three sentinels, a proxy and two writers, with the steps that the tests are made of.
+//! The fixture of the durability tests: three servers, three sentinels, a proxy and two writers, with shared test steps.
+//!
+//! A parked server is a replica without a live master, so it keeps its data and refuses writes. A barrier is the wait for
+//! a replica that confirms a write. See `docs/DURABILITY.md`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -50,7 +53,7 @@ pub(crate) fn is_redis_6(program: &Path) -> Result<bool> {
     Ok(String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?.contains("v=6."))
 }
 
-/// Runs a test with a master and two replicas. It starts the sentinels itself.
+/// Runs a test with a master and two replicas. The test must start the sentinels.
 pub(crate) fn with_servers(test: impl Fn(&mut Group) -> Result<()> + Sync) {
     for program in server_programs() {
         with_program(&program, &test);
@@ -431,7 +434,7 @@ impl Group<'_> {
         })
     }
 
-    /// The failover is held for this cause, and stays so.
+    /// Checks that `cause` blocks the failover, and that no server is promoted for the duration of `HOLD`.
     pub(crate) fn expect_hold(&mut self, master: usize, cause: &str) -> Result<()> {
         self.await_state("held")?;
         wait("why names the cause", || {

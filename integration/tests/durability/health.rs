@@ -1,4 +1,4 @@
-//! `healthy` means that a failover would work now.
+//! Tests the state that `durability sync` reports: it may be `healthy` only if a failover would work now.
 
 use anyhow::{Result, ensure};
 use integration::harness::proxy::Proxy;
@@ -7,7 +7,7 @@ use integration::harness::sentinel::GROUP;
 use crate::group::{Group, with_sync};
 use crate::{contains, wait};
 
-/// The state is `degraded`, and `why` and the log name the server and the cause.
+/// Waits until the state is `degraded`, and `why` and the log name the server and the cause.
 fn expect_degraded(group: &mut Group, server: usize, cause: &str) -> Result<()> {
     let address = group.relays[server].address();
     wait("why names the cause", || contains(group.why(0)?, cause))?;

@@ -1,4 +1,4 @@
-//! `durability sync` and the proxy, with real servers. `make soak` runs the group tests on three server versions.
+//! End-to-end tests of `durability sync` and the proxy. `make soak` runs the group tests on three server versions.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 #[expect(dead_code, reason = "shared with the TLS tests")]
@@ -54,7 +54,7 @@ fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
 
-/// The connection ends without a reply. A timeout does not count.
+/// Checks that the connection closes without a reply. A timeout does not count.
 fn expect_closed(client: &mut Client) -> Result<()> {
     let error = match client.read() {
         Ok(reply) => bail!("expected a closed connection, but received {reply}"),

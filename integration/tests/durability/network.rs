@@ -1,4 +1,4 @@
-//! Partitions and late commands without privileges. Each server is known by the address of a relay.
+//! Injects partitions and late commands without root privileges, by putting a TCP relay in front of each server.
 //!
 //! A relay recognises a sender by its IP, `127.0.0.<host>`. Like a real partition, a cut delays bytes and closes nothing.
 

@@ -1,4 +1,5 @@
-//! Planned work on a group under `durability sync`.
+//! Tests maintenance under `durability sync`: switchovers, replacing a replica, and restarting the sentinels.
+//! The ledger is the replicated record of which replicas may have confirmed a write.
 
 use anyhow::ensure;
 use integration::harness::{daemon::Daemon, sentinel::GROUP};

@@ -1,4 +1,5 @@
-//! The guarantee through dead replicas, `accept-loss` and mixed versions.
+//! Tests that `durability sync` keeps confirmed writes through dead replicas, `accept-loss` and mixed server versions.
+//! A stray is a replica that was dropped while unreachable, and may still be attached to a former master.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -150,7 +151,7 @@ fn a_restarted_master_serves_again_although_it_may_not_be_replaced() {
     });
 }
 
-/// A server of `integration/install-servers`.
+/// The path of a server that `integration/install-servers` installed.
 fn version(name: &str) -> PathBuf {
     let program =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/servers/{name}/bin/redis-server"));

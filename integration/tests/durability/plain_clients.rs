@@ -80,11 +80,11 @@ fn crash_and_switch_back(group: &mut Group, master: usize, is_sync: bool) -> Res
 }
 
 #[test]
-fn they_keep_writing_under_async() {
+fn clients_keep_writing_under_async() {
     with_async(|group| crash_and_switch_back(group, 0, false));
 }
 
 #[test]
-fn they_lose_no_write_under_sync() {
+fn clients_lose_no_write_under_sync() {
     with_sync(|group, [master, ..]| crash_and_switch_back(group, master, true));
 }

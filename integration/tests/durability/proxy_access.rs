@@ -1,4 +1,4 @@
-//! Passwords and TLS on every link of the proxy.
+//! Tests passwords and TLS on the proxy's connections to clients, servers and sentinels.
 
 use std::fmt::Write;
 use std::time::Duration;

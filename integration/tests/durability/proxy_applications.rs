@@ -20,9 +20,9 @@ use integration::harness::{Daemon, Deployment, redis, runs};
 use crate::tls_world::World;
 use crate::{contains, wait};
 
-/// Servers and sentinels are here, and applications and proxies at 127.0.0.1.
+/// The IP of the servers and sentinels. Applications and proxies use 127.0.0.1.
 const IP: &str = "127.0.0.2";
-/// The manual's rights for the proxy.
+/// The proxy's ACL user, as given in the manual.
 const PROXY_USER: &str = "user proxy on >proxy-secret resetchannels &__sentinel__:barrier +spublish +wait +role +client|unblock +script|load";
 
 /// Starts three servers and three sentinels, which use TLS among each other. Returns the sentinels' TLS addresses.
@@ -66,7 +66,7 @@ fn deploy(world: &mut Deployment, tls: &World, durability: &str) -> Result<Vec<S
     Ok(secure[3..].iter().map(|port| format!("{IP}:{port}")).collect())
 }
 
-/// Each library twice: with RESP2 through the plain proxy, and with RESP3 through the one with TLS.
+/// Starts each library twice: with RESP2 through the plain proxy, and with RESP3 through the TLS proxy.
 fn start_drivers(proxies: &[Proxy; 2], tls: &World) -> Result<Vec<Driver>> {
     let mut drivers = Vec::new();
     for (name, driver) in [
@@ -100,7 +100,7 @@ fn start_drivers(proxies: &[Proxy; 2], tls: &World) -> Result<Vec<Driver>> {
     Ok(drivers)
 }
 
-/// Workers first, then producers.
+/// Starts RQ and BullMQ. Returns the workers first, then the producers.
 fn start_queues(proxy: &Proxy, folder: &Path) -> Result<Vec<Process>> {
     let mut processes = Vec::new();
     for (role, framework) in ["worker", "producer"]
@@ -155,7 +155,7 @@ fn await_work(drivers: &mut [Driver], queues: &mut [Process], folder: &Path) -> 
     }
     for process in queues {
         let said = tail(&folder.join(process.name()), 30);
-        // Only the RQ worker reports its ordinary work.
+        // Only the RQ worker prints anything in normal operation.
         ensure!(
             process.exit_status().is_none() && (said.trim().is_empty() || process.name() == "rq.worker"),
             "{}: {said}",

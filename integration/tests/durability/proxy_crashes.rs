@@ -1,4 +1,4 @@
-//! Whatever dies at whichever step of a switchover, the proxy repeats no command and mixes up no replies.
+//! Kills each participant at each step of a switchover. The proxy must never repeat a command or mix up replies.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::SeqCst};
 
@@ -139,7 +139,7 @@ fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<(
         }
         group.delay.deliver();
         match victim {
-            // The dead leader must not leave the proxies holding.
+            // The proxies must release their clients even though the failover leader is dead.
             Victim::Leader => load
                 .await_progress()
                 .and_then(|()| group.world.start_nodes(&[leader]))?,

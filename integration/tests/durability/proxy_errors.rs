@@ -1,4 +1,4 @@
-//! Commands that fail or half fail must not lead the proxy to a wrong answer.
+//! Commands that fail, fully or partly, must not cause the proxy to return a wrong reply.
 
 use anyhow::{Result, ensure};
 use integration::harness::resp::{Client, Value, encode};
@@ -50,7 +50,7 @@ fn a_script_whose_first_run_failed_moves_too() {
 }
 
 #[test]
-fn a_script_that_the_proxy_never_saw_does_not_halve_a_transaction() {
+fn an_unknown_script_does_not_cause_a_partial_transaction() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
         let digest = group.world.servers[0].ask(&["SCRIPT", "LOAD", SCRIPT])?;

@@ -1,4 +1,4 @@
-//! When the proxy accepts, holds and closes connections.
+//! Tests when the proxy accepts connections, holds them until there is a master, and closes them.
 
 use anyhow::ensure;
 use integration::harness::daemon::Daemon;

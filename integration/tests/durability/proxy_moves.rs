@@ -1,4 +1,5 @@
-//! Which connections the proxy moves to a new master, and which it closes.
+//! Tests which connections the proxy moves to a new master, and which it closes. A switchover begins with a hold, in which
+//! each proxy stops forwarding new requests and drains those in flight.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) fn start_proxy(group: &Group, options: &str) -> Result<Proxy> {
     Ok(proxy)
 }
 
-/// A connection on which these commands have been answered.
+/// Opens a connection and runs these comma-separated commands on it.
 pub(crate) fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.connect()?;
     for line in lines.split(", ") {
@@ -278,7 +279,7 @@ fn idle_connections_survive_a_crash_but_not_a_kill() {
 }
 
 #[test]
-fn the_flag_closes_connections_as_before() {
+fn close_on_switch_closes_idle_connections() {
     with_async(|group| {
         let proxy = Proxy::start(&group.sentinels, "--close-on-switch")?;
         let mut idle = proxy.session()?;

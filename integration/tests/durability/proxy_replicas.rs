@@ -1,4 +1,4 @@
-//! The proxy's address for replicas.
+//! Tests the proxy's `--replica-listen` port, which spreads clients over the replicas and falls back to the master.
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::proxy::Proxy;
@@ -31,7 +31,7 @@ fn server_of(group: &Group, client: &mut Client) -> Result<usize> {
         .context("an unknown server")
 }
 
-/// Waits until each server has so many of the clients. None of them may be closed.
+/// Waits until each server has the wanted number of clients. No connection may be closed.
 fn await_spread(group: &Group, clients: &mut [Client], wanted: [usize; 3]) -> Result<()> {
     wait("the clients are spread", || {
         let mut counts = [0; 3];

@@ -1,4 +1,4 @@
-//! A new proxy takes over the ports of a running one.
+//! Tests `--handover`, with which a new proxy takes over the ports of a running one.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

@@ -12,7 +12,7 @@ use crate::group::{Group, with_async, with_sync};
 use crate::words;
 use integration::harness::proxy::Proxy;
 
-/// Which of two clients, what it sends, and what it reads. Either may be empty.
+/// Each step has a client index, a request and the expected reply. An empty request or reply is skipped.
 const DIALOGUE: &[(usize, &str, &str)] = &[
     (0, "MULTI", "+OK"),
     (0, "INCR n", "+QUEUED"),

@@ -1,4 +1,5 @@
-//! Crashes, partitions and restarts of servers lose no confirmed write.
+//! Under `durability sync`, crashes, partitions and restarts of servers must lose no confirmed write. The floor is the
+//! recorded offset that a server must have reached to be promoted.
 
 use anyhow::{Result, ensure};
 

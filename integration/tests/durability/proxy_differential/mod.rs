@@ -19,7 +19,7 @@ use crate::{wait, words};
 use player::Side;
 use session::Session;
 
-/// Sessions at a time. Their scripts must fit into the 500 that newer servers keep of `EVAL`.
+/// The number of concurrent sessions. Newer servers cache only 500 `EVAL` scripts, and all of theirs must fit.
 const CONCURRENT: u64 = 200;
 const LIBRARY: &str = "#!lua name=library
     redis.register_function('add', function(keys) return redis.call('INCR', keys[1]) end)
@@ -186,7 +186,7 @@ fn disturb(group: &mut Group, proxy: &mut Proxy, rng: &mut Rng, tally: &mut Tall
     Ok(())
 }
 
-/// Fails at the first difference.
+/// Plays the session on both sides, and returns whether the proxy closed it early. Fails at the first difference.
 fn was_closed(session: &Session, direct: &Side, proxied: &Side) -> Result<bool> {
     let (expected, replies) = (direct.play(session)?, proxied.play(session)?);
     let requests = session.batches.iter().flat_map(|batch| &batch.requests);
