@@ -1,4 +1,4 @@
-//! `auto-failover no`: the sentinels see that a master is down, and leave it to an operator; and `forget-replicas-after`.
+//! Tests `auto-failover no`, which leaves the failover of a dead master to an operator, and `forget-replicas-after`.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ fn knows(cluster: &Cluster, replica: u16, expected: bool) -> Result<()> {
 }
 
 #[test]
-fn only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten() {
-    let name = "only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten";
+fn failover_waits_for_an_operator_and_dead_replicas_are_forgotten() {
+    let name = "failover_waits_for_an_operator_and_dead_replicas_are_forgotten";
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.require_ours();
         let old = cluster.master_port()?;
@@ -59,7 +59,7 @@ fn only_an_operator_replaces_a_master_and_who_is_gone_is_forgotten() {
             event.name == "+replica-forgotten" && event.payload.contains(&old.to_string())
         })?;
         knows(cluster, old, false)?;
-        // It does not know that there is another master, and the sentinels do not know it any more: somebody has to say so.
+        // The sentinels have forgotten the old master, so it must be attached manually.
         cluster.server_at_mut(old)?.restart()?;
         let port = new.to_string();
         let reply = cluster

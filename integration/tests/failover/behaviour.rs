@@ -1,4 +1,4 @@
-//! Behaviour of section 4 of the checklist that has no test of its own elsewhere: TILT, busy servers, slow reboots.
+//! Tests Redis Sentinel behaviour that no other file covers: TILT, busy scripts, slow reboots, event order and new credentials.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -83,7 +83,7 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
     Ok(())
 }
 
-/// A connection whose EVAL does not come back.
+/// Starts an endless script on the master, and returns its connection.
 fn endless_script(cluster: &Cluster, master: u16, script: &str) -> Result<Client> {
     let server = cluster.server_at(master)?;
     server.command(&["CONFIG", "SET", "lua-time-limit", "100"])?;
@@ -145,7 +145,7 @@ fn a_master_whose_script_cannot_be_killed_is_replaced() {
             })?;
             cluster.wait_new_master(old, PATIENCE)?;
             drop(client);
-            // It can only be ended; it comes back empty, as a replica.
+            // The script cannot be stopped, so kill the server. It restarts empty and becomes a replica.
             cluster.server_at_mut(old)?.process()?.kill9()?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.wait_ready()
@@ -163,7 +163,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
             let option = "master-reboot-down-after-period";
             let set = ["SENTINEL", "SET", GROUP, option, "1500"];
             ensure!(cluster.node(0)?.command(&set)?.is_ok(), "SET was refused");
-            // 600 keys of 20 ms each.
+            // 600 keys, which will take 20 ms each to load.
             let mut client = cluster.server_at(old)?.client()?;
             for number in 0..600 {
                 client.command(&["SET", &format!("key:{number}"), &"x".repeat(2_000)])?;
@@ -228,8 +228,8 @@ fn cluster_failover_leader(cluster: &Cluster) -> Result<usize> {
     Ok(0)
 }
 
-/// What clients and scripts rely on: node-redis moves on `+slave` right after `+switch-master`, and the old master is
-/// shown down as a replica of the new one.
+/// Clients and scripts rely on this order: node-redis acts on the `+slave` right after `+switch-master`, and the old master
+/// is reported down as a replica of the new one.
 #[test]
 fn the_events_of_a_failover_come_in_sentinels_order_on_every_node() {
     scenario(
@@ -288,9 +288,9 @@ fn the_events_of_a_failover_come_in_sentinels_order_on_every_node() {
 }
 
 #[test]
-fn new_credentials_make_the_links_anew_and_a_wrong_password_is_no_failover() {
+fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
     scenario(
-        "new_credentials_make_the_links_anew_and_a_wrong_password_is_no_failover",
+        "new_credentials_reconnect_and_a_wrong_password_causes_no_failover",
         ClusterOptions {
             access: Access::Acl,
             ..ClusterOptions::default()

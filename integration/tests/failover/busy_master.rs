@@ -1,5 +1,5 @@
-//! A master dies under 50,000 writes a second: three replicas are far apart, by what they have received and by priority, and one
-//! of them has to be enough for it to go on writing. Never held, all attached afterwards, and the loss is not understated.
+//! Kills a master with `min-replicas-to-write 1` under 50,000 writes a second, while its three replicas differ in offset and
+//! priority. No server may become protected, all must reattach, and the reported loss must not be too low.
 
 use std::fmt::Write as _;
 use std::thread::JoinHandle;
@@ -14,20 +14,20 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Writes that are sent together, and how often.
+/// The number of writes that are pipelined once per `EVERY`.
 const BATCH: u64 = 250;
 const EVERY: Duration = Duration::from_millis(5);
 const KEY: &str = "last";
 const PRIORITIES: [&str; 4] = ["100", "10", "50", "100"];
 
 #[test]
-fn a_master_that_dies_under_many_writes_is_replaced_and_never_held() {
+fn a_master_that_dies_under_heavy_writes_is_replaced_automatically() {
     let options = ClusterOptions {
         replicas: 3,
         ..ClusterOptions::default()
     };
     scenario(
-        "a_master_that_dies_under_many_writes_is_replaced_and_never_held",
+        "a_master_that_dies_under_heavy_writes_is_replaced_automatically",
         options,
         |cluster| {
             for (server, priority) in cluster.servers.iter().zip(PRIORITIES) {
@@ -78,7 +78,7 @@ fn kill_under_writes(cluster: &mut Cluster, round: usize) -> Result<()> {
         let held = lines.iter().find(|line| line.contains("+data-held"));
         ensure!(held.is_none(), "sentinel {}: {held:?}", node.index());
     }
-    // The next round counts from nothing again.
+    // The next round counts from zero.
     cluster.server_at(new)?.command(&["DEL", KEY])?;
     Ok(())
 }
@@ -104,7 +104,7 @@ fn recorded_loss(cluster: &Cluster) -> Result<Option<u64>> {
     Ok(last["loss_bound_bytes"].as_u64())
 }
 
-/// Numbers written one after the other, until the server is gone.
+/// A thread that writes increasing numbers until the server dies.
 struct Flood(JoinHandle<(u64, Duration)>);
 
 impl Flood {
@@ -129,7 +129,7 @@ impl Flood {
         }))
     }
 
-    /// How many were acknowledged, and for how long they came.
+    /// Returns the number of acknowledged writes, and the time that they took.
     fn end(self) -> Result<(u64, Duration)> {
         self.0.join().map_err(|_| anyhow!("the writer panicked"))
     }

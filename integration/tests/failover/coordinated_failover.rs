@@ -1,7 +1,7 @@
-//! `SENTINEL FAILOVER ... COORDINATED` with real servers: the master itself hands over, or everything is as before.
+//! Tests `SENTINEL FAILOVER ... COORDINATED`: either the master hands over with Redis's `FAILOVER`, or nothing changes.
 //!
-//! A hand-over is held open by `CLIENT PAUSE WRITE` on the replica: it answers everybody, but takes nothing more from its
-//! master, so the offsets never become equal.
+//! To stall a hand-over, the tests run `CLIENT PAUSE WRITE` on the replica. It still answers, but applies nothing more
+//! from its master, so the offsets never become equal.
 
 use std::io::Write as _;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn ask(cluster: &Cluster, node: usize) -> Result<()> {
     })
 }
 
-/// Full synchronisations that all servers have ever given.
+/// The total number of full syncs that the servers have served.
 fn full_syncs(cluster: &Cluster) -> Result<u64> {
     let mut sum = 0;
     for server in &cluster.servers {
@@ -71,7 +71,7 @@ fn one_hand_over(cluster: &mut Cluster, round: usize) -> Result<()> {
         missing.len()
     );
     ensure!(missing.is_empty(), "acknowledged writes are lost: {missing:?}");
-    // Its connection is closed once; on a slow machine its patience may have ended before.
+    // The writer's connection is closed once. On a slow machine it may also time out before that.
     ensure!(written.errors <= 2, "the writer saw {} errors", written.errors);
     cluster.wait_ready()?;
     let info = cluster.server_at(old)?.info("replication")?;
@@ -94,7 +94,7 @@ fn one_hand_over(cluster: &mut Cluster, round: usize) -> Result<()> {
     Ok(())
 }
 
-/// One replica, which is made to stand still.
+/// A deployment with a single replica, which the test will stall.
 fn standing_still(failover_timeout_ms: u64) -> ClusterOptions {
     let mut options = ClusterOptions {
         replicas: 1,
@@ -152,7 +152,7 @@ fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
     Ok(())
 }
 
-/// The plan is over, the master takes writes, and the same command works as soon as the replica does.
+/// Checks that the failover aborts, the master accepts writes again, and a retry succeeds once the replica is unpaused.
 fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) -> Result<()> {
     let aborted = waiting.events.wait(event, PATIENCE, |seen| seen.name == event)?;
     ensure!(
@@ -230,8 +230,8 @@ fn a_master_that_dies_while_it_hands_over_is_replaced() {
 }
 
 #[test]
-fn a_successor_of_the_executor_finishes_the_hand_over() {
-    let name = "a_successor_of_the_executor_finishes_the_hand_over";
+fn a_new_failover_leader_finishes_the_hand_over() {
+    let name = "a_new_failover_leader_finishes_the_hand_over";
     scenario(name, standing_still(120_000), |cluster| {
         let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
         writer.wait_more(20, PATIENCE)?;
@@ -290,17 +290,17 @@ fn without_the_command() -> Result<()> {
     ensure!(reply.is_ok(), "a write is answered {reply}");
     cluster.wait_ready()?;
     ensure!(cluster.master_port()? == master, "the master has changed");
-    // What needs no such command works.
+    // A plain failover does not need the FAILOVER command.
     let plain = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
     ensure!(plain.is_ok(), "{plain}");
     cluster.wait_new_master(master, PATIENCE)?;
     cluster.wait_ready()
 }
 
-/// A user without the right to pause clients: the server holds the writes back by itself.
+/// The sentinels may not run `CLIENT PAUSE`, but `FAILOVER` pauses writes by itself.
 #[test]
-fn a_user_without_the_right_to_pause_hands_over_all_the_same() {
-    let name = "a_user_without_the_right_to_pause_hands_over_all_the_same";
+fn a_hand_over_works_without_permission_to_pause() {
+    let name = "a_hand_over_works_without_permission_to_pause";
     scenario(name, ClusterOptions::default(), |cluster| {
         let rights = "+multi +exec +slaveof +ping +info +role +config|rewrite +client|setname +client|kill \
                       +script|kill +subscribe +failover";
@@ -339,15 +339,15 @@ fn a_user_without_the_right_to_pause_hands_over_all_the_same() {
     });
 }
 
-/// `FAILOVER` by an operator's own hand: the sentinels follow, and do not undo it at a third server.
+/// An operator runs `FAILOVER` on the master. The sentinels must adopt the result, and not promote a third server.
 #[test]
-fn a_failover_by_hand_is_followed() {
+fn a_manual_failover_is_adopted() {
     for replicas in [1, 2] {
         let options = ClusterOptions {
             replicas,
             ..ClusterOptions::default()
         };
-        scenario("a_failover_by_hand_is_followed", options, |cluster| {
+        scenario("a_manual_failover_is_adopted", options, |cluster| {
             let old = cluster.master_port()?;
             let to = *cluster.ports_but(old).last().context("no replica")?;
             let words = ["FAILOVER", "TO", "127.0.0.1", &to.to_string()];

@@ -1,4 +1,4 @@
-//! Sentinels that are cut off, from a master that serves or from each other, leave the servers as they are.
+//! Sentinels that are cut off from a working master, or from each other, must not promote a replica.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn close_connections_of(myid: &str, server: &mut Client) -> Result<()> {
 #[test]
 fn two_of_three_that_lose_a_serving_master_do_not_replace_it() {
     let name = "two_of_three_that_lose_a_serving_master_do_not_replace_it";
-    // The one that still hears it is the raft_leader, or another one.
+    // The sentinel that still reaches the master is first the Raft leader, then a follower.
     for after_raft_leader in [0, 1] {
         scenario(name, ClusterOptions::default(), |cluster| {
             let master = cluster.master_port()?;
@@ -63,10 +63,10 @@ fn two_of_three_that_lose_a_serving_master_do_not_replace_it() {
     }
 }
 
-/// The promotion becomes due while the raft_leader's lease still lasts: only a question tells it that the majority is gone.
+/// The promotion becomes due within the Raft leader's lease, so only a fresh majority check reveals the loss.
 #[test]
-fn an_executor_that_has_just_lost_its_majority_promotes_nobody() {
-    let name = "an_executor_that_has_just_lost_its_majority_promotes_nobody";
+fn a_failover_leader_that_just_lost_its_majority_does_not_promote() {
+    let name = "a_failover_leader_that_just_lost_its_majority_does_not_promote";
     let options = ClusterOptions {
         replicas: 1,
         ..ClusterOptions::down_after(10_000)
@@ -76,7 +76,7 @@ fn an_executor_that_has_just_lost_its_majority_promotes_nobody() {
         let replica = cluster.ports_but(master)[0];
         write(cluster, master, "early", 1)?;
         holds(cluster, replica, 1)?;
-        // It falls behind, so that the executor waits for it.
+        // Make the replica lag, so that the failover leader waits for it.
         tell(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
         tell(cluster, master, &["SET", "last", "1"])?;
         let failover_leader = cluster.raft_leader()?;

@@ -1,5 +1,5 @@
-//! Two servers that follow each other after a change by hand: nobody is master, and the sentinels' file names one of them.
-//! Redis Sentinel makes the other one master after half a minute.
+//! After a manual change, the configured master and a replica replicate from each other, so the group has no master. The
+//! sentinels must break the cycle without losing data. Redis Sentinel promotes the replica after half a minute.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ fn heals(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[test]
-fn servers_that_follow_each_other_get_a_master() {
+fn a_replication_cycle_gets_a_master() {
     for replicas in [1, 2] {
         let options = ClusterOptions {
             replicas,

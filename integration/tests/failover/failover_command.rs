@@ -1,4 +1,4 @@
-//! `SENTINEL FAILOVER`: whom it promotes, who executes it, and what it says when it does not.
+//! Tests `SENTINEL FAILOVER`: which replica it promotes, which sentinel leads it, and its errors.
 
 use std::time::Duration;
 
@@ -65,8 +65,8 @@ fn a_priority_that_was_just_set_to_zero_is_honoured() {
 }
 
 #[test]
-fn where_nobody_can_be_promoted_the_answer_says_so() {
-    let name = "where_nobody_can_be_promoted_the_answer_says_so";
+fn without_a_candidate_the_reply_is_nogoodslave() {
+    let name = "without_a_candidate_the_reply_is_nogoodslave";
     scenario(name, ClusterOptions::default(), |cluster| {
         let (_, ports) = replicas(cluster)?;
         for port in ports {
@@ -82,8 +82,8 @@ fn where_nobody_can_be_promoted_the_answer_says_so() {
 }
 
 #[test]
-fn the_sentinel_that_was_asked_executes_it() {
-    let name = "the_sentinel_that_was_asked_executes_it";
+fn the_receiving_sentinel_leads_the_failover() {
+    let name = "the_receiving_sentinel_leads_the_failover";
     scenario(name, ClusterOptions::default(), |cluster| {
         let leader = cluster.raft_leader()?;
         let asked = (0..cluster.nodes.len())

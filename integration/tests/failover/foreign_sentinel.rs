@@ -1,5 +1,5 @@
-//! A classic sentinel that watches the same master: it is warned of, and believed only if the servers agree. Uses the
-//! system's `redis-sentinel`.
+//! Runs a Redis Sentinel on the same master as our cluster. Our nodes warn about it, and accept its announcements only if
+//! the servers' roles confirm them. Needs the system's `redis-sentinel`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ fn view(cluster: &Cluster) -> Result<Vec<BTreeMap<String, String>>> {
 }
 
 #[test]
-fn a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed() {
+fn a_redis_sentinel_on_the_same_master_is_reported_and_ignored() {
     require("redis-sentinel");
     for access in [Access::Open, Access::Acl] {
         let options = ClusterOptions {
@@ -34,7 +34,7 @@ fn a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed() {
             ..ClusterOptions::default()
         };
         scenario(
-            "a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed",
+            "a_redis_sentinel_on_the_same_master_is_reported_and_ignored",
             options,
             |cluster| redis_sentinel_beside_us(cluster, access),
         );
@@ -42,10 +42,10 @@ fn a_classic_sentinel_on_the_same_master_is_warned_of_and_not_believed() {
 }
 
 #[test]
-fn a_failover_by_a_classic_sentinel_is_followed() {
+fn a_failover_by_a_redis_sentinel_is_followed() {
     require("redis-sentinel");
     scenario(
-        "a_failover_by_a_classic_sentinel_is_followed",
+        "a_failover_by_a_redis_sentinel_is_followed",
         ClusterOptions::default(),
         |cluster| {
             cluster.recorded()?;
@@ -191,7 +191,7 @@ fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()>
         })?;
     }
     ensure!(view(cluster)? == before, "a published hello was believed");
-    // The raft_leader listens to hellos: a later one warns as well, each of them once.
+    // Several nodes may receive the hellos, but each warns at most once.
     let all = events.all();
     for node in cluster.running() {
         let warnings = all.iter().filter(|e| e.node == node && e.payload.contains(&id));

@@ -1,5 +1,5 @@
-//! Connections that die without a sign (a firewall that forgets them): the sentinel drops them and makes new ones, and
-//! a server that answers on those is not down.
+//! Tests connections that die silently, as when a firewall drops their state. The sentinel must reconnect, and must not
+//! mark the server as down if it answers on the new connections.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,14 +29,14 @@ fn half_open_links_are_replaced_and_cost_no_failover() {
     );
 }
 
-/// Only a link that carried an answer may be lost again: two losses in turn are a server out of reach.
+/// Checks that the new link has carried a reply. Losing two links without a reply in between would mean an unreachable server.
 fn answered_since(made: Instant, last_ok_ms: &str) -> Result<()> {
     let ago = Duration::from_millis(last_ok_ms.parse()?);
     ensure!(ago < made.elapsed(), "the last answer came {ago:?} ago");
     Ok(())
 }
 
-/// Monitors the same server under another name: a group of its own, whose only way to it is the proxy.
+/// Monitors the same server as a second master, which is reachable only through the relay.
 fn monitor_through(cluster: &Cluster, proxy: &Relay) -> Result<()> {
     let port = proxy.port().to_string();
     for words in [
@@ -50,7 +50,7 @@ fn monitor_through(cluster: &Cluster, proxy: &Relay) -> Result<()> {
 
 fn half_open(cluster: &mut Cluster) -> Result<()> {
     let server = cluster.master_port()?;
-    // Connections with a lower number carry nothing any more, without being closed.
+    // Connections with a lower number drop all data but stay open.
     let first_alive = Arc::new(AtomicUsize::new(0));
     let alive = Arc::clone(&first_alive);
     let proxy = Relay::start(format!("127.0.0.1:{server}"), move |link, bytes| {
@@ -78,7 +78,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
     let mut events = Events::new();
     events.subscribe(index, node_port)?;
     for round in 0..3 {
-        // In the last round hellos cannot be heard over the probe's connection, as the server knows no HELLO.
+        // The last round disables HELLO. Without RESP3, hello messages need a third connection.
         let expected = if round == 2 { 3 } else { 2 };
         if round == 2 {
             let before = proxy.accepted();

@@ -1,4 +1,4 @@
-//! Acceptance 5: a master that hangs (SIGSTOP), for longer and for shorter than down-after.
+//! Tests a master that hangs (SIGSTOP) for more or less than `down-after-milliseconds`, and replicas whose disk hangs.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -85,7 +85,7 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Freezes the master for `freeze_ms` again and again; no failover may come of it.
+/// Repeatedly freezes the master for `freeze_ms`, and checks that no failover starts.
 fn short_hangs(cluster: &mut Cluster, freeze_ms: u64) -> Result<()> {
     let length = Duration::from_secs(if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
         30
@@ -138,7 +138,7 @@ fn hangs_of_nine_tenths_of_down_after_are_left_alone() {
     );
 }
 
-/// A disk that does not answer for seconds: the chosen replica is promoted, and says so only when another one is master.
+/// The chosen replica's disk stalls during its promotion, and it replies only after another replica has become the master.
 #[test]
 fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
     scenario(
@@ -160,7 +160,7 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
             let new = cluster.wait_new_master(old, PATIENCE)?;
             ensure!(new != chosen, "{chosen} did not hang");
             file.answer(PATIENCE)?;
-            // What a sentinel says there, too: the stream of a master grows by it.
+            // Like a sentinel's hello, this advances the offset of a master.
             tell(cluster, chosen, &["PUBLISH", "news", "hello"])?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.wait_ready()?;
@@ -170,7 +170,7 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
     );
 }
 
-/// The same without another replica, and for longer than `failover-timeout`: the order is carried out long after it was given.
+/// The only replica's disk stalls for longer than `failover-timeout`, so the promotion completes long after it was sent.
 #[test]
 fn the_only_replica_becomes_the_master_however_late_it_answers() {
     let name = "the_only_replica_becomes_the_master_however_late_it_answers";
@@ -198,11 +198,11 @@ fn the_only_replica_becomes_the_master_however_late_it_answers() {
     });
 }
 
-/// The same disk under the target of a planned failover: nobody is sent there.
+/// The disk of a planned failover's target stalls. Clients must not be sent to that server.
 #[test]
-fn a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off() {
+fn a_planned_failover_to_a_replica_with_a_stalled_disk_is_aborted() {
     scenario(
-        "a_planned_failover_to_a_replica_that_hangs_over_its_file_is_called_off",
+        "a_planned_failover_to_a_replica_with_a_stalled_disk_is_aborted",
         ClusterOptions::default(),
         |cluster| {
             cluster.require_ours();
@@ -251,7 +251,7 @@ fn all_prefer(cluster: &Cluster, port: u16) -> Result<()> {
     })
 }
 
-/// A pipe in place of a server's file: CONFIG REWRITE waits, in the middle of the transaction, for somebody to write to it.
+/// A FIFO in place of a server's config file. CONFIG REWRITE blocks on it, in mid-transaction, until the test writes to it.
 struct HangingFile {
     path: PathBuf,
     text: Vec<u8>,
@@ -266,10 +266,10 @@ impl HangingFile {
         Ok(Self { path, text })
     }
 
-    /// What the file said, to the server that waits for it.
+    /// Unblocks the server by writing the file's original contents.
     fn answer(self, patience: Duration) -> Result<()> {
         let (sent, written) = mpsc::channel();
-        // Opening waits, too, until the server reads.
+        // Opening the FIFO blocks until the server reads it.
         std::thread::spawn(move || sent.send(std::fs::write(&self.path, &self.text)));
         Ok(written
             .recv_timeout(patience)

@@ -1,4 +1,5 @@
-//! Hellos on real servers: heard over the connection of the probe, or over one more; published over that of commands.
+//! Tests `__sentinel__:hello` messages on real servers. They are received on the probe connection, or on a separate one
+//! without RESP3, and published on the command connection.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -24,7 +25,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 const PATIENCE: Duration = Duration::from_secs(30);
 const CHANNEL: &str = "__sentinel__:hello";
 
-/// What Sentinel's manual tells to give.
+/// The ACL permissions that Redis Sentinel's manual recommends.
 const RIGHTS: &[&str] = &[
     "+multi",
     "+slaveof",
@@ -40,7 +41,7 @@ const RIGHTS: &[&str] = &[
     "+script|kill",
 ];
 
-/// A link to a server, and what it reports.
+/// A link to one server, with channels for its events.
 struct World {
     link: LinkHandle,
     requests: UnboundedSender<ProbeRequest>,
@@ -73,7 +74,7 @@ impl World {
             deliver: Arc::new(|_| Box::pin(std::future::ready(()))),
             hellos: Arc::new(HelloPort {
                 master: MasterName::new("m")?,
-                // Each connection begins with its own address.
+                // Ignore the local address, which each new connection reports first.
                 sink: Arc::new(move |news| match news {
                     HelloEvent::Local(_) => {}
                     news => drop(one.send(news)),
@@ -83,7 +84,7 @@ impl World {
         };
         let (link, mut probe) = LinkHandle::start(settings.into(), runtime.handle(), ports);
         let (requests, mut asked) = unbounded_channel();
-        // As its monitor does.
+        // Drive the probe as the monitor actor does.
         runtime.spawn(async move {
             loop {
                 tokio::select! {
@@ -163,7 +164,7 @@ fn server(base: &tempfile::TempDir) -> Result<Daemon> {
     Daemon::start_server("redis", base.path(), Access::Open, None)
 }
 
-/// Starts it again with more lines in its file.
+/// Restarts the server with these lines appended to its config file.
 fn restart_with(server: &mut Daemon, lines: &str) -> Result<()> {
     server.process()?.kill9()?;
     let mut file = std::fs::OpenOptions::new().append(true).open(server.file())?;
@@ -179,7 +180,7 @@ fn set_user(server: &Daemon, channels: &str) -> Result<()> {
     Ok(())
 }
 
-/// What the fields of the connection with this name are in CLIENT LIST.
+/// The CLIENT LIST line of the connection with this name.
 fn connection(server: &Daemon, name: &str) -> Result<Option<String>> {
     let list = server.command(&["CLIENT", "LIST"])?.text()?;
     let named = format!("name={name}");
@@ -199,7 +200,7 @@ fn hears_and_publishes(server: &Daemon, world: &World) -> Result<()> {
         ensure!(world.heard()? == text);
     }
     ensure!(world.publish("2,mine")? == PublishResult::Published);
-    // Everybody hears himself, before or after the answer; of the text before that may still come.
+    // A link receives its own hello, before or after the reply to PUBLISH. The previous hello may still arrive too.
     world.link.publish(Arc::from("2,again"));
     let (mut is_heard, mut is_published) = (false, false);
     while !(is_heard && is_published) {
@@ -223,7 +224,7 @@ fn a_link_hears_and_publishes_with_the_rights_of_the_manual() -> Result<()> {
         let line = connection(&server, "sentinel-12345678-probe")?.context("no probe")?;
         ensure!(line.contains(" sub=1 ") && line.contains(" resp=3"), "{line}");
     }
-    // Killed, as by a failover: made again by whoever watches, and hears again.
+    // A failover kills the connection like this. The link must subscribe again when it reconnects.
     let world = World::new(server.port(), None, &[])?;
     world.wait_hearing(Hearing::Pushed)?;
     server.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
@@ -248,7 +249,7 @@ fn without_the_channel_probes_go_on_and_publishing_is_refused() -> Result<()> {
         matches!(&refused, PublishResult::Refused(why) if why.starts_with("NOPERM")),
         "{refused:?}"
     );
-    // Rights that are taken from it while it listens end its connection, not its probes.
+    // Revoking the channel permission closes the connection, but probes resume on the next one.
     set_user(&server, "allchannels")?;
     let world = World::new(server.port(), Some("sentinel-user"), &[])?;
     world.wait_hearing(Hearing::Pushed)?;
@@ -283,7 +284,7 @@ fn renamed_commands_are_used_by_their_names() -> Result<()> {
         ensure!(text == "2,other", "{text}");
         Ok(())
     })?;
-    // Whoever does not know the names goes on with what there is.
+    // A link that does not know the new names can still probe.
     let world = World::new(server.port(), None, &[("ROLE", "who")])?;
     world.wait_hearing(Hearing::NoResp3)?;
     let refused = world.publish("2,mine")?;
@@ -294,9 +295,9 @@ fn renamed_commands_are_used_by_their_names() -> Result<()> {
     world.probe()
 }
 
-/// Under CLIENT PAUSE a PUBLISH on a master waits, and must not hold up what ends the pause.
+/// PUBLISH blocks on a master under CLIENT PAUSE, and must not delay the commands that end the pause.
 #[test]
-fn a_paused_master_answers_orders_though_a_hello_waits_there() -> Result<()> {
+fn a_blocked_hello_does_not_delay_commands_to_a_paused_master() -> Result<()> {
     let base = tempfile::tempdir()?;
     let server = server(&base)?;
     let world = World::new(server.port(), None, &[])?;
@@ -329,7 +330,7 @@ fn foreign_hello(id: &str) -> String {
     format!("127.0.0.1,26379,{},9,{GROUP},127.0.0.1,6379,9", id.repeat(40))
 }
 
-/// The ports of the servers on which a connection of this kind is, one for each of them.
+/// The server port of each sentinel connection whose name ends in `kind`.
 fn connections(cluster: &Cluster, kind: &str) -> Result<Vec<u16>> {
     let mut found = Vec::new();
     for server in &cluster.servers {
@@ -339,7 +340,7 @@ fn connections(cluster: &Cluster, kind: &str) -> Result<Vec<u16>> {
         let list = client.command(&["CLIENT", "LIST"])?.text()?;
         let ends = format!("-{kind}");
         let is_kind = |field: &str| field.starts_with("name=sentinel-") && field.ends_with(&ends);
-        // It has its name before it listens.
+        // A connection sets its name before it subscribes.
         let listens = |line: &&str| kind != "pubsub" || line.split(' ').any(|field| field == "sub=1");
         let lines = list.lines().filter(|line| line.split(' ').any(is_kind));
         let count = lines.filter(listens).count();

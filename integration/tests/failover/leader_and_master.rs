@@ -1,4 +1,4 @@
-//! Acceptance 4: master and Raft leader are killed in one instant.
+//! Failover must complete in time when the master and the Raft leader are killed at the same moment.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn master_and_raft_leader_die_together() {
 fn both_die(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
-    // Of stock sentinels any one will do.
+    // Redis Sentinel has no standing leader, so kill any one.
     let leader = if cluster.is_ours() {
         cluster.raft_leader()?
     } else {

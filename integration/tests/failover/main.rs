@@ -1,4 +1,4 @@
-//! Failure detection, and automatic and planned failovers.
+//! End-to-end tests of failure detection, and of automatic and planned failovers.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod auto_failover;

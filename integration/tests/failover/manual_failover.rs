@@ -1,4 +1,4 @@
-//! Acceptance 9: `SENTINEL FAILOVER` of a healthy master under a client that writes every 5 ms.
+//! `SENTINEL FAILOVER` of a healthy master must lose no acknowledged write of a client that writes every 5 ms.
 
 use std::time::Duration;
 

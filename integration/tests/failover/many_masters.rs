@@ -11,7 +11,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(40);
-/// Other masters: one server under so many names.
+/// The number of additional masters, which all point at one server.
 const OTHERS: usize = 33;
 
 /// Runs `body` once the sentinels monitor the other masters too.
@@ -44,7 +44,7 @@ fn a_master_that_hangs_is_replaced() {
     });
 }
 
-/// Its replicas would copy it within moments, and down-after never passes.
+/// The master is back long before `down-after-milliseconds`, and its replicas would copy it within seconds.
 #[test]
 fn a_master_that_comes_back_empty_at_once_is_replaced() {
     in_a_crowd(
@@ -65,8 +65,8 @@ fn a_master_that_comes_back_empty_at_once_is_replaced() {
 }
 
 #[test]
-fn what_only_info_or_role_tells_is_noticed() {
-    in_a_crowd("what_only_info_or_role_tells_is_noticed", 2_000, |cluster| {
+fn priority_and_role_changes_are_noticed() {
+    in_a_crowd("priority_and_role_changes_are_noticed", 2_000, |cluster| {
         let replica = *cluster
             .ports_but(cluster.master_port()?)
             .first()

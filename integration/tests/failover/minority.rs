@@ -1,4 +1,4 @@
-//! Acceptance 7: two of three nodes are down.
+//! With two of three sentinels down, the survivor must answer queries, refuse changes, and not fail over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -104,7 +104,7 @@ fn reads_are_answered(cluster: &Cluster, survivor: usize, master: u16) -> Result
     Ok(())
 }
 
-/// From then on it is known that nobody hears a proposal.
+/// Waits until the survivor sees both peers disconnected, and so knows that a proposal cannot commit.
 fn connections_have_ended(cluster: &Cluster, survivor: usize) -> Result<()> {
     if !cluster.is_ours() {
         return Ok(());
@@ -121,7 +121,7 @@ fn connections_have_ended(cluster: &Cluster, survivor: usize) -> Result<()> {
     })
 }
 
-/// `-NOQUORUM` within 2 s, by an idle client and again.
+/// Checks twice, on new connections, that a change is refused with `-NOQUORUM` within 2 s.
 fn writes_are_refused(cluster: &Cluster, survivor: usize) -> Result<()> {
     if !cluster.is_ours() {
         return Ok(());

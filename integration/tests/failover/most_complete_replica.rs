@@ -1,5 +1,4 @@
-//! The replica that has received most is promoted, whatever its place in any order: found when a demonstration lost
-//! writes that the other replica had.
+//! The replica with the highest replication offset must be promoted, however the replicas are listed.
 
 use std::time::Duration;
 
@@ -9,7 +8,7 @@ use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const WRITES: u64 = 2_000;
-/// Together far more than the sockets of a frozen replica can hold: what they hold it still gets when it wakes up.
+/// The writes must far exceed the socket buffers, because a frozen replica still receives their contents when it wakes.
 const VALUE_BYTES: usize = 16_384;
 
 #[test]
@@ -26,7 +25,7 @@ fn the_replica_that_lags_is_not_promoted() {
     );
 }
 
-/// One replica, another one each round, is frozen while writes reach the other; it wakes up when the master is gone.
+/// Freezes one replica, a different one each round, during the writes, and thaws it after the master has died.
 fn lag_and_kill(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;

@@ -1,4 +1,4 @@
-//! Nobody can be promoted: SENTINEL FAILOVER says so at once, and a dead master's group waits without a flood of attempts.
+//! When no replica can be promoted, `SENTINEL FAILOVER` must fail at once, and a dead master must not cause repeated attempts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn count(cluster: &Cluster, line: &str) -> Result<usize> {
     counts.sum()
 }
 
-/// Waits until every node shows this of both replicas.
+/// Waits until both replicas satisfy `what` on every node.
 fn all_know(cluster: &Cluster, what: impl Fn(&BTreeMap<String, String>) -> bool) -> Result<()> {
     for node in &cluster.nodes {
         wait_for("the replicas are known as they are", PATIENCE, || {
@@ -38,7 +38,7 @@ fn all_know(cluster: &Cluster, what: impl Fn(&BTreeMap<String, String>) -> bool)
     Ok(())
 }
 
-/// Refused on every node, and nothing is executed.
+/// Checks that every node refuses a failover with `NOGOODSLAVE`.
 fn refused_at_once(cluster: &Cluster) -> Result<()> {
     for node in &cluster.nodes {
         let reply = node.command(&["SENTINEL", "FAILOVER", GROUP])?;
@@ -66,7 +66,7 @@ fn with_priority_zero_everywhere_nothing_is_tried_until_a_replica_may_be_promote
         })?;
         holds_for("nothing is tried", Duration::from_secs(5), || {
             ensure!(count(cluster, "+try-failover")? == 0, "a failover was tried");
-            // Once by each raft_leader: a busy machine may elect another one.
+            // Each Raft leader logs it once, and a busy machine may elect several.
             let said = count(cluster, "-failover-abort-no-good-slave")?;
             ensure!(said <= cluster.nodes.len(), "said {said} times");
             Ok(())
@@ -85,7 +85,7 @@ fn replicas_that_were_cut_off_for_too_long_are_no_candidates() {
     scenario(name, ClusterOptions::down_after(300), |cluster| {
         let master = cluster.master_port()?;
         let replicas = cluster.ports_but(master);
-        // A password that the master does not know of.
+        // A wrong password keeps the replicas from reconnecting.
         set_on(cluster, &replicas, "masterauth", "wrong")?;
         let mut client = cluster.server_at(master)?.client()?;
         client.command(&["CLIENT", "KILL", "TYPE", "replica"])?;

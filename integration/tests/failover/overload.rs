@@ -1,4 +1,4 @@
-//! Too little CPU is no reason to call a master down, nor to leave a dead one in its place.
+//! Sentinels that are short of CPU must not mark a healthy master as down, and must still replace a dead one.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +21,7 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
     let plan = Crowd {
         masters: if is_soak { 100 } else { 20 },
         down_after_ms: DOWN_AFTER_MS,
-        // On two processors.
+        // Sized for two CPUs.
         hogs: 3,
         length: Duration::from_secs(if is_soak { 600 } else { 10 }),
         patience: Duration::from_secs(60),
@@ -35,7 +35,7 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
     .unwrap();
 }
 
-/// More than have their turn at once, and so many that they count as an outage.
+/// 60 masters exceed the limit of concurrent failovers, and are enough to count as a mass outage.
 #[test]
 fn masters_that_all_die_at_once_are_all_replaced_once() {
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! Acceptance 6: all nodes are killed during a failover and started again.
+//! Kills all sentinels during a failover. After a restart they must finish its plan, the failover's record in the Raft log.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn kill_all_after_odown(cluster: &mut Cluster, delay_ms: u64) -> Result<()> {
     finish(cluster, old, new, &before)
 }
 
-/// The choice is committed and nothing was done yet: the plan must be finished with the same replica.
+/// The replica is chosen but not yet promoted when the nodes die. The failover must finish with the same replica.
 #[test]
 fn a_committed_choice_survives_the_death_of_all_nodes() {
     scenario(
@@ -102,7 +102,7 @@ fn switches(cluster: &Cluster) -> Result<Vec<usize>> {
         .collect()
 }
 
-/// Nothing is forgotten, nothing is repeated: not now, and not after one more restart of all.
+/// Checks that the result survives another restart of all nodes, and that no node logs the switch twice.
 fn finish(cluster: &mut Cluster, old: u16, new: u16, before: &[usize]) -> Result<()> {
     ensure!(
         cluster.server_at(new)?.role()? == "master",

@@ -1,7 +1,7 @@
-//! Acceptance 10: with `down-after-milliseconds 200` no failover is followed by a second one.
+//! With `down-after-milliseconds 200`, a failover must not trigger a second one.
 //!
-//! On a machine with much else to do a server can really be silent that long. So a witness asks the servers, too, and a
-//! round in which one of them left it waiting for half of the time says nothing and is repeated.
+//! On a busy machine, a server can really be silent for that long. The test therefore probes the servers itself, and
+//! repeats any round in which one was silent for more than half of that time.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ fn failovers_with_a_down_after_of_200_ms_are_single() {
     );
 }
 
-/// Whether it says something about the sentinels; an error if what it says is bad.
+/// Runs one round, and returns whether it was conclusive.
 fn one_failover(cluster: &mut Cluster) -> Result<bool> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;

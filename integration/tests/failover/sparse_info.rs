@@ -1,5 +1,5 @@
-//! Servers that do not say everything: what is not said excludes nobody. Pika has no `slave_repl_offset`, Redis 2.6 neither that
-//! nor replication ids; KeyDB's active replicas say `role:active-replica` (see `cycle.rs` for servers of which none is a master).
+//! Missing INFO fields must not disqualify a replica. Pika has no `slave_repl_offset`, and Redis 2.6 also lacks replication
+//! IDs. KeyDB's active replicas report `role:active-replica`; see `cycle.rs` for groups without a master.
 
 use std::time::Duration;
 
@@ -15,12 +15,12 @@ const NAME: &str = "mymaster";
 const PATIENCE: Duration = Duration::from_secs(40);
 const KEYS: i64 = 100;
 
-/// Words of a server's replies, and what stands there instead. Both have the same length.
+/// Substitutions in a server's replies. Both words of a pair have the same length.
 type Renames = &'static [(&'static str, &'static str)];
 
-/// As Pika: positions only in the ids' numbering.
+/// Imitates Pika, which reports no replica offset.
 const NO_REPLICA_OFFSET: Renames = &[("slave_repl_offset:", "slave_xxxx_offset:")];
-/// As Redis 2.6: no positions at all.
+/// Imitates Redis 2.6, which reports neither offsets nor replication IDs.
 const NO_POSITIONS: Renames = &[
     ("slave_repl_offset:", "slave_xxxx_offset:"),
     ("master_replid", "master_xxxxid"),
@@ -28,7 +28,7 @@ const NO_POSITIONS: Renames = &[
     ("second_repl_offset:", "second_xxxx_offset:"),
 ];
 
-/// Holds back what may be the beginning of a word.
+/// Applies `renames`, and holds back trailing bytes that may begin a match.
 fn rename(bytes: &mut [u8], renames: Renames) -> Verdict {
     let mut held = 0;
     for (word, other) in renames
@@ -95,7 +95,7 @@ fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
     ensure!(chosen.is_some(), "the master is at {new}, which is no relay");
     let size = world.servers[chosen.unwrap_or(0)].command(&["DBSIZE"])?;
     ensure!(matches!(size, Value::Int(KEYS)), "the new master has {size} keys");
-    // It comes back, and is a replica.
+    // The old master must return as a replica.
     world.servers[0].start()?;
     wait_for("the former master follows", PATIENCE, || {
         let info = world.servers[0].info("replication")?;
@@ -111,9 +111,9 @@ fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
 }
 
 #[test]
-fn what_is_not_said_excludes_nobody() {
+fn missing_info_fields_exclude_no_replica() {
     side_by_side(
-        "what_is_not_said_excludes_nobody",
+        "missing_info_fields_exclude_no_replica",
         &[
             ("everything_is_said", &|world| fails_over(world, &[])),
             ("no_replica_offset", &|world| fails_over(world, NO_REPLICA_OFFSET)),

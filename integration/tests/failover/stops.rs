@@ -1,6 +1,7 @@
-//! A master that is stopped for a part of down-after is left alone; one that is stopped for a fifth longer is replaced. `make soak`
-//! tries each a hundred times, also with the short times that only a quiet machine keeps. The disk has to be quiet, too: a
-//! plan that is committed after the master goes on is taken back (`-failover-abort-not-elected` among the events of a wrong round).
+//! Tests the precision of `down-after-milliseconds`: a master that is frozen for less is kept, and one that is frozen for 20%
+//! longer is replaced. `make soak` runs each case a hundred times, and adds short timeouts that need an idle machine.
+//! The disk must be idle too: a failover that commits after the master resumes is aborted, which shows as
+//! `-failover-abort-not-elected` in the events of the failed round.
 
 use std::time::Duration;
 
@@ -8,14 +9,14 @@ use anyhow::{Result, ensure};
 use integration::harness::time::{ms_since, now, pause, pause_ms};
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-/// Returns for how many milliseconds it was stopped in each round that ended wrongly.
+/// Returns the length of the freeze, in milliseconds, for each round with the wrong outcome.
 fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds: u64) -> Result<Vec<f64>> {
     let mut wrong = Vec::new();
     let mut events = cluster.events()?;
     for round in 0..rounds {
         cluster.wait_ready()?;
         events.clear();
-        // At every phase of the probes.
+        // Vary the phase relative to the probes.
         pause_ms(round * 37 % (down_after_ms / 6));
         let master = cluster.master_port()?;
         let process = cluster.server_at_mut(master)?.process()?;
@@ -25,7 +26,7 @@ fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds:
         pause(length.saturating_sub(now().saturating_duration_since(since)));
         process.thaw()?;
         let stopped_ms = ms_since(since);
-        // A failover that has begun shows by then.
+        // Long enough for a failover that has begun to become visible.
         pause_ms(300);
         cluster.wait_ready()?;
         if (cluster.master_port()? != master) != (percent > 100.0) {

@@ -1,4 +1,5 @@
-//! Acceptance 3: the executor dies at each step of the plan; the others finish the same plan.
+//! The failover leader crashes at each step of a failover. The other sentinels must finish the same plan, the failover's
+//! record in the Raft log, instead of starting another.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 fn takeover(name: &str, mode: &'static str) {
     let mut options = ClusterOptions::default();
-    // So long that nothing in here can wait for it.
+    // Long enough that the takeover cannot rely on this timeout.
     options.settings.failover_timeout_ms = 120_000;
     scenario(name, options, |cluster| {
         cluster.require_ours();
@@ -81,7 +82,7 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
     expect_recovery(cluster, failover_leader, old, new, &switches_before)
 }
 
-/// The dead node and the old master come back: everybody agrees, and nothing is published twice.
+/// Restarts the dead node and the old master. All nodes must agree, and none may publish the switch twice.
 fn expect_recovery(
     cluster: &mut Cluster,
     failover_leader: usize,
@@ -112,7 +113,7 @@ fn expect_recovery(
     Ok(())
 }
 
-/// Finished plans, as a node tells them.
+/// The number of finished failovers that the node reports.
 fn history(cluster: &Cluster, node: usize) -> Result<usize> {
     let path = format!("/v1/masters/{GROUP}");
     let master = get_json(cluster.node(node)?.admin_port(), &path)?;
@@ -127,7 +128,7 @@ fn switches(cluster: &Cluster) -> Result<Vec<usize>> {
         .collect()
 }
 
-/// Port of the replica that the dead executor had chosen, if its log says so.
+/// The port of the replica that the dead failover leader chose, if it logged one.
 fn selected(cluster: &Cluster, failover_leader: usize, before: usize) -> Result<Option<u16>> {
     let messages = cluster.node(failover_leader)?.log_messages()?;
     let line = messages

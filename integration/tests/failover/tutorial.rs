@@ -1,5 +1,5 @@
-//! The tutorial's deployment (ACL users, quorum 2) with three sentinels, through a failover. With the tutorial's own two, and
-//! its files word for word: `members/tutorial.rs`.
+//! Runs a failover on the deployment of a Redis Sentinel tutorial (ACL users, quorum 2), with three sentinels.
+//! `members/tutorial.rs` uses the tutorial's exact files and its two sentinels.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ fn tutorial(cluster: &mut Cluster) -> Result<()> {
     })
 }
 
-/// `INFO sentinel` reads as in the reference, on every node.
+/// Checks the exact `master0` line of `INFO sentinel` on every node.
 fn expect_info(cluster: &Cluster, status: &str, port: u16) -> Result<()> {
     for node in &cluster.nodes {
         let wanted = format!(
@@ -107,8 +107,8 @@ fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_ready()
 }
 
-/// At least `quorum` nodes published `+odown`. One that is later than the quorum by more than the failover takes learns
-/// of the new master while the old one is not yet down for it: it has nothing to call down any more.
+/// Checks that at least `quorum` nodes published `+odown`. A slower node may learn of the new master before it considers
+/// the old one down, and then publishes none.
 fn expect_odown(cluster: &mut Cluster, events: &mut Events) -> Result<()> {
     let nodes = cluster.running();
     let count = nodes
@@ -120,7 +120,7 @@ fn expect_odown(cluster: &mut Cluster, events: &mut Events) -> Result<()> {
     Ok(())
 }
 
-/// `INFO replication` on the new master and on the replica that is left.
+/// Checks `INFO replication` on the new master and on the remaining replica.
 fn expect_replication(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
     wait_for("the remaining replica follows the new master", SECONDS_20, || {
         let master = cluster.server_at(new)?.info("replication")?;
@@ -154,8 +154,7 @@ fn expect_replication(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
     })
 }
 
-/// The event names in each log come in an order that makes sense: that of the executor tells the whole failover,
-/// the others what they observed.
+/// Checks the order of events in each log. The failover leader logs every step, and the others only what they observe.
 fn expect_log_order(cluster: &Cluster) -> Result<()> {
     const FAILOVER_LEADER: [&str; 10] = [
         "+sdown master",
@@ -169,7 +168,7 @@ fn expect_log_order(cluster: &Cluster) -> Result<()> {
         "+failover-state-wait-promotion slave",
         "+promoted-slave slave",
     ];
-    // A stock executor switches when it is done, ours as soon as the promotion is committed.
+    // Redis Sentinel switches at the end of the failover. Our node switches as soon as the promotion is committed.
     const AFTER_PROMOTION: [[&str; 3]; 2] = [
         [
             "+promoted-slave slave",
@@ -220,7 +219,7 @@ fn expect_order(messages: &[String], order: &[&str]) -> Result<()> {
     Ok(())
 }
 
-/// The old master, started again from its own file, is a replica 100 ms after first contact.
+/// Restarts the old master from its own file. It must be a replica within 100 ms of a sentinel's first contact.
 fn expect_old_master_demoted(cluster: &mut Cluster, old: u16) -> Result<()> {
     let credentials = cluster.options().access.credentials();
     let watch = watch::demotion(old, credentials);
