@@ -1,4 +1,4 @@
-//! The protocol between sentinels as somebody would write it who has only read about it, to attack a group with.
+//! A minimal client for the peer protocol, independent of the node's handshake code. `attacks.rs` uses it as a hostile peer.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,16 +11,16 @@ use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use sentinel_proto::peer::{PEER_VERSION, PeerBody, PeerFrame, PeerHello, Statement};
 use sentinel_proto::types::{KeyHash, PublicKey};
 
-/// For every step; a node's own limits are shorter.
+/// The timeout of each step. The node's own timeouts are shorter.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// What the signature begins with.
+/// The domain separator at the start of the signed bytes.
 const DOMAIN: &[u8] = b"sentinel on raft: proof of a peer";
 
-/// A key pair of one's own.
+/// The attacker's key pair.
 pub(crate) struct Key(Ed25519KeyPair);
 
 impl Key {
-    /// The same for the same number.
+    /// Derives the key deterministically from `number`.
     pub(crate) fn new(number: u8) -> Result<Self> {
         let pair = Ed25519KeyPair::from_seed_unchecked(&[number; 32]);
         Ok(Self(pair.map_err(|_| anyhow::anyhow!("no key"))?))
@@ -41,7 +41,7 @@ pub(crate) struct Link {
     reader: BufReader<TcpStream>,
 }
 
-/// A plain connection.
+/// Opens a TCP connection with timeouts.
 pub(crate) fn connect(port: u16) -> Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
@@ -50,7 +50,7 @@ pub(crate) fn connect(port: u16) -> Result<TcpStream> {
 }
 
 impl Link {
-    /// Asks for the upgrade; `Err` is what was answered instead.
+    /// Sends `SENTINEL PEER`. The inner `Err` is the node's refusal.
     pub(crate) fn open(port: u16, cluster_id: &str, login: &[&str]) -> Result<Result<Self, String>> {
         let mut stream = connect(port)?;
         let version = PEER_VERSION.to_string();
@@ -75,7 +75,7 @@ impl Link {
             .context("say")
     }
 
-    /// Sends bytes as they are.
+    /// Sends bytes without framing.
     pub(crate) fn say_raw(&mut self, bytes: &[u8]) -> Result<()> {
         self.stream.write_all(bytes).context("say")
     }
@@ -91,7 +91,7 @@ impl Link {
         Ok(codec::decode::<PeerFrame>(&bytes)?.body)
     }
 
-    /// Hellos and proofs; `lie` may change what is proved. What the other side said of itself.
+    /// Exchanges hellos and signatures, and returns the peer's hello. `lie` may alter the bytes before they are signed.
     pub(crate) fn prove(&mut self, key: &Key, lie: impl FnOnce(&mut Vec<u8>)) -> Result<PeerHello> {
         let ours = PeerHello {
             key: key.public()?,
@@ -108,7 +108,7 @@ impl Link {
         };
         let mut signed = DOMAIN.to_vec();
         signed.extend_from_slice(&PEER_VERSION.to_be_bytes());
-        // The side that dials.
+        // 1 marks the connecting side.
         signed.push(1);
         for hello in [&ours, &theirs] {
             let bytes = codec::encode(hello)?;
@@ -123,7 +123,7 @@ impl Link {
         }
     }
 
-    /// Statements; what the other side says of itself.
+    /// Exchanges statements, in which each node describes itself and its cluster. Returns the peer's.
     pub(crate) fn state(&mut self, statement: Statement) -> Result<Statement> {
         self.say(PeerBody::Statement(Box::new(statement)))?;
         match self.hear()? {
@@ -132,7 +132,7 @@ impl Link {
         }
     }
 
-    /// Reads until the other side closes; all that it said.
+    /// Returns the frames received until the peer closes the connection.
     pub(crate) fn until_closed(&mut self) -> Vec<PeerBody> {
         let mut heard = Vec::new();
         while let Ok(body) = self.hear() {

@@ -1,5 +1,5 @@
-//! Whoever can reach the ports of a settled group, or publish on its servers, changes nothing: not its members, not the
-//! address, no epoch, no opinion; and a failover goes on meanwhile as ever.
+//! An attacker that can reach the ports of a running cluster, or publish on its servers, must not be able to change its
+//! members, the master's address, an epoch or a down state. Failover must keep working during the attack.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -26,10 +26,10 @@ use super::files::{self, NAME, PATIENCE, SECRET};
 use integration::harness::ports::Port;
 use integration::harness::relay::{Relay, Verdict};
 
-/// Connections on which nothing is said after the upgrade.
+/// The number of connections that stay silent after the upgrade.
 const HALF_OPEN: usize = 200;
 
-/// What must not change.
+/// The state that an attack must not change.
 #[derive(Debug, PartialEq, Eq)]
 struct Group {
     cluster_id: Option<String>,
@@ -42,7 +42,7 @@ struct Group {
 
 fn group(world: &Deployment, node: usize) -> Result<Group> {
     let daemon = &world.nodes[node];
-    // A machine that does not let the raft_leader run for half a second has another one a moment later.
+    // If a busy machine stalls the Raft leader for half a second, there is a brief election.
     wait_for("it acts", Duration::from_secs(5), || daemon.acts_on(NAME))?;
     let members = daemon.members()?;
     let mut master = daemon.master_of(NAME)?;
@@ -56,7 +56,7 @@ fn group(world: &Deployment, node: usize) -> Result<Group> {
     })
 }
 
-/// What an attacker knows: all that can be seen without a right.
+/// What an attacker can learn without privileges.
 #[derive(Debug, Clone)]
 struct Target {
     ports: Vec<u16>,
@@ -81,10 +81,10 @@ fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
     })
 }
 
-/// One kind of attack: made again and again against every node; an error is a success of the attacker.
+/// One kind of attack, repeated against every node. An error means that the attack succeeded.
 type Attack = Box<dyn Fn(&Target, u16) -> Result<()> + Send>;
 
-/// All of them in threads of their own, until the end.
+/// Runs each attack in its own thread until `lift` is called.
 struct Siege {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicU64>,
@@ -122,7 +122,7 @@ impl Siege {
     }
 }
 
-/// Nothing changes under the siege; the failover meanwhile is on time, and the group is the same afterwards.
+/// Checks that the attacks change nothing, that a failover during them is on time, and that the membership stays the same.
 fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static str, Attack)>) -> Result<()> {
     let target = target(world, nodes)?;
     let before: Vec<Group> = nodes
@@ -162,9 +162,9 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
     Ok(())
 }
 
-/// As the member `id` would say it, or as somebody new.
+/// Forges a statement, a node's description of itself and its cluster, for the sentinel `id`.
 ///
-/// With a `boast` it claims to lead the group with a membership newer than all.
+/// With `boast`, it claims to be the Raft leader and to have the newest membership.
 fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
     let name = MasterStatement {
         monitored: true,
@@ -223,7 +223,7 @@ fn opinion(target: &Target) -> Result<Opinion> {
     })
 }
 
-/// Says everything that only a member may say, and reads what is answered.
+/// Sends the messages that only members may send, and checks that a request to join is not granted.
 fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
     // The other side may close at any of these.
     for epoch in 0..3 {
@@ -251,7 +251,7 @@ fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
     Ok(())
 }
 
-/// Without a word of who one is.
+/// Requests the upgrade with missing or insufficient credentials.
 fn refused(login: &'static [&'static str]) -> Attack {
     Box::new(move |target, port| {
         for cluster_id in ["-", target.cluster_id.as_str()] {
@@ -264,7 +264,7 @@ fn refused(login: &'static [&'static str]) -> Attack {
     })
 }
 
-/// A key of one's own, and the identity of each member in turn.
+/// Impersonates each member in turn, with the attacker's own key.
 fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
     Box::new(move |target, port| {
         let claims = target
@@ -289,7 +289,7 @@ fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
     })
 }
 
-/// Somebody new who says that he is of the group.
+/// Claims to be a member, under an unknown ID.
 fn as_a_new_member(login: &'static [&'static str], number: u8) -> Attack {
     Box::new(move |target, port| {
         for boast in [false, true] {
@@ -310,7 +310,7 @@ fn as_a_new_member(login: &'static [&'static str], number: u8) -> Attack {
     })
 }
 
-/// A signature of something else, a statement before the proof, garbage, a frame without an end, and silence.
+/// Sends a wrong signature, a statement before the proof, garbage, an unfinished frame, or nothing.
 fn broken_handshakes(login: &'static [&'static str]) -> Attack {
     let half_open = RefCell::new(VecDeque::new());
     Box::new(move |target, port| {
@@ -342,7 +342,7 @@ fn broken_handshakes(login: &'static [&'static str]) -> Attack {
                 let _ = link.say_raw(bytes);
             }
         }
-        // More of them than there are places.
+        // Keep more connections open than the node has handshake slots.
         let mut half_open = half_open.borrow_mut();
         half_open.extend(open()?.ok());
         if half_open.len() > HALF_OPEN {
@@ -352,7 +352,7 @@ fn broken_handshakes(login: &'static [&'static str]) -> Attack {
     })
 }
 
-/// What another node once said.
+/// Replays the recorded sessions of a real node.
 fn replayed(sessions: Vec<Vec<u8>>) -> Attack {
     Box::new(move |_, port| {
         for session in &sessions {
@@ -366,7 +366,7 @@ fn replayed(sessions: Vec<Vec<u8>>) -> Attack {
     })
 }
 
-/// On a replica, as whoever may publish there.
+/// Publishes forged hellos on a replica.
 fn forged_hellos(user: &'static [&'static str]) -> Attack {
     Box::new(move |target, _| {
         let mut client = Client::connect(target.replicas[0], Duration::from_secs(2))?;
@@ -414,7 +414,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             "2,".repeat(100_000),
         ];
         for text in texts {
-            // A server that is promoted cuts its clients.
+            // A promotion closes the server's client connections.
             if client.command(&["PUBLISH", HELLO_CHANNEL, &text]).is_err() {
                 break;
             }
@@ -423,7 +423,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
     })
 }
 
-/// Three nodes with a password; the first reaches the second through a proxy that records.
+/// Three nodes with a password. The first reaches the second through a relay that records the traffic.
 fn with_a_password(world: &mut Deployment) -> Result<()> {
     let reserved = Port::reserve()?;
     let proxy_port = reserved.number();
@@ -483,7 +483,7 @@ fn with_a_password(world: &mut Deployment) -> Result<()> {
     )
 }
 
-/// Whoever has the password may be a sentinel, but nobody else than himself.
+/// The password lets a node connect as a sentinel, but not impersonate another one.
 fn with_the_password_known(world: &mut Deployment) -> Result<()> {
     let nodes = files::prepared(world, 3, |_, _| SECRET.to_owned())?;
     for node in &nodes {
@@ -500,7 +500,7 @@ fn with_the_password_known(world: &mut Deployment) -> Result<()> {
     )
 }
 
-/// Without any password everybody may prove a key; only who was heard on a server is trusted.
+/// Without a password any node may complete the handshake, but it is trusted only if its hello was seen on a server.
 fn without_a_password(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     withstands(
@@ -514,7 +514,7 @@ fn without_a_password(world: &mut Deployment) -> Result<()> {
     )
 }
 
-/// A member that was removed comes back with its key and all that it knew.
+/// A removed member restarts with its key and data directory, and must be kept out.
 fn a_removed_member(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     let (pair, third) = ([nodes[0], nodes[1]], nodes[2]);
@@ -565,9 +565,9 @@ fn a_removed_member(world: &mut Deployment) -> Result<()> {
 }
 
 #[test]
-fn nobody_from_outside_changes_anything() {
+fn an_attacker_cannot_change_the_cluster() {
     side_by_side(
-        "attacks::nobody_from_outside_changes_anything",
+        "attacks::an_attacker_cannot_change_the_cluster",
         &[
             ("with_a_password", &with_a_password),
             ("with_the_password_known", &with_the_password_known),

@@ -1,4 +1,5 @@
-//! Data directories of the build before groups of this kind: taken over, or refused with a remedy; nothing is deleted.
+//! Data directories of release 1247ca4, which predates the membership protocol, must be migrated or refused with a remedy.
+//! No file may be deleted.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use integration::harness::wait::wait_for;
 use super::files::{self, MENDED, NAME, PATIENCE};
 
 const TEST: &str = "earlier_build::its_directories_are_taken_over";
-/// Path of a `sentinel-node` of that build.
+/// The environment variable with the path of that release's `sentinel-node`.
 const PROGRAM: &str = "SENTINEL_TEST_EARLIER";
 
 #[test]
@@ -24,7 +25,7 @@ fn its_directories_are_taken_over() {
     alone(TEST, &|world| taken_over(world, &earlier));
 }
 
-/// Files below a folder that hold something, by their contents: they may be moved, not lost.
+/// Collects the data files under `folder`, keyed by their contents, because the migration may move them.
 fn contents(folder: &Path, into: &mut BTreeMap<Vec<u8>, PathBuf>) -> Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -106,7 +107,7 @@ fn taken_over(world: &mut Deployment, earlier: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The same ids, the same master, the same options, and epochs go on.
+/// Checks that IDs, master and options are preserved, and that epochs keep increasing.
 fn goes_on(
     world: &mut Deployment,
     nodes: &[usize],

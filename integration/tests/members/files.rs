@@ -1,4 +1,4 @@
-//! Configuration files as people have them, and the deployments that most tests here begin with.
+//! Typical configuration files, and the deployments that most membership tests start from.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,13 +14,12 @@ use integration::harness::wait::wait_for;
 
 /// The name of the master.
 pub(crate) const NAME: &str = GROUP;
-/// For what has no limit of its own.
+/// The default timeout.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// After every fault that is mended without an operator.
+/// The timeout for automatic recovery from a fault.
 pub(crate) const MENDED: Duration = Duration::from_secs(60);
 
-/// A file for three hosts: nothing in it that stock Sentinel does not know, nothing about other sentinels. `more`: further
-/// lines.
+/// A file with only Redis Sentinel's directives and no mention of other sentinels, followed by the lines in `more`.
 pub(crate) fn stock(port: u16, dir: &Path, master: u16, more: &str) -> String {
     format!(
         "port {port}\ndir {}\nlogfile process.log\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
@@ -29,7 +28,7 @@ pub(crate) fn stock(port: u16, dir: &Path, master: u16, more: &str) -> String {
     )
 }
 
-/// A `sentinel peer` line for each port but one's own.
+/// A `sentinel peer` line for each port except `own`.
 pub(crate) fn peers(ports: &[u16], own: u16) -> String {
     let others = ports.iter().filter(|port| **port != own);
     others
@@ -40,7 +39,7 @@ pub(crate) fn peers(ports: &[u16], own: u16) -> String {
 /// One password for clients and between sentinels.
 pub(crate) const SECRET: &str = "requirepass s3cret\nsentinel sentinel-pass s3cret\n";
 
-/// How a client logs in there.
+/// The client credentials for `SECRET`.
 pub(crate) fn secret() -> Option<Credentials> {
     Some(Credentials {
         user: None,
@@ -48,7 +47,7 @@ pub(crate) fn secret() -> Option<Credentials> {
     })
 }
 
-/// One master with two replicas, and sentinels with the stock file plus what `more` says for each port, not started.
+/// Starts a master and two replicas, and prepares `count` sentinels without starting them. `more` gives their extra lines.
 pub(crate) fn prepared(
     world: &mut Deployment,
     count: usize,
@@ -63,7 +62,7 @@ pub(crate) fn prepared(
         .collect()
 }
 
-/// All of these nodes are voters, and nobody else is counted: whoever is more than the group needs to act may come later.
+/// Waits until exactly these nodes are members and all are voters. Some may join only after failover is enabled.
 pub(crate) fn all_vote(world: &Deployment, nodes: &[usize]) -> Result<()> {
     wait_for("all are voters", PATIENCE, || {
         for seen in world.members(nodes)? {
@@ -76,14 +75,14 @@ pub(crate) fn all_vote(world: &Deployment, nodes: &[usize]) -> Result<()> {
     })
 }
 
-/// The same with plain stock files, started, and acting.
+/// Starts a deployment on stock files, and waits until failover is enabled.
 pub(crate) fn acting(world: &mut Deployment, count: usize) -> Result<Vec<usize>> {
     let nodes = prepared(world, count, |_, _| String::new())?;
     start_and_act(world, &nodes)?;
     Ok(nodes)
 }
 
-/// Starts these nodes, and waits until they act; the instant of the last start.
+/// Starts these nodes and waits until failover is enabled. Returns the time of the last start.
 pub(crate) fn start_and_act(world: &mut Deployment, nodes: &[usize]) -> Result<Instant> {
     world.start_nodes(nodes)?;
     let since = now();
@@ -91,7 +90,7 @@ pub(crate) fn start_and_act(world: &mut Deployment, nodes: &[usize]) -> Result<I
     Ok(since)
 }
 
-/// The old master comes back, and everybody is content: two replicas, all sentinels, and the group acts.
+/// Restarts the old master, and waits until all nodes see the whole deployment and have failover enabled.
 pub(crate) fn mend(world: &mut Deployment, nodes: &[usize], (old, new): (u16, u16)) -> Result<()> {
     world.return_as_replica(old, new, PATIENCE)?;
     let wanted = format!(
@@ -102,13 +101,13 @@ pub(crate) fn mend(world: &mut Deployment, nodes: &[usize], (old, new): (u16, u1
     world.wait_acting(nodes, NAME, now(), PATIENCE).map(drop)
 }
 
-/// Kills the master, and expects a new one on all these nodes in the usual time; from where to where.
+/// Kills the master, and expects a new one on all these nodes in the usual time. Returns the old and new port.
 pub(crate) fn fails_over_on_time(world: &mut Deployment, nodes: &[usize]) -> Result<(u16, u16)> {
     let killed = now();
     let (old, new) = world.fail_over(nodes, NAME, PATIENCE)?;
     let took = now().saturating_duration_since(killed);
     println!("failover: {:.0} ms", took.as_secs_f64() * 1000.0);
-    // down-after, and what is allowed for the rest.
+    // 1 s of down-after, plus 1.5 s for the failover.
     latency::check(
         "failover in a newly formed cluster",
         took.as_secs_f64() * 1000.0,

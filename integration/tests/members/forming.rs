@@ -1,4 +1,4 @@
-//! Three files, in any order, at once or minutes apart: one group, and how long that takes.
+//! Three sentinels must form one cluster within a time limit, whether they start together or minutes apart, in any order.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use integration::harness::time::{now, pause};
 
 use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
-/// Without a line about others, from the last start to acting.
+/// Seconds allowed from the last start until failover is enabled, if the files name no peers.
 const NO_LINES: f64 = 10.0;
-/// With all peers in every file.
+/// The same limit if every file names all peers.
 const PEER_LINES: f64 = 3.0;
 
-/// From the last start: all sentinels are counted, and one group acts.
+/// Checks that one cluster enables failover within `limit` seconds, and that all nodes become voters.
 fn forms(world: &Deployment, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
     let took = world.wait_acting(nodes, NAME, started, MENDED)?;
@@ -67,7 +67,7 @@ fn three_files_that_name_all_peers() {
     });
 }
 
-/// Ids in the files, so that an order of starts means something: the smallest founds.
+/// The smallest ID bootstraps the cluster, so fixed IDs make the start order meaningful.
 fn with_id(index: usize) -> String {
     format!("sentinel myid {}\n", (index + 1).to_string().repeat(40))
 }
@@ -91,7 +91,7 @@ fn in_order(world: &mut Deployment, order: [usize; 3], gap: Duration) -> Result<
     )
 }
 
-/// A minute between two starts, and the first one is restarted when the second one is there.
+/// Starts the nodes up to a minute apart, and restarts the first one after the second has started.
 fn apart_with_a_restart(world: &mut Deployment) -> Result<()> {
     let gap = Duration::from_secs(u64::try_from(runs(8, 60))?);
     let nodes = files::prepared(world, 3, |_, _| String::new())?;
@@ -125,7 +125,7 @@ fn three_files_apart_and_in_any_order() {
             .take(runs(2, 6))
             .map(|(name, run)| (name.as_str(), run as _)),
     );
-    // Not more worlds at once: limits of time hold in each.
+    // Run at most three deployments at once, because each has time limits to meet.
     for some in cases.chunks(3) {
         side_by_side(test, some);
     }

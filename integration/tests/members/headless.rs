@@ -1,4 +1,4 @@
-//! A service without an address of its own: its name stands for the addresses of all sentinels, this one's too.
+//! Tests a `sentinel peer` name that resolves to all sentinels, including the node itself, like a Kubernetes headless service.
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;

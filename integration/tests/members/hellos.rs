@@ -1,5 +1,5 @@
-//! Hello messages cost the data nothing: no offset moves because of them, no pause holds them, and where a server refuses
-//! them the operator is told.
+//! Hello messages, by which sentinels discover each other, must not advance the master's offset or block on a paused
+//! master. If a server refuses them, the sentinel must report that.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use integration::harness::wait::{holds_for, wait_for};
 
 use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
 
-/// The others are replicas.
+/// The number of PUBLISH calls on the master, and on all replicas together.
 fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
     let calls = |server: &Daemon| server.calls("publish");
     let replicas = world.servers.iter().filter(|server| server.port() != master);
@@ -21,7 +21,7 @@ fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
     Ok((calls(world.server_at(master)?)?, replicas))
 }
 
-/// With replicas that can be reached the master hears nothing of hellos: from before the first one until long after.
+/// While replicas are reachable, no hello is published on the master, not even at startup.
 fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
     let nodes = files::acting(world, 3)?;
     let master = world.nodes[nodes[0]].master_port_of(NAME)?;
@@ -43,7 +43,7 @@ fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
         "{on_master} hellos on the master before the replicas were known"
     );
 
-    // In a pause, and in the plan of a forced failover that makes one.
+    // Nor during a write pause, or a forced failover, which also pauses writes.
     world
         .server_at(master)?
         .do_it(&["CLIENT", "PAUSE", "6000", "WRITE"])?;
@@ -82,7 +82,7 @@ fn an_idle_masters_offset_rests(world: &mut Deployment) -> Result<()> {
     })
 }
 
-/// The user that the sentinels log in as may not use the channel.
+/// The sentinels' ACL user may not use the hello channel.
 fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Result<()> {
     let base = "~* +multi +slaveof +replicaof +ping +exec +subscribe +config|rewrite +role +publish +info +hello \
                 +client|setname +client|kill +client|list +client|pause +script|kill +psync +replconf";
@@ -122,12 +122,12 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
             ensure!(why.contains("__sentinel__:hello"), "node {node} says: {why}");
             Ok(())
         })?;
-        // A reason that passes by itself is not worth a line: this one lasts.
+        // Only lasting reasons are logged, and this is one.
         wait_for("it logs that hellos are refused", PATIENCE, || {
             ensure!(world.nodes[*node].logged("__sentinel__:hello") > 0, "not yet");
             Ok(())
         })?;
-        // Watching goes on.
+        // Monitoring continues.
         world.nodes[*node].info_says(NAME, "status=ok,slaves=2")?;
     }
     ensure!(

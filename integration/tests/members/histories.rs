@@ -1,5 +1,5 @@
-//! Whatever happens to two to five nodes, with whatever lines in their files: never two groups act on one master, no epoch
-//! falls, and once everything is healed one group acts, or every node says why none does.
+//! Injects random faults into two to five sentinels with various config files. Two clusters must never act on one master,
+//! and no epoch may decrease. After the faults, one cluster must enable failover, or every node must report why not.
 
 use std::time::{Duration, Instant};
 
@@ -16,16 +16,16 @@ use rand::{Rng, SeedableRng};
 
 use super::files::{self, NAME, PATIENCE};
 
-/// After healing.
+/// The time allowed for recovery after the last fault.
 const HEALED: Duration = Duration::from_secs(90);
 
-/// What the files say about other sentinels.
+/// How the config files name the other sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Lines {
     Nothing,
     Peers,
     Known,
-    /// Known sentinels of which one never was there.
+    /// `known-sentinel` lines, including one for a sentinel that does not exist.
     Stale,
 }
 
@@ -64,7 +64,7 @@ impl Lines {
     }
 }
 
-/// What was done to the nodes.
+/// Kills, freezes, wipes and restarts nodes at random.
 struct Chaos<'a> {
     world: &'a mut Deployment,
     observer: &'a Observer,
@@ -183,7 +183,7 @@ fn history(world: &mut Deployment, seed: u64) -> Result<()> {
     Ok(())
 }
 
-/// Whether one group acts; else every node says why not.
+/// Returns whether one cluster has enabled failover. If none has, every node must give a reason.
 fn acts_or_says_why(world: &Deployment, nodes: &[usize], healed: Instant) -> Result<bool> {
     let gap = Duration::from_millis(100);
     let wait = wait_for_every(gap, "one group acts", HEALED, || world.acting(nodes, NAME));
@@ -204,7 +204,7 @@ fn acts_or_says_why(world: &Deployment, nodes: &[usize], healed: Instant) -> Res
     Ok(false)
 }
 
-/// A failover is executed once, and told once by every node.
+/// Checks that a failover runs once, and that every node logs the switch once.
 fn one_failover(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
     let count = |world: &Deployment, text: &str| -> Vec<usize> {
         world.nodes.iter().map(|node| node.logged(text)).collect()
@@ -230,7 +230,7 @@ fn one_failover(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
 }
 
 #[test]
-fn histories_of_faults() {
+fn random_fault_sequences() {
     let first = seed();
     let asked = std::env::var_os("SENTINEL_TEST_SEED").is_some();
     let count = if asked {
@@ -240,6 +240,6 @@ fn histories_of_faults() {
     };
     for seed in first..first + count {
         println!("to repeat this one: SENTINEL_TEST_SEED={seed}");
-        alone("histories::histories_of_faults", &|world| history(world, seed));
+        alone("histories::random_fault_sequences", &|world| history(world, seed));
     }
 }

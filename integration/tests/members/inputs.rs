@@ -1,5 +1,5 @@
-//! Small files from the field, each one example of a kind: a password where there is none, one server under two names,
-//! files that Sentinel rewrote.
+//! Tests cluster formation on real-world config files: a password for servers that need none, one server under two host
+//! names, and files that Redis Sentinel rewrote.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use integration::harness::wait::holds_for;
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
-/// One master and two replicas; their ports, in this order.
+/// Starts a master and two replicas, and returns their ports in that order.
 fn servers(world: &mut Deployment) -> Result<[u16; 3]> {
     world.group(Access::Open, 2)?;
     Ok([0, 1, 2].map(|index| world.servers[index].port()))
@@ -23,7 +23,7 @@ fn head(port: u16, dir: &std::path::Path) -> String {
     format!("port {port}\ndir {}\nlogfile process.log\n", dir.display())
 }
 
-/// Three nodes with the file that `text` gives for each; they act within 10 s.
+/// Starts three nodes on the files that `text` generates, and waits until failover is enabled.
 fn three(world: &mut Deployment, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<usize>> {
     let ports = world.free_ports(3)?;
     let mut nodes = Vec::new();
@@ -53,11 +53,11 @@ fn password_nowhere(world: &mut Deployment) -> Result<()> {
     files::mend(world, &nodes, moved)
 }
 
-/// In the middle of a roll-out: the master has it, the replicas only log in with it.
+/// A password rollout in progress: the master requires it, and the replicas have it only as `masterauth`.
 fn password_on_the_master_only(world: &mut Deployment) -> Result<()> {
     let master = world.group(Access::Open, 2)?;
     let port = world.servers[master].port();
-    // Not before they are attached: a replica gives up where its password is none.
+    // Set it after they have attached: a replica aborts the handshake if its master needs no password.
     for replica in world.servers.iter().filter(|server| server.port() != port) {
         replica.do_it(&["CONFIG", "SET", "masterauth", "s3"])?;
     }
@@ -71,7 +71,7 @@ fn password_on_the_master_only(world: &mut Deployment) -> Result<()> {
     files::fails_over_on_time(world, &nodes).map(drop)
 }
 
-/// Nobody re-points a healthy replica, and no client is cut.
+/// Checks that no healthy replica is reconfigured and no client is disconnected.
 fn nothing_is_corrected(world: &Deployment, nodes: &[usize]) -> Result<()> {
     holds_for("no healthy replica is corrected", Duration::from_secs(4), || {
         for node in nodes {
@@ -123,7 +123,7 @@ fn master_by_ip_among_replicas(world: &mut Deployment) -> Result<()> {
     let nodes = three(world, |_, _| text.clone())?;
     replicas(world, &nodes, [first, second])?;
     nothing_is_corrected(world, &nodes)?;
-    // There and back.
+    // Fail over, and then back to the original master.
     let (_, new) = world.fail_over(&nodes, NAME, PATIENCE)?;
     world.return_as_replica(master, new, PATIENCE)?;
     world.wait_info(&nodes, NAME, "status=ok,slaves=2", PATIENCE)?;
@@ -164,7 +164,7 @@ fn peer_two_names(world: &mut Deployment) -> Result<()> {
     files::all_vote(world, &nodes)
 }
 
-/// As a stock Sentinel left it behind: those whom it knew are expected, and epochs go on from there.
+/// Files as Redis Sentinel leaves them. The known sentinels are expected to join, and epochs continue from the saved ones.
 fn rewritten_by_sentinel(world: &mut Deployment) -> Result<()> {
     let [master, first, second] = servers(world)?;
     let ids = ["1", "2", "3"].map(|digit| digit.repeat(40));

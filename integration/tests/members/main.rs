@@ -1,5 +1,5 @@
-//! Sentinels whose files nobody changed form one group, and stay one: real processes through all that an operator, a
-//! scheduler or an attacker does to them. The protocol is in docs/dev/MEMBERSHIP.md.
+//! End-to-end tests of membership: sentinels on unmodified config files must form one cluster and keep it, whatever an
+//! operator, a scheduler or an attacker does. `docs/dev/MEMBERSHIP.md` describes the protocol.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod attacker;

@@ -1,4 +1,4 @@
-//! A newcomer whose host is lost while it is taken in: at whatever step, those who were there are usable again.
+//! A new sentinel's host is lost at a random step of joining. The existing sentinels must become usable again.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use rand::{Rng, SeedableRng};
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
-/// How far a newcomer was, as the one that stays says.
+/// How far the join has progressed, according to the surviving node.
 fn step(seen: &Members) -> &'static str {
     match (&seen.cluster_id, seen.count("voter"), seen.count("learner")) {
         (None, ..) => "both lone",
@@ -27,7 +27,7 @@ fn step(seen: &Members) -> &'static str {
 }
 
 fn random_moment(rng: &mut StdRng) -> Duration {
-    // A group of two takes some seconds from the start of the second node.
+    // A cluster of two takes several seconds to form after the second node starts.
     Duration::from_millis(rng.random_range(600..6_500))
 }
 
@@ -41,7 +41,7 @@ fn add(world: &mut Deployment, master: u16) -> Result<usize> {
     world.node(port, |dir| files::stock(port, dir, master, ""))
 }
 
-/// One node is there, the second one is lost for ever at a random moment.
+/// The second of two nodes is lost permanently at a random moment.
 fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> {
     let master = deployment(world)?;
     let (first, second) = (add(world, master)?, add(world, master)?);
@@ -51,10 +51,10 @@ fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> 
     world.nodes[second].kill()?;
     let lost = now();
     let what = step(&before);
-    // It may have settled in the moment of the kill: what the survivor has logged by now decides, before what it shows does.
+    // Failover may have been enabled just at the kill, so go by the survivor's log instead of its status.
     let enabled = world.nodes[first].logged("+settled") > 0;
     if enabled {
-        // It was asked to act by both: it says what is missing, and a new node at the lost one's address mends it.
+        // The cluster needs both voters. The survivor names the missing one, and a new node at that address replaces it.
         wait_for("it says what is missing", PATIENCE, || {
             let seen = world.nodes[first].members()?;
             let lost = format!("127.0.0.1:{}", world.nodes[second].port());
@@ -83,7 +83,7 @@ fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> 
     Ok(what)
 }
 
-/// Two act, the third one is lost for ever at a random moment: the two go on, and take in another one.
+/// A third node is lost permanently while it joins. The other two must keep working, and admit another one.
 fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> {
     let master = deployment(world)?;
     let pair = [add(world, master)?, add(world, master)?];
@@ -121,7 +121,7 @@ fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str
     Ok(what)
 }
 
-/// Nothing of the deployment before is left when the next try begins.
+/// Runs `one` repeatedly, each time on a fresh deployment.
 fn tries(
     world: &mut Deployment,
     seed: u64,

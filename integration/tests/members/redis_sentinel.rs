@@ -1,4 +1,4 @@
-//! Three classic sentinels are replaced one by one while a client writes: at every stage one system fails over, never two.
+//! Replaces three Redis Sentinels one by one while a client writes. At every stage, exactly one of the two systems fails over.
 //! Uses the system's `redis-sentinel`.
 
 use std::path::PathBuf;
@@ -19,16 +19,16 @@ use super::files::{self, MENDED, NAME, PATIENCE};
 
 const TEST: &str = "classic::three_are_replaced_one_by_one";
 
-/// What our node starts on.
+/// The config file that our node starts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum File {
-    /// The one that was there before the classic sentinel first started.
+    /// The file from before Redis Sentinel first started.
     Original,
-    /// The one that it rewrote.
+    /// The file as Redis Sentinel rewrote it.
     Rewritten,
 }
 
-/// Replicas that somebody was chosen to promote, over all logs.
+/// The number of `+selected-slave` events in all logs.
 fn chosen(world: &Deployment) -> usize {
     world
         .nodes
@@ -40,8 +40,8 @@ fn chosen(world: &Deployment) -> usize {
 /// From this stage on our sentinels are the majority.
 const FIRST_OF_OURS: usize = 2;
 
-/// Classic sentinels at times replace the healthy master that they have just agreed on (some 2 % of their failovers after a
-/// `kill -9`): the one that they name, and that all others follow, in the end.
+/// Waits until all sentinels and servers agree on a master, and returns it. Redis Sentinels sometimes replace the healthy
+/// master that they have just promoted (in about 2% of their failovers after a `kill -9`).
 fn where_it_rests(world: &Deployment, nodes: &[usize]) -> Result<u16> {
     wait_for("all servers follow the master that is named", MENDED, || {
         let named = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
@@ -62,7 +62,7 @@ fn where_it_rests(world: &Deployment, nodes: &[usize]) -> Result<u16> {
     })
 }
 
-/// The master's process ends: exactly one sentinel of one system acts, and all of `nodes` name the new master.
+/// Kills the master. Exactly one sentinel must run the failover, and all `nodes` must report the new master.
 fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result<()> {
     let before = chosen(world);
     let killed = now();
@@ -99,7 +99,7 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
     one_failover(world, 0, nodes)?;
     for stage in 1..=3 {
         let node = nodes[stage - 1];
-        // What the classic ones learned about the returned master is to be in their files.
+        // Let the Redis Sentinels record the returned master in their files.
         world.wait_info(&nodes[stage - 1..], NAME, "status=ok,slaves=2", MENDED)?;
         let stopped = now();
         world.nodes[node].stop()?;
@@ -110,7 +110,7 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
         world.nodes[node].start()?;
         let replaced = &nodes[..stage];
         if stage == 1 {
-            // Two classic ones act; ours watches, and says why it does not.
+            // The two Redis Sentinels handle failovers. Our node only monitors, and reports why.
             world.wait_info(replaced, NAME, "status=ok,slaves=2", PATIENCE)?;
             let seen = world.nodes[node].members()?;
             ensure!(
@@ -152,7 +152,7 @@ fn three_are_replaced_one_by_one() {
     );
 }
 
-/// The client asks any sentinel, and is never without a master for longer than a failover of classic sentinels takes.
+/// The client asks any sentinel, and must never lack a master for longer than a Redis Sentinel failover takes.
 fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
     let redis_sentinel: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
     let nodes = files::prepared(world, 3, |_, _| {
@@ -177,7 +177,7 @@ fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
         written.acknowledged.len(),
         gap.as_secs_f64()
     );
-    // While only two classic ones act, each may vote for itself: they try again after twice failover-timeout.
+    // Two remaining Redis Sentinels may each vote for themselves, and then retry after twice `failover-timeout`.
     integration::harness::latency::check(
         "longest write outage during a migration",
         gap.as_secs_f64() * 1000.0,

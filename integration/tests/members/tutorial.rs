@@ -1,4 +1,4 @@
-//! The smallest deployment there is, with the files as a tutorial has them: one master, two replicas, two sentinels.
+//! Follows a Redis Sentinel tutorial with its exact config files: one master, two replicas and two sentinels.
 
 use std::path::Path;
 
@@ -76,7 +76,7 @@ fn forms(world: &mut Deployment) -> Result<()> {
     Ok(())
 }
 
-/// As the tutorial says; in a short run the master need not be down for a whole minute.
+/// Edits the files as the tutorial does. Outside `make soak`, down-after is 2 s instead of a minute.
 fn edited_files_hold(world: &mut Deployment) -> Result<()> {
     let (down_after, timeout) = match std::env::var_os("SENTINEL_TEST_SOAK") {
         Some(_) => ("60000", "180000"),
@@ -127,7 +127,7 @@ fn fails_over(world: &mut Deployment, old: u16) -> Result<u16> {
     Ok(new)
 }
 
-/// One log has the whole of it, the other what it observed.
+/// Checks that the failover leader logs every step, and the other node only what it observes.
 fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
     let [was, is] = [old, new].map(|port| format!("master {NAME} 127.0.0.1 {port}"));
     let chosen = format!("slave 127.0.0.1:{new} 127.0.0.1 {new} @ {NAME} 127.0.0.1 {old}");
@@ -146,7 +146,7 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
         format!("# +promoted-slave {chosen}"),
         switch.clone(),
     ];
-    // The switch is committed before the replicas are re-pointed: what comes after it names the new address.
+    // The switch is committed before the replicas are reconfigured, so later events name the new address.
     let ends = [
         switch.clone(),
         format!("# +failover-state-reconf-slaves {is}"),
@@ -172,7 +172,7 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
         for order in orders {
             in_order(&log, order).with_context(|| format!("{} (executor: {executed})", node.name()))?;
         }
-        // Once for each start of the process, not again when the node founds or joins.
+        // `+monitor` is logged once per process start, and not again when the node bootstraps or joins.
         let (switches, monitors) = (node.logged("+switch-master"), node.logged("+monitor master"));
         ensure!(
             switches == 1,

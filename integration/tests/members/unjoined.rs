@@ -1,4 +1,4 @@
-//! A sentinel that is alone orders nothing; one that comes to a group with a file of its own opinions changes nothing.
+//! A sentinel that has not joined a cluster must not change any server, and a new member's file must not override the cluster.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use integration::harness::wait::{holds_for, wait_for};
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
-/// What changes something on a server.
+/// The commands that change a server.
 const ORDERS: [&str; 8] = [
     "replicaof",
     "slaveof",
@@ -36,7 +36,7 @@ fn no_command_was_sent(world: &Deployment) -> Result<()> {
     Ok(())
 }
 
-/// As Sentinel rewrote it; the two others are gone, and both servers say that they are masters.
+/// One sentinel starts on a file from Redis Sentinel. Its two peers are gone, and both servers report the master role.
 fn two_masters(world: &mut Deployment) -> Result<()> {
     for _ in 0..2 {
         world.server(Access::Open, "")?;
@@ -93,7 +93,7 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
     world.nodes[node].info_says(NAME, &format!("address=127.0.0.1:{first}"))
 }
 
-/// Its file has another address and a config epoch beyond everything.
+/// A new sentinel's file has a different master address and a far higher config epoch.
 fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     const EPOCH: u64 = 1 << 62;
     let pair = files::acting(world, 2)?;
@@ -112,7 +112,7 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     world.nodes[third].start()?;
     let nodes = [pair[0], pair[1], third];
     world.wait_acting(&nodes, NAME, now(), MENDED)?;
-    // It is a member from the moment in which it has the group's log; what clients are told follows.
+    // It is a member once it has the cluster's log. Its replies to clients catch up shortly afterwards.
     wait_for("the newcomer names the group's master", MENDED, || {
         let named = world.nodes[third].master_port_of(NAME)?;
         ensure!(named == master, "{named}");
@@ -136,9 +136,9 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
         .filter(|line| line.contains(" # ") && line.contains(&format!("{replica}")) && line.contains("epoch"))
         .filter(|line| !line.contains("# +"))
         .collect();
-    // It learns that from the replica, from the cluster, or from both at once.
+    // It learns that its address is wrong from the replica, from the cluster, or from both at once.
     ensure!((1..=2).contains(&warnings.len()), "{warnings:?}");
-    // The next failover uses an epoch above all that anybody knew.
+    // The next failover uses an epoch above the new sentinel's.
     let (_, new) = files::fails_over_on_time(world, &nodes)?;
     let epoch = world.nodes[pair[0]].master_number(NAME, "config-epoch")?;
     ensure!(epoch > EPOCH, "the failover to {new} has epoch {epoch}");
@@ -146,9 +146,9 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
 }
 
 #[test]
-fn nothing_acts_alone_and_nobody_is_overruled() {
+fn one_node_cannot_act_or_override_a_cluster() {
     side_by_side(
-        "lone::nothing_acts_alone_and_nobody_is_overruled",
+        "lone::one_node_cannot_act_or_override_a_cluster",
         &[
             ("two_masters", &two_masters),
             ("a_newcomer_from_the_future", &a_newcomer_from_the_future),

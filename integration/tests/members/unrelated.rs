@@ -1,4 +1,4 @@
-//! Names that mean something else elsewhere, groups that overlap, and one id in several files.
+//! Tests conflicting configurations: one master name for two data sets, overlapping sets of masters, and a duplicated `myid`.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use integration::harness::wait::{holds_for, wait_for};
 
 use super::files::{self, MENDED, NAME, PATIENCE};
 
-/// Two data sets under one name; one server is in the lists of both, so that hellos meet.
+/// Two data sets have the same master name. Both sides list one common server, so they receive each other's hellos.
 fn one_name_for_two_data_sets(world: &mut Deployment) -> Result<()> {
     let first = world.group(Access::Open, 1)?;
     let first = world.servers[first].port();
@@ -72,7 +72,7 @@ fn file_of(port: u16, dir: &std::path::Path, names: &[(&str, u16)]) -> String {
     text
 }
 
-/// A and B watch one master, B and C another one: one group, but only who watches a master counts for it.
+/// A and B monitor one master, and B and C another. They form one cluster, but only a master's monitors count for its quorum.
 fn overlapping(world: &mut Deployment) -> Result<()> {
     let mut masters = Vec::new();
     for _ in 0..2 {
@@ -118,7 +118,7 @@ fn overlapping(world: &mut Deployment) -> Result<()> {
             .remove("flags")
             .context("no flags")?;
         ensure!(!flags.contains("o_down"), "{flags}");
-        // If B led, C cannot vouch for an address until another raft_leader is found, and says nothing.
+        // If B was the Raft leader, C returns no address until another one is elected.
         let named = world.nodes[c].master_port_of("m2").ok();
         ensure!(named.is_none_or(|port| port == two.1), "C names {named:?}");
         Ok(())
@@ -155,9 +155,9 @@ fn one_id_in_three_files(world: &mut Deployment) -> Result<()> {
 }
 
 #[test]
-fn who_does_not_belong_together() {
+fn conflicting_and_overlapping_files() {
     side_by_side(
-        "strangers::who_does_not_belong_together",
+        "strangers::conflicting_and_overlapping_files",
         &[
             ("one_name_for_two_data_sets", &one_name_for_two_data_sets),
             ("overlapping", &overlapping),

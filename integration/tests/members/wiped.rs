@@ -1,4 +1,4 @@
-//! Disks that are lost: a sentinel comes back under the same file with an empty folder, and the group goes on.
+//! A sentinel loses its disk, and restarts with the same config file and an empty data directory. The cluster must recover.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn highest_epoch(world: &Deployment, nodes: &[usize]) -> Result<u64> {
         .unwrap_or_default())
 }
 
-/// It comes back empty; all act again within a minute, on the same master with the same epoch.
+/// Wipes and restarts `victim`. Failover must be enabled again within a minute, with the same master and config epoch.
 fn lose_disk(
     world: &mut Deployment,
     nodes: &[usize],
@@ -69,7 +69,7 @@ fn lose_disk(
     Ok(())
 }
 
-/// A failover with an epoch that was never used.
+/// Runs a failover, and checks that its epoch is higher than all earlier ones.
 fn fail_over(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
     let before = highest_epoch(world, nodes)?;
     let moved = files::fails_over_on_time(world, nodes)?;
