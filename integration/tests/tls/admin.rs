@@ -1,4 +1,4 @@
-//! The admin port in TLS, asked by the command line and by OpenSSL.
+//! Tests TLS on the admin port, with the CLI and OpenSSL as clients.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -11,7 +11,7 @@ use integration::harness::sentinel::Program;
 use crate::certs::Ca;
 use crate::world::World;
 
-/// Exit status and everything that was printed.
+/// The exit status and output of `sentinel-node members`.
 fn members(node: &Daemon, more: &[&str]) -> Result<(i32, String)> {
     let Program::Ours(program) = Program::from_environment()? else {
         anyhow::bail!("only ours has a command line");
@@ -28,7 +28,7 @@ fn members(node: &Daemon, more: &[&str]) -> Result<(i32, String)> {
     Ok((status, String::from_utf8_lossy(&text).into_owned()))
 }
 
-/// What OpenSSL gets, without a certificate of its own.
+/// Fetches `/healthz` with `openssl s_client`, without a client certificate.
 fn health(node: &Daemon, ca: &Path) -> Result<String> {
     let mut client = Command::new("timeout")
         .args([
@@ -54,12 +54,12 @@ fn health(node: &Daemon, ca: &Path) -> Result<String> {
 }
 
 #[test]
-fn the_admin_port_speaks_tls_and_asks_nobody_for_a_certificate() {
+fn the_admin_port_serves_tls_without_client_certificates() {
     let world = World::new();
     let node = world.alone("secured", "admin-tls yes\n");
     let ca = world.ca.file.display().to_string();
     let other = Ca::new(world.path(), "other").file.display().to_string();
-    // A lone sentinel acts on nothing: 2, and not 1, which means that it could not be asked.
+    // A sentinel that has not joined a cluster gives status 2. Status 1 would mean that the request failed.
     let (status, text) = members(&node, &["--tls", "--cacert", &ca]).unwrap();
     assert!(status == 2 || status == 0, "{status} {text}");
     assert!(text.contains("\"members\""), "{text}");

@@ -1,4 +1,4 @@
-//! A CA and what it issues, as PEM files in a folder.
+//! Generates test CAs and certificates as PEM files.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,7 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-/// A CA; its certificate is a file.
+/// A CA, and the path of its certificate.
 pub(crate) struct Ca {
     issuer: CertifiedIssuer<'static, KeyPair>,
     pub(crate) file: PathBuf,
@@ -18,12 +18,12 @@ pub(crate) struct Ca {
 pub(crate) struct Pair {
     pub(crate) cert: PathBuf,
     pub(crate) key: PathBuf,
-    /// The certificate as it is shown in a handshake.
+    /// The certificate as presented in a handshake.
     pub(crate) der: Vec<u8>,
 }
 
 fn params(name: &str) -> CertificateParams {
-    // A name that no node has: names are not verified, by Redis neither.
+    // No node has this name. Like Redis, the sentinel does not verify host names.
     let mut params = CertificateParams::new(vec![format!("{name}.test.invalid")]).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params
@@ -44,7 +44,7 @@ impl Ca {
         self.issue_as(folder, name, params(name))
     }
 
-    /// Issues one for 127.0.0.1: client libraries verify that.
+    /// Issues a certificate for 127.0.0.1, because client libraries verify the address.
     pub(crate) fn issue_for_address(&self, folder: &Path, name: &str) -> Pair {
         let mut params = CertificateParams::new(vec![String::from("127.0.0.1")]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -64,7 +64,7 @@ impl Ca {
         pair
     }
 
-    /// Issues one as `openssl x509 -req` does by itself: up to OpenSSL 3.0 of version 1, without any extension.
+    /// Issues a certificate with the defaults of `openssl x509 -req`. Up to OpenSSL 3.0, that is X.509 v1 without extensions.
     pub(crate) fn issue_by_openssl(&self, folder: &Path, name: &str) -> Pair {
         let path = |ending: &str| folder.join(format!("{name}.{ending}"));
         let certificate = |path: &Path| path.display().to_string();
@@ -94,7 +94,7 @@ impl Ca {
     }
 }
 
-/// Writes beside and renames over.
+/// Replaces a file atomically.
 pub(crate) fn replace(path: &Path, text: &str) {
     let beside = path.with_extension("new");
     std::fs::write(&beside, text).unwrap();

@@ -1,4 +1,4 @@
-//! Client libraries of docs/COMPATIBILITY.md with TLS on all links, verifying the certificate.
+//! Runs the client libraries of `docs/COMPATIBILITY.md` through a failover, with verified TLS on all connections.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use integration::harness::wait::wait_for;
 use super::{deployment, knows_all};
 use crate::world::{PATIENCE, World};
 
-/// node-redis looks every ten seconds.
+/// node-redis polls the sentinels only every ten seconds.
 const LIBRARY_PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(world: &World, nodes: &[Daemon]) -> Result<Vec<(&'static str, Driver)>> {
@@ -36,7 +36,7 @@ fn start(world: &World, nodes: &[Daemon]) -> Result<Vec<(&'static str, Driver)>>
     Ok(drivers)
 }
 
-/// Each one writes 20 more, and reads.
+/// Waits until each library has done 20 more writes and another read.
 fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()> {
     let reads = |driver: &Driver| driver.reads() + driver.stray_reads();
     let before: Vec<(usize, usize)> = drivers

@@ -1,4 +1,4 @@
-//! TLS on all three kinds of link, against real Redis servers and OpenSSL clients (`redis-cli --tls`).
+//! End-to-end tests of TLS on client, server and peer connections, with real Redis servers and `redis-cli --tls`.
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod admin;
@@ -71,7 +71,7 @@ fn knows_all(world: &World, node: &Daemon) -> Result<()> {
 }
 
 #[test]
-fn a_group_with_tls_everywhere_is_founded_and_fails_over() {
+fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
     let world = World::new();
     let (mut servers, nodes) = deployment(&world).unwrap();
     let outcome = (|| -> Result<()> {
@@ -181,7 +181,7 @@ fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
 }
 
 #[test]
-fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
+fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
     let world = World::new();
     let mut node = world.alone("node", "maxclients 200\n");
     let pid = node.process().unwrap().id();
@@ -203,7 +203,7 @@ fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
         let _ = stream.read_to_end(&mut answer);
         assert!(!answer.contains(&b'+') && answer.len() < 16, "{answer:?}");
     }
-    // Half of a hello, and nothing at all.
+    // Half of the connections send a partial ClientHello, and the rest send nothing.
     let mut held: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
     for stream in held.iter_mut().step_by(2) {
         stream.write_all(&[0x16, 3, 1, 0, 200, 1, 0]).unwrap();
@@ -251,7 +251,7 @@ fn garbage_and_half_open_handshakes_keep_nobody_out_and_leave_nothing() {
     );
 }
 
-/// The certificate that a new handshake shows.
+/// The certificate that the node presents in a new handshake.
 fn shown_certificate(port: u16, who: &Pair) -> Result<Vec<u8>> {
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -273,7 +273,7 @@ fn shown_certificate(port: u16, who: &Pair) -> Result<Vec<u8>> {
     Ok(chain.first().context("an empty chain")?.to_vec())
 }
 
-/// Looks only.
+/// Accepts any server certificate, so that the test can inspect it.
 #[derive(Debug)]
 struct Anybody(Arc<rustls::crypto::CryptoProvider>);
 
@@ -320,7 +320,7 @@ fn changed_certificates_are_used_without_a_restart() {
     let port = node.port();
     assert_eq!(shown_certificate(port, &client).unwrap(), world.certificate.der);
 
-    // A renewal, seen by the change of the files.
+    // The node notices a renewal because the files change.
     let renewed = world.ca.issue(world.path(), "server");
     let wait_shown = |what: &str, pair: &Pair| {
         wait_for(what, PATIENCE, || {
@@ -332,7 +332,7 @@ fn changed_certificates_are_used_without_a_restart() {
     };
     wait_shown("the renewed certificate is shown", &renewed);
 
-    // A broken file changes nothing and is told once.
+    // A broken file is logged once, and the previous certificate stays in use.
     let good = std::fs::read_to_string(&renewed.cert).unwrap();
     certs::replace(&renewed.cert, "not a certificate");
     wait_for("the broken file is told", PATIENCE, || {
@@ -348,7 +348,7 @@ fn changed_certificates_are_used_without_a_restart() {
     assert!(node.log().contains("server.crt"), "{}", node.log());
     certs::replace(&renewed.cert, &good);
 
-    // SIGHUP asks for it at once; the node goes on.
+    // SIGHUP reloads at once, and does not stop the node.
     let again = world.ca.issue(world.path(), "server");
     node.process().unwrap().signal(Signal::HUP).unwrap();
     let wait_shown = |what: &str, pair: &Pair| {
@@ -366,7 +366,7 @@ fn changed_certificates_are_used_without_a_restart() {
     assert!(node.process().unwrap().exit_status().is_none(), "{}", node.log());
 }
 
-/// Runs our program on a file that it must refuse; what it printed.
+/// Runs our program on a config file that it must reject, and returns its output.
 fn refused(world: &World, lines: &str) -> String {
     let Program::Ours(program) = Program::from_environment().unwrap() else {
         panic!("for our program only")
@@ -456,7 +456,7 @@ fn wrong_lines_and_files_are_refused_with_a_remedy() {
     }
 }
 
-/// As `openssl` writes them.
+/// Encrypts the key with `openssl`, and returns the new file's path.
 fn encrypt(pair: &Pair, form: &[&str]) -> std::path::PathBuf {
     let to = pair.key.with_extension("encrypted");
     let done = Command::new("openssl")
@@ -570,9 +570,9 @@ fn certificates_as_openssl_makes_them_are_good_enough() {
     .unwrap_or_else(|error| panic!("{error:#}\n{}", node.log()));
 }
 
-/// One dials plainly where the other speaks TLS, and the other way round.
+/// One sentinel connects in plain text to a TLS port, and the other with TLS to a plain port.
 #[test]
-fn sentinels_that_miss_each_other_say_why() {
+fn a_tls_mismatch_between_sentinels_is_explained() {
     let world = World::new();
     let [plain, other] = [Port::reserve().unwrap(), Port::reserve().unwrap()];
     let tls = Port::reserve().unwrap();
@@ -601,7 +601,6 @@ fn sentinels_that_miss_each_other_say_why() {
     }
 }
 
-/// A listener of each kind in one node: a plain client beside those of TLS.
 #[test]
 fn a_plain_port_and_a_tls_port_side_by_side() {
     let world = World::new();

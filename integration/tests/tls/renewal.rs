@@ -1,4 +1,4 @@
-//! A proxy follows a new CA and a new password without a restart, and expiry is a metric.
+//! The proxy must reload its CA and password files without a restart, and certificate expiry must be exported as a metric.
 
 use anyhow::{Result, ensure};
 use integration::harness::http::get;
@@ -10,7 +10,7 @@ use integration::harness::wait::wait_for;
 use crate::certs::{Ca, replace};
 use crate::world::{PATIENCE, World};
 
-/// rcgen's default, 4096-01-01.
+/// rcgen's default expiry, 4096-01-01, as a Unix timestamp.
 const END: &str = "67090118400";
 
 #[test]

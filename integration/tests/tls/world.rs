@@ -1,4 +1,4 @@
-//! Processes that speak TLS, and the system's `redis-cli` to talk to them.
+//! A fixture that starts servers and sentinels with TLS, and queries them with the system's `redis-cli`.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,12 +15,12 @@ use crate::certs::{Ca, Pair};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
 
-/// A folder with a CA and one certificate that all servers show.
+/// A temporary directory with a CA and one certificate, which all processes present.
 pub(crate) struct World {
     deployment: Deployment,
     pub(crate) ca: Ca,
     pub(crate) certificate: Pair,
-    /// Whether clients must show a certificate.
+    /// The value of `tls-auth-clients`.
     auth_clients: &'static str,
 }
 
@@ -49,7 +49,7 @@ impl World {
         self.deployment.base()
     }
 
-    /// The lines that all programs here understand.
+    /// The TLS directives, valid for both servers and sentinels.
     pub(crate) fn tls_lines(&self, port: u16) -> String {
         format!(
             "port 0\ntls-port {port}\ntls-replication yes\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n\
@@ -82,7 +82,7 @@ impl World {
         Ok(node)
     }
 
-    /// A Redis server, a replica of `master`.
+    /// Starts a Redis server, as a replica if `master` is given.
     pub(crate) fn redis(&self, name: &str, port: Port, master: Option<u16>) -> Result<Daemon> {
         let mut text = self.tls_lines(port.number());
         text.push_str("bind 127.0.0.1\nprotected-mode no\nsave \"\"\nrepl-diskless-sync yes\nrepl-diskless-sync-delay 0\n");
@@ -93,21 +93,21 @@ impl World {
         self.start(name, port, &text, &program)
     }
 
-    /// A sentinel with these lines beside those of TLS.
+    /// Starts a sentinel with the TLS directives and `lines`.
     pub(crate) fn sentinel(&self, name: &str, port: Port, lines: &str, program: &Program) -> Result<Daemon> {
         let text = format!("{}{lines}", self.tls_lines(port.number()));
         let program = program.path()?;
         self.start(name, port, &text, &program)
     }
 
-    /// A sentinel of ours that monitors nothing.
+    /// Starts a single sentinel on a free port.
     pub(crate) fn alone(&self, name: &str, lines: &str) -> Daemon {
         let program = Program::from_environment().unwrap();
         self.sentinel(name, Port::reserve().unwrap(), lines, &program)
             .unwrap()
     }
 
-    /// What redis-cli prints over TLS; `who` is the certificate it shows.
+    /// Runs `redis-cli` over TLS with the client certificate `who`, and returns its output.
     pub(crate) fn ask(&self, port: u16, who: Option<&Pair>, words: &[&str]) -> Result<String> {
         let mut command = Command::new("timeout");
         command
@@ -127,7 +127,7 @@ impl World {
         Ok(printed)
     }
 
-    /// The same of a node, with the certificate that all servers have.
+    /// Like `ask`, with the shared certificate.
     pub(crate) fn tell(&self, node: &Daemon, words: &[&str]) -> Result<String> {
         self.ask(node.port(), Some(&self.certificate), words)
     }
