@@ -1,6 +1,7 @@
-//! An automatic failover: the master is objectively down.
+//! Runs an automatic failover, which replaces a master that is objectively down.
 //!
-//! The plan may be committed seconds after it was proposed. If the master has recovered by then, it stays the master.
+//! The plan (the log's record of the failover) may be committed seconds after it was proposed. If the master has recovered by then,
+//! it stays the master.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -124,21 +125,21 @@ fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
     Some(report.filter(|report| report.at > term.started)?.role == ReportedRole::Master)
 }
 
-/// Whether the old master serves, in the process that the log has recorded.
+/// Whether the old master answers as a master, and is still the process that the log has recorded.
 fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
     let serves =
         |f: &InstanceFacts| f.is_reachable(cx.now, ANSWERING_MS) && f.role() == Some(ReportedRole::Master);
     cx.facts(&plan.old_address).is_some_and(serves) && cx.view().is_recorded_process(&plan.old_address)
 }
 
-/// Whether some sentinel has just heard the master again, and the others are about to.
+/// Whether some sentinel has just reached the master again, so that the others are about to.
 fn is_recovering(cx: &Context<'_>) -> bool {
     is_just_back(cx.group, cx.observations, cx.now)
         && matches!(verdict(&cx.view()), None | Some(Verdict::Keep | Verdict::Wait))
 }
 
-/// Whether the old master should stay. That it replies to this node is not enough, because this node may have been outvoted:
-/// the other sentinels' reason must be gone too.
+/// Whether the old master should stay. A reply to this node is not enough, because this node may have been outvoted. The fault
+/// that the other sentinels saw must have ended too.
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
     // The sentinel that opened the plan may not have reached this replica.
     let feeds_a_replica = witness(cx.group, cx.observations, cx.now).is_some();
@@ -184,7 +185,7 @@ fn has_evidence(plan: &Plan, is: fn(EvidenceClass) -> bool) -> bool {
     plan.evidence.iter().any(|evidence| is(evidence.class))
 }
 
-/// Whether this node was among those that lost the master, or all of those hear it now.
+/// Whether this node was among those that reported the master down, or all of those can reach it again.
 fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {
     let members = &cx.node.state.members;
     let had_lost = |node: &NodeId| {

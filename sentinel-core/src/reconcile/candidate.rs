@@ -1,4 +1,5 @@
-//! The chosen replica as it looked at the choice. Only that process is promoted, not whichever later answers at its address.
+//! Remembers the replica's run ID and data at the time it was chosen. A failover promotes only that process, and not one that later
+//! answers at the same address.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ pub(super) struct Candidates {
 }
 
 impl Candidates {
-    /// Takes the committed plan.
+    /// Updates the candidate from the committed plan.
     pub(super) fn follow(&mut self, plan: Option<&Plan>, instances: &Instances) {
         let Some((plan, replica)) = plan.zip(plan.and_then(|plan| plan.phase.replica())) else {
             self.committed = None;
@@ -44,7 +45,7 @@ impl Candidates {
         self.at(replica)?.run_id.as_ref()
     }
 
-    /// What that process reported at the choice.
+    /// What the chosen process reported when it was chosen.
     pub(super) fn snapshot(&self, replica: &HostPort) -> Option<&Arc<ServerSnapshot>> {
         let run_id = self.run_id(replica)?;
         self.at(replica)?
@@ -53,7 +54,7 @@ impl Candidates {
             .filter(|snapshot| snapshot.run_id == *run_id)
     }
 
-    /// Whether another process than the chosen one may have given these facts.
+    /// Whether these facts may come from a process other than the chosen one.
     pub(super) fn may_be_other(&self, plan: &Plan, facts: &InstanceFacts) -> bool {
         let is_other = |run_id: &SmolStr| *run_id != facts.run_id;
         !matches!(plan.cause, PlanCause::Named { .. })

@@ -1,4 +1,4 @@
-//! Who is chosen, by what is known in that moment, and what a client is told who asks for it.
+//! Tests that replica selection uses current reports, and checks the replies to clients that request a failover.
 
 use super::*;
 
@@ -47,7 +47,7 @@ fn a_priority_that_was_set_after_the_choice_counts_too() {
 }
 
 #[test]
-fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
+fn a_request_fails_at_once_if_no_replica_qualifies() {
     let mut world = World::new();
     (
         world.server(6380).unseen_priority,
@@ -72,7 +72,7 @@ fn a_client_is_told_at_once_that_nobody_can_be_promoted() {
 }
 
 #[test]
-fn who_does_not_answer_is_waited_for_only_for_a_moment() {
+fn a_silent_replica_delays_the_reply_only_briefly() {
     let mut world = World::new();
     world.probe();
     let requested = FailoverRequest {
@@ -159,7 +159,7 @@ fn a_named_replica_is_refused_with_a_reason() {
     assert_eq!(world.group().address, at(6381), "{}", world.transcript);
 }
 
-/// A replica that was started again between choice and order is another process: with less, or nothing.
+/// A replica that restarts between its selection and its promotion may have lost some or all of its data.
 #[test]
 fn only_the_process_that_was_chosen_is_promoted() {
     let same = "process-6380";
@@ -181,14 +181,14 @@ fn only_the_process_that_was_chosen_is_promoted() {
 }
 
 #[test]
-fn a_promotion_that_is_sent_again_is_judged_again() {
+fn a_retried_promotion_rechecks_the_replica() {
     let mut world = World::new();
     world.server(6379).up = false;
     world.probe();
     world.before = Some(|world, instance, what| {
         if is_promotion(what) && *instance == at(6380) {
             let server = world.server(6380);
-            // The first order is lost with the process.
+            // The first command is lost in the restart.
             server.is_mute = server.run_id != "b";
             (server.run_id, server.keys, server.follows) = ("b".to_owned(), 0, Some(at(6379)));
         }
@@ -198,7 +198,7 @@ fn a_promotion_that_is_sent_again_is_judged_again() {
     assert_eq!(world.group().address, at(6381), "{}", world.transcript);
 }
 
-/// With nobody else the plan ends, and a later one looks at what is there then.
+/// A later plan can then evaluate the servers afresh.
 #[test]
 fn an_unfit_replica_without_another_ends_the_plan() {
     let mut world = World::new();
@@ -210,9 +210,9 @@ fn an_unfit_replica_without_another_ends_the_plan() {
     assert_eq!(world.group().history[0].outcome, PlanOutcome::NoGoodReplica);
 }
 
-/// It had chosen, and maybe sent the order, before it was started again. Whether others have more by now is asked only of a replica.
+/// The sentinel may have sent the promotion before it restarted. The server is compared with the others only if it is still a replica.
 #[test]
-fn a_replica_that_may_be_promoted_already_is_asked_before_it_is_told_again() {
+fn the_role_is_read_before_a_possible_promotion_is_repeated() {
     let mut world = World::new();
     let command = Command::OpenFailover {
         master: name(),
@@ -240,9 +240,9 @@ fn a_replica_that_may_be_promoted_already_is_asked_before_it_is_told_again() {
     assert!(asked.is_some() && asked < told, "{}", world.transcript);
 }
 
-/// The entry that names the next one may still be committed: there would be two masters.
+/// The entry that chooses its replacement may still be committed, which would result in two masters.
 #[test]
-fn a_replica_that_was_given_up_is_not_promoted_while_the_log_may_learn_that() {
+fn a_replica_is_not_promoted_while_its_replacement_may_still_commit() {
     let mut world = World::new();
     (world.server(6379).up, world.server(6380).up) = (false, false);
     world.probe();

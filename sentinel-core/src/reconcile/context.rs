@@ -1,4 +1,4 @@
-//! What a step can see and do: read one group, send commands, propose log entries, and ask to be woken.
+//! Defines the `Context` through which failover and repair steps read one group, send commands, propose log entries and set timers.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::InstanceReport;
@@ -17,9 +17,9 @@ use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Guard, LEASE_MS, Operation, OperationResult, Remembered};
 use crate::time::MonoTime;
 
-/// How often to look again while waiting for a monitor's report.
+/// How often to evaluate again while waiting for a monitor's report.
 pub(super) const REEVALUATE_MS: u64 = 25;
-/// How often to repeat a question to a server.
+/// How often to repeat a query to a server.
 pub(super) const ASK_AGAIN_MS: u64 = 100;
 
 /// Why a procedure is stepped.
@@ -27,7 +27,7 @@ pub(super) const ASK_AGAIN_MS: u64 = 100;
 pub(super) enum Input<'a> {
     /// The log, a report or the time has changed.
     Evaluate,
-    /// A command has ended. A `Evaluate` follows.
+    /// A command has ended. An `Evaluate` follows.
     Reply(&'a Reply<'a>),
 }
 
@@ -84,7 +84,7 @@ pub(super) fn aborted(flow: Flow) -> Option<PlanOutcome> {
     }
 }
 
-/// One group at one moment.
+/// Access to one group for the duration of one step.
 pub(super) struct Context<'a> {
     pub(super) node: &'a GroupsCore,
     pub(super) group: &'a Group,
@@ -121,13 +121,13 @@ impl<'a> Context<'a> {
             .is_some_and(|facts| facts.may_answer(self.now, self.group.options.down_after_ms))
     }
 
-    /// The same for a server that must not be subjectively down.
+    /// Like `may_answer`, but the server must also not be subjectively down.
     pub(super) fn may_serve(&self, server: &HostPort) -> bool {
         self.facts(server)
             .is_some_and(|facts| facts.may_serve(self.now, self.group.options.down_after_ms))
     }
 
-    /// Whether a server owes an answer to its monitor or to a read, and is not yet taken for broken.
+    /// Whether a reply to a probe or a read is outstanding, and the server is not yet considered broken.
     pub(super) fn is_slow(&self, server: &HostPort) -> bool {
         let is_asked = self
             .work
@@ -142,12 +142,12 @@ impl<'a> Context<'a> {
             .has_slow_candidate(selection, |server| self.is_slow(server))
     }
 
-    /// Lengthens a short wait by what one step takes on these links and disks.
+    /// Extends a short wait by the measured network and disk latency of one step.
     pub(super) fn allow(&self, ms: u64) -> u64 {
         ms.saturating_add(self.slack_ms)
     }
 
-    /// Asks for a `Evaluate` at this time, or earlier.
+    /// Requests an `Evaluate` no later than this time.
     pub(super) fn wake_at(&mut self, at: MonoTime) {
         self.work.wake = Some(self.work.wake.map_or(at, |other| other.min(at)));
     }
@@ -188,7 +188,7 @@ impl<'a> Context<'a> {
         self.send_until(server, operation, None)
     }
 
-    /// Sends a role change if the gate lets it pass, and no later than `not_after`. Returns whether it was sent.
+    /// Sends a role change if `decide/data/gate.rs` allows it, and no later than `not_after`. Returns whether it was sent.
     pub(super) fn change_role(
         &mut self,
         server: &HostPort,

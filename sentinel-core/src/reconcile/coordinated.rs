@@ -1,4 +1,5 @@
-//! A coordinated failover: the master hands over to the chosen replica by itself, with `FAILOVER TO`.
+//! Runs a coordinated failover, in which the master hands over to the chosen replica with `FAILOVER TO`. The plan, which is the
+//! log's record of the failover, names that replica.
 //!
 //! Within the `Promoting` state of [`super::procedure`], the [`Stage`] follows what the master reports:
 //!
@@ -251,7 +252,7 @@ impl Coordinated {
         let (address, replica, view) = (&plan.old_address, &self.promotion.replica, cx.view());
         let (master, master_answers) = (cx.facts(address), cx.may_answer(address));
         let master_is_down = !master_answers && master.is_some_and(|f| f.sdown_since.is_some());
-        // A silent master will answer or become SDOWN, and its writes are not given up before. These two classes can last forever.
+        // Wait for a silent master to answer or become SDOWN before giving up its writes. These two classes can last forever.
         let is_undecided = master.is_some_and(|f| {
             f.sdown_since.is_none() && !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault)
         });
@@ -278,7 +279,7 @@ impl Coordinated {
                 }
                 _ => Next::Poll,
             },
-            // The master steps down only after the replica has taken over. If that hangs since, the next failover replaces it.
+            // The master steps down only after the replica has taken over. If the replica then hangs, the next failover replaces it.
             Stage::Demoted { .. } if replica_is_down && master_answers => match self.was_redirected(cx, plan)
             {
                 true => timeout,
@@ -309,7 +310,7 @@ impl Coordinated {
         }
     }
 
-    /// Whether the old master replicates from another replica than the chosen one. That was an operator's command, not the hand-over.
+    /// Whether the old master replicates from a replica other than the chosen one, which means that an operator reconfigured it.
     fn was_redirected(&self, cx: &Context<'_>, plan: &Plan) -> bool {
         let record = cx.group.lineage.servers.get(&plan.old_address);
         let is_same_process = cx
@@ -452,10 +453,10 @@ impl Coordinated {
 enum Next {
     Wait,
     Poll,
-    /// To the master.
+    /// Send this command to the master.
     Send(Operation),
     Close(PlanOutcome),
-    /// The replica has taken over, although it does not say so.
+    /// The replica has taken over, although it has not confirmed that.
     AssumePromoted,
     /// The master is back before the fallback has promoted anything.
     AskAgain,

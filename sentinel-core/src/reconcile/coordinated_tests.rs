@@ -1,4 +1,4 @@
-//! Hand-overs by the master itself: through, refused, stuck, interrupted at each point.
+//! Tests coordinated failovers (`FAILOVER TO`) that succeed, are refused, stall, or are interrupted at each stage.
 
 use super::*;
 
@@ -51,7 +51,7 @@ impl World {
 }
 
 impl Server {
-    /// What it says after an operation.
+    /// The server's reply to an operation.
     pub(super) fn answer(&self, what: &Operation) -> OperationResult {
         if self.is_mute {
             return OperationResult::Unanswered("no answer in time".into());
@@ -101,7 +101,7 @@ fn opened_with(hands_over: bool, before: fn(&mut World, &HostPort, &Operation)) 
     let mut world = World::new();
     world.before = Some(before);
     old_master(&mut world).hands_over = hands_over;
-    // What was reported before the switch is from before it.
+    // Advance the clock, so that the existing reports predate the switch.
     world.now = world.now.plus(1);
     world.open_for(PlanCause::Coordinated, ME, None);
     world.now = world.now.plus(crate::deadlines::GRACE_MS);
@@ -109,7 +109,7 @@ fn opened_with(hands_over: bool, before: fn(&mut World, &HostPort, &Operation)) 
     world
 }
 
-/// In the middle of it; the master says the id of its stream.
+/// A hand-over in progress, from a master that reports its replication ID.
 fn handing_over() -> World {
     let mut world = World::new();
     let master = old_master(&mut world);
@@ -227,9 +227,9 @@ fn a_chosen_replica_that_goes_down_is_not_waited_for() {
     assert_master_writable(&world, &PlanOutcome::ReplicaTimeout);
 }
 
-/// Somebody else's master is started where the chosen replica was.
+/// Another deployment's master starts at the chosen replica's address.
 #[test]
-fn a_stranger_in_the_place_of_the_chosen_replica_is_not_handed_over_to() {
+fn an_unrelated_master_at_the_chosen_address_aborts_the_hand_over() {
     let mut world = handing_over();
     let stranger = world.servers.get_mut(&at(6380)).unwrap();
     (stranger.follows, stranger.replid) = (None, Some("ssss"));
@@ -247,8 +247,8 @@ fn a_master_whose_stream_branched_off_at_the_end_has_taken_over() {
     assert!(!world.transcript.contains("ABORT"), "{}", world.transcript);
 }
 
-/// The abort comes too late: the master is a replica by then, so its successor has taken over, and hangs. It is switched to at
-/// once, and the plan is closed: the quorum core finds it down, and nobody is in the way of the next failover.
+/// The abort arrives too late: the replica has taken over, and then hangs. The address is switched and the plan is closed at once,
+/// so that the next failover can start as soon as the new master is found to be down.
 #[test]
 fn a_successor_that_hangs_once_it_has_taken_over_is_not_waited_for() {
     let mut world = opened(false);
@@ -267,9 +267,9 @@ fn a_successor_that_hangs_once_it_has_taken_over_is_not_waited_for() {
     assert!(world.servers.values().all(|s| !s.paused));
 }
 
-/// Its file says whom it followed before: the two would follow each other until failover-timeout is over.
+/// Its file still names the old master, so the two would replicate from each other until `failover-timeout` expires.
 #[test]
-fn a_successor_that_was_started_again_once_it_had_taken_over_is_promoted_anew() {
+fn a_new_master_that_restarts_as_a_replica_is_promoted_again() {
     let mut world = opened(false);
     world.run(600);
     world.finish_hand_over(&at(6379));
@@ -288,7 +288,7 @@ fn a_master_that_dies_while_it_hands_over_is_replaced_by_the_chosen_replica() {
     world.run(600);
     position(&world, "6380 SLAVEOF NO ONE");
     assert_eq!(world.group().address, at(6380), "{}", world.transcript);
-    // It comes back as a master: demoted like any other, and its clients are not let in before.
+    // The old master returns as a master, and is demoted in the usual way.
     let master = old_master(&mut world);
     (master.up, master.handing_to, master.paused) = (true, None, false);
     world.run(1_500);
@@ -300,7 +300,7 @@ fn a_master_that_dies_while_it_hands_over_is_replaced_by_the_chosen_replica() {
     );
 }
 
-/// What clients write to it from then on would be lost.
+/// Replacing it would lose the writes that it accepts after recovering.
 #[test]
 fn a_master_that_hangs_for_a_while_and_serves_again_stays_the_master() {
     let mut world = opened(false);
@@ -319,9 +319,9 @@ fn a_master_that_hangs_for_a_while_and_serves_again_stays_the_master() {
     assert_master_writable(&world, &PlanOutcome::ReplicaTimeout);
 }
 
-/// Somebody made it one by hand while the master still waited for it.
+/// An operator promotes the replica while the master is still waiting for it.
 #[test]
-fn a_replica_that_is_made_a_master_by_hand_has_not_taken_over() {
+fn a_manual_promotion_does_not_count_as_a_hand_over() {
     let mut world = handing_over();
     let replica = world.servers.get_mut(&at(6380)).unwrap();
     (replica.follows, replica.replid) = (None, Some("bbbb"));
@@ -331,7 +331,7 @@ fn a_replica_that_is_made_a_master_by_hand_has_not_taken_over() {
 }
 
 #[test]
-fn nothing_is_begun_with_a_master_that_is_down() {
+fn no_hand_over_starts_while_the_master_is_down() {
     let mut world = World::new();
     old_master(&mut world).up = false;
     world.probe();
@@ -346,9 +346,9 @@ fn nothing_is_begun_with_a_master_that_is_down() {
     assert!(!world.transcript.contains("NO ONE") && !world.transcript.contains("FAILOVER TO"));
 }
 
-/// The order is lost on its way back: the answer is found by asking.
+/// The reply to `FAILOVER TO` is lost, so the leader queries the master for the result.
 #[test]
-fn a_lost_answer_to_the_order_is_made_up_for_by_asking() {
+fn the_master_is_queried_after_a_lost_reply() {
     for hands_over in [true, false] {
         let mut world = World::new();
         old_master(&mut world).hands_over = hands_over;
@@ -383,9 +383,9 @@ fn a_switch_is_not_held_up_by_a_new_master_that_does_not_answer() {
     assert_eq!(world.group().history[0].outcome, PlanOutcome::Done, "{told}");
 }
 
-/// A former executor died at each point: before it sent the order, while the master is at it, after it was done.
+/// The previous failover leader died before, during or after the hand-over.
 #[test]
-fn a_successor_continues_from_what_the_servers_say() {
+fn a_new_failover_leader_continues_from_the_server_reports() {
     for stage in ["not sent", "waiting", "done", "given up"] {
         let mut world = World::new();
         let order = Operation::HandOver {
@@ -418,9 +418,9 @@ fn a_successor_continues_from_what_the_servers_say() {
     }
 }
 
-/// Writes must never be resumed on a second master: one that took itself back is demoted first.
+/// Writes must never resume on a second master, so one that has reverted to the master role is demoted first.
 #[test]
-fn an_old_master_that_took_itself_back_is_demoted_before_it_takes_writes() {
+fn an_old_master_that_reverts_is_demoted_before_writes_resume() {
     let mut world = opened_with(true, |world, instance, what| {
         let server = world.servers.get_mut(instance).unwrap();
         match what {
@@ -437,7 +437,7 @@ fn an_old_master_that_took_itself_back_is_demoted_before_it_takes_writes() {
     assert!(!old.paused, "{}", world.transcript);
 }
 
-/// The answer to the operation of this number is lost.
+/// Drops the reply to the operation with this number.
 fn lose_answer<const NUMBER: usize>(world: &mut World, instance: &HostPort, _: &Operation) {
     let done = world.lines().iter().filter(|l| l.starts_with("  127")).count();
     world.servers.get_mut(instance).unwrap().is_mute = done == NUMBER;
@@ -467,7 +467,7 @@ fn a_lost_answer_to_any_operation_changes_nothing_in_the_end() {
     }
 }
 
-/// A server is away for a while, from any moment on: the plan ends, and the group is whole, with nobody paused.
+/// Whenever an outage starts, the plan ends with all replicas attached to a master that accepts writes.
 #[test]
 fn exhaustive_outages_of_one_server_heal() {
     for victim in [6379, 6380, 6381] {
@@ -498,7 +498,7 @@ fn exhaustive_outages_of_one_server_heal() {
 }
 
 #[test]
-fn the_cause_is_shown() {
+fn the_failover_is_reported_as_coordinated() {
     let mut world = opened(false);
     world.run(300);
     let executing = Executing {

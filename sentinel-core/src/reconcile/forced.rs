@@ -1,4 +1,4 @@
-//! A forced failover: `SENTINEL FAILOVER`, with or without a named replica. It loses no write while the master is reachable.
+//! Runs a forced failover: `SENTINEL FAILOVER`, with or without a named replica. It loses no write while the master is reachable.
 //!
 //! ```text
 //! pause writes -> the replica catches up -> promote it -> the old master steps down -> propose Switch

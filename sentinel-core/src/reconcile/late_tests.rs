@@ -1,5 +1,5 @@
-//! Two nodes against servers that hold writes, over a network in which orders, answers and proposals come late, out of order,
-//! twice or never; an executor is killed, a replica stopped. No acknowledged write of a planned failover may be lost.
+//! Tests that a planned failover loses no acknowledged write. Two nodes run against model servers, over a network that delays,
+//! reorders, duplicates and drops messages. Some runs also kill the failover leader or stall a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,10 +22,10 @@ struct Data {
     writes: Vec<u64>,
     follows: Option<HostPort>,
     replid: u64,
-    /// The former id, and the first offset that is not of it.
+    /// The previous replication ID, and the first offset after it.
     former: Option<(u64, u64)>,
     paused_until: u64,
-    /// Since when it has not taken a write for a pause, without a break.
+    /// Since when writes have been paused without a break.
     held_since: Option<u64>,
     stopped_until: u64,
     refuses_pause: bool,
@@ -79,9 +79,9 @@ impl Data {
 
 enum Due {
     Tell(NodeId, GroupsInput),
-    /// The shell looks at the guard.
+    /// The node checks the command's guard before sending it.
     Permit(NodeId, u64, HostPort, Operation, Guard),
-    /// The first byte has left.
+    /// The command has been sent, and reaches the server.
     Arrive(NodeId, u64, HostPort, Operation, Guard),
     Commit(NodeId, Proposer, Command, bool),
 }
@@ -104,11 +104,11 @@ struct Late {
     acknowledged: Vec<u64>,
     client_at: HostPort,
     told: String,
-    /// In a thousand: how often something is slow or lost.
+    /// The chance per thousand that a message is delayed or lost.
     trouble: u64,
 }
 
-/// More were tried; each takes a tenth of a second.
+/// Each seed takes a tenth of a second.
 const SEEDS: u64 = 100;
 const FAILOVER_LEADER: NodeId = NodeId(1);
 const LEADER: NodeId = NodeId(2);
@@ -295,7 +295,7 @@ impl Late {
         if let Operation::CutConnections { of } = &what {
             let cut = self.state.members.iter().find(|(_, m)| m.myid == *of);
             let cut = cut.map(|(node, _)| *node);
-            // What it has not read yet it does not read any more.
+            // Closing the connections discards the commands that the server has not read yet.
             self.due.retain(|_, due| match due {
                 Due::Arrive(from, _, to, ..) => Some(*from) != cut || *to != instance,
                 _ => true,
@@ -382,7 +382,7 @@ impl Late {
             let held = server.paused_until > self.now && server.follows.is_none();
             server.held_since = held.then(|| server.held_since.unwrap_or(self.now));
             let since = server.held_since.unwrap_or(self.now);
-            // An order to pause that is on its way for long begins late, and that of a successor ends late.
+            // A delayed pause command starts late, and a successor's pause ends late.
             let limit = if self.trouble == 0 { 5_000 } else { 7_500 };
             assert!(
                 self.now - since <= limit,
@@ -402,13 +402,13 @@ impl Late {
             return;
         }
         let had = server.writes.len();
-        // Numbers are unique: the same last one is the same history.
+        // Write numbers are unique, so an equal last write implies an equal history.
         let contained = had == 0 || master.writes.get(had - 1) == server.writes.last();
         let is_fed = master.follows.is_none();
-        // A master that follows its replica sends nothing more than what was on its way.
+        // A demoted master sends only the writes that were already in flight.
         let news = master.writes.get(had..).filter(|_| contained);
         let news = news.map(|news| news[..news.len().min(3)].to_vec());
-        // A replica that is linked serves a copy, too, also to its own master.
+        // A connected replica also serves a full sync, even to its own master.
         let serves = is_fed || master.follows != server.follows;
         let whole = (!contained && serves).then(|| master.writes.clone());
         let ids = (is_fed || whole.is_some()).then_some((master.replid, master.former));
@@ -533,7 +533,7 @@ impl Late {
         group.plan.is_none() && !stopped && self.servers.iter().all(attached)
     }
 
-    /// Nothing was lost, and everything is whole.
+    /// Asserts that no acknowledged write was lost and that the group is healthy.
     fn judge(&mut self) {
         let context = format!("seed {}\n{}", self.seed, self.told);
         let group = &self.state.groups[&name()];
@@ -552,7 +552,7 @@ impl Late {
 }
 
 #[test]
-fn a_planned_failover_loses_nothing_whatever_comes_late() {
+fn a_planned_failover_loses_no_write_despite_delayed_messages() {
     let (mut switched, mut undone) = (0, 0);
     for seed in 1..=SEEDS {
         let mut world = Late::new(seed);

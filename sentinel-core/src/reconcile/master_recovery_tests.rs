@@ -1,4 +1,4 @@
-//! Plans that were committed when the master was well again.
+//! Tests automatic failovers that are committed after the master has recovered.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::peer::Opinion;
@@ -10,7 +10,7 @@ fn opened_with(class: EvidenceClass) -> World {
     opened_by(World::new(), ME, class)
 }
 
-/// A plan that rests on what `observer` saw, and what becomes of it.
+/// Opens a failover on the evidence of `observer`, and lets it run.
 fn opened_by(mut world: World, observer: NodeId, class: EvidenceClass) -> World {
     commit_of(&mut world, ME, observer, class);
     world.run(2_000);
@@ -41,16 +41,16 @@ fn commit_of(world: &mut World, failover_leader: NodeId, observer: NodeId, class
 }
 
 #[test]
-fn a_master_that_is_well_again_stays_the_master() {
+fn a_recovered_master_stays_the_master() {
     let world = opened_with(EvidenceClass::Silent);
     assert!(!world.transcript.contains("NO ONE"), "{}", world.transcript);
     assert_eq!(world.group().address, at(6379));
     assert_eq!(world.group().history[0].outcome, PlanOutcome::MasterReturned);
 }
 
-/// So it is started after an outage, until it has been compared with the others.
+/// After an outage, a master starts parked (as a replica of itself) until it has been compared with the other servers.
 #[test]
-fn a_master_that_follows_itself_is_as_well_as_another() {
+fn a_parked_master_counts_as_recovered() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().follows = Some(at(6379));
     let world = opened_by(world, ME, EvidenceClass::Silent);
@@ -60,20 +60,20 @@ fn a_master_that_follows_itself_is_as_well_as_another() {
 }
 
 #[test]
-fn who_heard_it_all_the_time_was_outvoted() {
+fn an_outvoted_leader_fails_over_although_it_reaches_the_master() {
     let world = opened_with(EvidenceClass::Alive);
     assert_eq!(world.group().address, at(6380), "{}", world.transcript);
 }
 
 #[test]
-fn who_has_no_opinion_of_the_others_heeds_the_replicas_too() {
+fn a_leader_without_peer_opinions_keeps_a_master_with_connected_replicas() {
     let world = opened_by(World::new(), OTHER, EvidenceClass::Silent);
     assert_eq!(world.group().address, at(6379), "{}", world.transcript);
 }
 
-/// Unless the replicas are heeded, which are linked to it: then the others are cut off.
+/// The exception is `replica-witness`: connected replicas show that the other sentinels are merely cut off from the master.
 #[test]
-fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {
+fn a_leader_that_reaches_the_master_defers_to_the_sentinels_that_lost_it() {
     for (down, is_heeded) in [(true, false), (false, false), (true, true), (false, true)] {
         let mut world = World::new();
         let group = world.state.groups.get_mut(&name()).unwrap();
@@ -97,7 +97,7 @@ fn who_heard_it_all_the_time_goes_by_the_word_of_those_that_did_not() {
     }
 }
 
-/// Who opened the plan may not have reached the replica that still receives from the master.
+/// The sentinel that opened the plan may not have reached the replica that still receives from the master.
 #[test]
 fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
     for receives in [true, false] {
@@ -144,9 +144,9 @@ fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
     }
 }
 
-/// Its executor died before the switch was committed. Only the master was written to since.
+/// The failover leader died before the switch was committed, so clients have written only to the old master.
 #[test]
-fn a_promotion_that_nobody_was_told_of_is_undone_when_the_master_serves_again() {
+fn an_unannounced_promotion_is_undone_when_the_master_recovers() {
     for is_back in [true, false] {
         let mut world = World::new();
         world.servers.get_mut(&at(6379)).unwrap().up = is_back;

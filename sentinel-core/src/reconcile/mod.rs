@@ -1,6 +1,7 @@
-//! The failover executor makes the Redis servers match the Raft log.
+//! The reconciler makes the Redis servers match the Raft log.
 //!
-//! There are four procedures. Each is one file with a private state enum and one `step`:
+//! The log records each failover as a plan, which names the sentinel that carries it out: the failover leader. That sentinel runs
+//! one of four procedures. The first three share the state machine in `procedure.rs`.
 //!
 //! | File | Started by | The old master |
 //! |---|---|---|
@@ -9,14 +10,14 @@
 //! | `coordinated.rs` | `SENTINEL FAILOVER ... COORDINATED` | hands over by itself, with `FAILOVER TO` |
 //! | `sync.rs` | any of these, under `durability sync` | is fenced, like every other server |
 //!
-//! They are built from `steps/`. `executor.rs` picks the procedure for a plan. Between plans, `repair/` corrects servers that
+//! They are built from `steps/`. `reconciler.rs` picks the procedure for a plan. Between plans, `repair/` corrects servers that
 //! differ from the log.
 //!
 //! Procedures are level-triggered: each step derives the next action from the committed plan, the monitors' reports and the
 //! commands in flight. A successor needs nothing from its predecessor's memory.
 //!
 //! Invariants:
-//! * Nothing is sent for a master that this node does not watch, or that is at a [`crate::commit::disabled`].
+//! * Nothing is sent for a master that this node does not monitor, or whose failover is disabled ([`crate::commit::disabled`]).
 //! * A command that changes a server carries a `Guard`, which the node checks against the log and a majority before sending.
 //! * Only the replica of a committed `Chosen` phase is promoted.
 //! * Each server has at most one command in flight. Its reply counts once, and only while its guard holds.

@@ -1,4 +1,4 @@
-//! What the model servers do with the operations that they get.
+//! Implements each operation on the model Redis servers that the reconciler's tests use.
 
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 
@@ -24,7 +24,7 @@ impl World {
         }
         let refusal = server.refuses.filter(|_| is_order(what));
         if let Some(error) = refusal {
-            // What comes before FAILOVER in the transaction was done.
+            // The commands before FAILOVER in the transaction have taken effect.
             server.paused |= matches!(what, Operation::HandOver { .. });
             let _ = writeln!(self.transcript, "  {instance} refuses");
             return OperationResult::Refused(error.into());
@@ -37,7 +37,7 @@ impl World {
         self.servers[instance].answer(what)
     }
 
-    /// What is done, or the answer where nothing is.
+    /// Runs an operation and returns its transcript line, or `Err` with a reply to give directly.
     fn obey(&mut self, instance: &HostPort, what: &Operation) -> Result<String, OperationResult> {
         let server = self.servers.get_mut(instance).unwrap();
         Ok(match what {
@@ -46,7 +46,7 @@ impl World {
                     let _ = writeln!(self.transcript, "  {instance} is not promoted: {}", unfit.name());
                     return Err(OperationResult::Unfit(unfit));
                 }
-                // Only the replica of an applied choice, and only by its executor.
+                // Only the failover leader may promote, and only the replica of a committed choice.
                 let plan = self.state.groups[&name()].plan.as_deref().expect("an open plan");
                 assert_eq!(plan.failover_leader, ME);
                 assert_eq!(
@@ -78,7 +78,7 @@ impl World {
                 "CLIENT UNPAUSE".to_owned()
             }
             Operation::ReadRole => "ROLE".to_owned(),
-            // Unlike the others it is not worth a line: it says what probes say.
+            // Omitted from the transcript, because it only repeats what the probes report.
             Operation::ReadAll => return Err(server.answer(what)),
             Operation::ReadReplication => "INFO".to_owned(),
             Operation::StepDown { parking: itself, .. } => {

@@ -1,4 +1,4 @@
-//! Nothing is done about a name that may not be acted on, or that this node does not watch.
+//! Tests that the reconciler leaves a master alone if its failover is disabled or this node does not monitor it.
 
 use super::*;
 use crate::commit::Membership;
@@ -6,7 +6,7 @@ use crate::decide::groups::proposal::Proposing;
 use crate::fixture::{every_membership, monitored_by};
 use crate::model::history::{Position, Record};
 
-/// A group with a plan in this phase, executed by this node; a replica that goes astray; and a dead executor.
+/// A group with a misconfigured replica, and a plan in this phase (0 for none). The sentinel `OTHER` is disconnected.
 fn busy(phase: usize, failover_leader: NodeId) -> World {
     let mut world = World::new();
     world.commits = false;
@@ -59,7 +59,7 @@ fn acts(world: &mut World) -> bool {
 }
 
 #[test]
-fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
+fn exhaustive_nothing_is_sent_while_failover_is_disabled() {
     let mut quiet_worlds = 0;
     for membership in every_membership() {
         for phase in 0..4 {
@@ -69,7 +69,7 @@ fn exhaustive_nothing_is_done_where_nothing_may_be_done() {
                     monitored_by(&mut world.state, watchers);
                     world.state.membership = Arc::new(membership.clone());
                     let may_act = world.state.may_act(&name());
-                    // Proposals are looked at, not applied.
+                    // Proposals are inspected, but not applied.
                     let proposals = proposals(&mut world);
                     let did = acts(&mut world);
                     if !may_act {
@@ -134,7 +134,7 @@ fn proposals(world: &mut World) -> Vec<Command> {
 }
 
 #[test]
-fn a_guard_holds_only_while_the_name_may_be_acted_on() {
+fn a_guard_holds_only_while_failover_is_enabled() {
     let mut state = three_nodes(options());
     let guard = Guard {
         master: name(),
@@ -157,10 +157,10 @@ fn a_guard_holds_only_while_the_name_may_be_acted_on() {
     }
 }
 
-/// A raft_leader that has just been started judged it by what the log said before: a replica that followed since, and was made a master by
-/// hand, looked like the old master of a failover.
+/// A Raft leader that has just started may decide from an outdated record. A server that has since been a replica, and was then
+/// promoted manually, would look like the old master of a failover.
 #[test]
-fn an_order_to_follow_is_not_sent_when_the_log_remembers_the_server_otherwise() {
+fn replicaof_is_not_sent_if_the_server_record_has_changed() {
     let mut state = three_nodes(options());
     let record = |in_sync: bool, offset: u64| Record {
         in_sync,
@@ -194,7 +194,7 @@ fn an_order_to_follow_is_not_sent_when_the_log_remembers_the_server_otherwise() 
 }
 
 #[test]
-fn a_suspended_plan_goes_on_where_it_was_when_an_operator_says_so() {
+fn a_suspended_plan_continues_after_resume() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -222,7 +222,7 @@ fn a_suspended_plan_goes_on_where_it_was_when_an_operator_says_so() {
 }
 
 #[test]
-fn an_executor_that_no_longer_watches_the_name_gives_its_plan_away() {
+fn a_plan_is_reassigned_if_its_leader_stops_monitoring_the_master() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     monitored_by(&mut world.state, &[1, 2, 3]);
@@ -247,9 +247,9 @@ fn an_executor_that_no_longer_watches_the_name_gives_its_plan_away() {
     );
 }
 
-/// Nobody would put a returned old master right where the raft_leader does not probe it.
+/// Otherwise no sentinel would demote a returning old master that the Raft leader does not probe.
 #[test]
-fn the_first_watcher_repairs_where_the_raft_leader_does_not_watch() {
+fn another_member_repairs_if_the_raft_leader_does_not_monitor_the_master() {
     for (watchers, repairs) in [
         (&[1, 2][..], true),
         (&[1, 2, 3], false),
@@ -275,7 +275,7 @@ fn the_first_watcher_repairs_where_the_raft_leader_does_not_watch() {
 }
 
 #[test]
-fn in_another_group_the_facts_stay_and_the_attempt_goes() {
+fn changing_cluster_keeps_observations_and_drops_the_procedure() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -286,7 +286,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     let (before, me) = (world.state.clone(), NodeId(77));
     world.input(GroupsInput::Identity(me));
     assert!(world.core.reconciler.group(&name()).procedure.is_none());
-    // The same master under another incarnation, in a group where this node is another one.
+    // The same master with a new incarnation, in a cluster where this node has another Raft ID.
     let member = world.state.members.remove(&ME).unwrap();
     world.state.members.insert(me, member);
     world.state.membership = Arc::new(Membership {
@@ -305,7 +305,7 @@ fn in_another_group_the_facts_stay_and_the_attempt_goes() {
     );
     let failover_leader = world.core.reconciler.group(&name());
     assert!(failover_leader.procedure.is_none() && failover_leader.work.seen.is_none());
-    // It leads the new group, and puts things right there.
+    // This node leads the new cluster, so it repairs the replica.
     world.input(GroupsInput::Raft {
         raft_leader: Some(me),
         has_majority: true,

@@ -1,4 +1,4 @@
-//! The skeleton of the automatic, forced and coordinated failovers. They differ only in how they promote the chosen replica.
+//! The automatic, forced and coordinated failovers share this state machine. They differ only in how they promote the chosen replica.
 //!
 //! ```text
 //! Selecting --Choose--> Promoting --Switch--> Reconfiguring --> Close
@@ -8,7 +8,8 @@
 //!   Close <----------- RollingBack
 //! ```
 //!
-//! `Choose` and `Switch` are log entries. A successor therefore starts in `Selecting`, and reaches the right state by following the log.
+//! `Choose` and `Switch` are log entries that advance the plan, the committed record of the failover. A sentinel that takes over
+//! therefore starts in `Selecting`, and reaches the right state by following the log.
 
 use super::context::{Context, Input, Reply};
 use super::steps::promote::Promotion;

@@ -1,4 +1,5 @@
-//! Decides for each group whether this node runs a procedure, watches another sentinel's plan, or repairs. Routes the replies.
+//! The reconciler's entry point. For each group, it decides whether this node leads the open plan (a failover recorded in the log),
+//! supervises another sentinel's plan, or repairs servers. It also routes the servers' replies.
 
 use std::collections::BTreeMap;
 
@@ -23,14 +24,14 @@ use crate::time::MonoTime;
 /// Longer than the node takes for any command, including its time in the queue.
 const REPLY_PATIENCE_MS: u64 = 15_000;
 
-/// One per node, for all groups.
+/// Runs the failovers and repairs of all groups on one node.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciler {
     groups: BTreeMap<MasterName, Box<GroupReconciler>>,
     last_command: u64,
 }
 
-/// The executor's state for one group.
+/// The reconciler's state for one group.
 #[derive(Debug, Default)]
 pub(crate) struct GroupReconciler {
     pub(super) work: Work,
@@ -95,7 +96,7 @@ impl Reconciler {
         })
     }
 
-    /// Does what is due for a group. Returns when to look again.
+    /// Does the work that is due for a group. Returns when to evaluate it again.
     pub(crate) fn evaluate(
         &mut self,
         node: &mut GroupsCore,
@@ -130,7 +131,7 @@ impl Reconciler {
         wake
     }
 
-    /// Takes the result of a command, unless it is a duplicate or is no longer awaited.
+    /// Handles the result of a command, unless it is a duplicate or is no longer awaited.
     pub(crate) fn take_result(
         &mut self,
         node: &mut GroupsCore,
@@ -157,7 +158,7 @@ impl Reconciler {
         Some(())
     }
 
-    /// A client asks for a failover. Returns whether the answer needs a look at the group; otherwise it has been given.
+    /// Handles a client's failover request. Returns `true` if the group must be evaluated first, and `false` if it has been answered.
     pub(crate) fn ask(
         &mut self,
         node: &GroupsCore,
@@ -201,7 +202,7 @@ impl Reconciler {
 }
 
 impl GroupReconciler {
-    /// Takes a new committed state of the group.
+    /// Handles a new committed state of the group.
     pub(crate) fn follow(&mut self, group: &Group, observations: &GroupObservations, now: MonoTime) {
         self.work.follow(group, now);
         self.work
@@ -209,7 +210,7 @@ impl GroupReconciler {
             .follow(group.plan.as_deref(), &observations.instances);
     }
 
-    /// This node has another identity or cluster. Commands in flight stay, so that no server gets two at once.
+    /// Called when this node changes its identity or cluster. Commands in flight stay, so that no server gets two at once.
     pub(crate) fn forget_plan(&mut self) {
         (self.procedure, self.work.seen, self.work.proposing) = (None, None, Proposing::default());
         self.work.expects_plan = false;
@@ -245,7 +246,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     }) {
         return lead(cx, plan, procedure);
     }
-    // After a standstill, the procedure starts again from the log.
+    // If failover was disabled and is later resumed, the procedure starts again from the log.
     if procedure.take().is_some() {
         cx.work.repairs.attempts.clear();
     }

@@ -1,9 +1,9 @@
-//! Replicas that do not do as they are told.
+//! Tests the repair of replicas that refuse to be reconfigured.
 
 use super::*;
 
 #[test]
-fn a_server_that_refuses_orders_is_asked_ever_less_often() {
+fn a_refused_command_is_retried_with_backoff() {
     let mut world = World::new();
     let server = world.servers.get_mut(&at(6381)).unwrap();
     (server.follows, server.refuses) = (Some(at(6380)), Some("NOPERM no permissions"));

@@ -1,9 +1,9 @@
-//! A group that was just taken from files, one of which named a former master.
+//! Tests that repairs wait after a group is imported from configuration files, one of which may name a former master.
 
 use super::*;
 use crate::observe::repair_delay::{ABSENT_MS, REPAIR_DELAY_MS};
 
-/// The stale file came first: it names 6379, which is a master of its own, while 6381 follows the true master 6380.
+/// The stale file was imported first. It names 6379, a master without replicas, while 6381 replicates from the true master 6380.
 fn stale() -> World {
     let mut world = World::new();
     world.core = Engine::new(ME, Arc::new(world.state.clone()), world.now);
@@ -18,7 +18,7 @@ fn stale() -> World {
 }
 
 #[test]
-fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
+fn repairs_wait_until_all_files_could_have_been_imported() {
     let mut world = stale();
     world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));
     world.run(REPAIR_DELAY_MS - 100);
@@ -28,9 +28,9 @@ fn nothing_is_put_right_before_all_files_had_the_time_to_come() {
 }
 
 #[test]
-fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
+fn a_newer_file_imported_in_time_keeps_the_true_master() {
     let mut world = stale();
-    // A file moves an address only while the sentinels have not settled it.
+    // A file can change the address only before failover is enabled.
     Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     world.run(2 * REPAIR_DELAY_MS);
@@ -57,7 +57,7 @@ fn the_file_that_knows_better_comes_in_time_and_the_true_master_is_kept() {
 }
 
 #[test]
-fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_none() {
+fn a_master_with_replicas_is_not_demoted_on_the_evidence_of_files_alone() {
     let mut world = stale();
     world.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
     world.run(3 * REPAIR_DELAY_MS);
@@ -67,7 +67,7 @@ fn a_master_that_others_follow_is_left_alone_while_only_files_say_that_it_is_non
     assert_eq!(events, [Some("+data-held"); 2]);
     assert!(!world.transcript.contains("SLAVEOF"), "{}", world.transcript);
 
-    // A master that nobody follows is a stray: the first seconds are enough.
+    // A second master without replicas is demoted after the initial delay.
     let mut stray = stale();
     stray.input(GroupsInput::Peers(BTreeSet::from([OTHER])));
     stray.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6379));

@@ -1,10 +1,8 @@
-//! `SENTINEL FAILOVER`: which sentinel leads it, whether a replica qualifies, and the log entry that opens it.
+//! Handles `SENTINEL FAILOVER`: picks the failover leader, checks that a replica qualifies, and builds the log entry.
 //!
-//! ```text
-//! the sentinel that was asked    executor
-//! watches the master             itself: scripts look there for how far it is, and `SIMULATE-FAILURE` set there acts
-//! does not                       the raft_leader, if that watches it; else the watcher that sees most replicas
-//! ```
+//! The sentinel that receives the request leads the failover if it monitors the master, because scripts poll it for progress and
+//! set `SIMULATE-FAILURE` on it. Otherwise the Raft leader does if it monitors the master, or else the sentinel that sees the most
+//! promotable replicas.
 
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
@@ -18,20 +16,20 @@ use crate::decide::groups::{GroupsCore, GroupsEffect};
 use crate::observe::delegation::{best_sighted, counts, monitors_here};
 use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
-/// Clients that may wait for one group.
+/// The maximum number of waiting requests per group.
 const MAX_QUESTIONS: usize = 16;
 
-/// A client that waits until the replicas have been asked.
+/// A client's request that waits for fresh reports from the replicas.
 #[derive(Debug)]
 pub(super) struct Question {
     number: u64,
     requested: FailoverRequest,
 }
 
-/// What the log alone says against a failover. It is asked first: the answer then waits for no actor, however busy that is.
+/// Checks a request against the replicated state alone. Callers do this first, so that a refusal never waits for a busy actor.
 ///
 /// # Errors
-/// Why none may be begun.
+/// The master is unknown, its failover is disabled, or one is already in progress.
 pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
     let group = state.groups.get(master).ok_or(NoChoice::NoSuchMaster)?;
     if let Some(why) = disabled_reason(state, master) {
@@ -43,7 +41,7 @@ pub fn check(state: &State, master: &MasterName) -> Result<(), NoChoice> {
     }
 }
 
-/// The sentinel that leads a failover for which this node is asked.
+/// Picks the failover leader for a request that this node has received.
 fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId, NoChoice> {
     let (state, me) = (&*node.state, node.me);
     // The entry that added the master may not have been applied here yet.
@@ -87,7 +85,7 @@ pub(super) fn ask(
                 target: None,
             })
         }
-        // Only a sentinel that watches the master can judge a named replica.
+        // Only a sentinel that monitors the master can check a named replica.
         (Ok(_), _) => Err(NoChoice::NotMonitored),
     })
 }
@@ -166,10 +164,10 @@ fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<
     }
 }
 
-/// The failover to propose in this state. The executor chooses, unless the replica is named.
+/// Builds the command that opens the failover. The failover leader chooses the replica, unless the request names one.
 ///
 /// # Errors
-/// Why there is none.
+/// The master is unknown or has no replica, a failover is in progress, or `COORDINATED` is used under `durability sync`.
 pub fn open(
     state: &State,
     requested: &FailoverRequest,

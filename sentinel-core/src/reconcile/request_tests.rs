@@ -1,4 +1,4 @@
-//! Who executes a forced failover, and when there is none.
+//! Tests which sentinel leads a requested failover, and when the request is refused.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ fn name() -> MasterName {
     MasterName::new("m").unwrap()
 }
 
-/// A settled group of three; these watch the master.
+/// A cluster of three with failover enabled, in which `watchers` monitor the master.
 fn state(watchers: &[u64]) -> State {
     let mut state = State::default();
     let monitor = Command::Monitor {
@@ -71,7 +71,7 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> Engine 
     core
 }
 
-/// What a client is told at once.
+/// Requests a failover, and returns the immediate reply.
 fn ask(mut core: Engine, target: Option<HostPort>) -> Result<FailoverPreview, NoChoice> {
     let requested = FailoverRequest {
         master: name(),
@@ -94,7 +94,7 @@ fn ask(mut core: Engine, target: Option<HostPort>) -> Result<FailoverPreview, No
 }
 
 #[test]
-fn the_sentinel_that_was_asked_executes_what_it_watches() {
+fn the_receiving_sentinel_leads_if_it_monitors_the_master() {
     for raft_leader in 1..=3 {
         let core = core(state(&[1, 2, 3]), Some(raft_leader), &[(2, 2), (3, 2)]);
         assert_eq!(
@@ -106,7 +106,7 @@ fn the_sentinel_that_was_asked_executes_what_it_watches() {
 }
 
 #[test]
-fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
+fn a_non_monitoring_raft_leader_picks_the_sentinel_that_sees_most_replicas() {
     let leading = |heard| core(state(&[2, 3]), Some(1), heard);
     let left_to_3 = FailoverPreview {
         failover_leader: NodeId(3),
@@ -128,7 +128,7 @@ fn a_raft_leader_that_does_not_watch_names_the_watcher_that_sees_most() {
 }
 
 #[test]
-fn while_nothing_may_be_done_the_answer_is_the_reason() {
+fn the_reply_explains_why_failover_is_disabled() {
     type Change = fn(&mut Membership);
     let cases: [(Change, &str); 4] = [
         (|m| m.cluster_id = 0, "not joined"),

@@ -1,10 +1,10 @@
-//! A choice that had to wait, and what the log learns with the switch.
+//! Tests delayed replica choices, and the replication history that a switch commits.
 
 use super::*;
 use crate::fixture::{lineage, snapshot};
 use crate::model::history::Position;
 
-/// The log knows the id `aa`.
+/// A group whose committed history has the replication ID `aa`.
 fn with_line() -> World {
     let mut world = World::new();
     let group = world.state.groups.get_mut(&name()).unwrap();
@@ -13,10 +13,10 @@ fn with_line() -> World {
     world
 }
 
-/// A promoted server goes on under an id of its own. Were that not in the log together with the switch, nobody could tell after
-/// another failure that the servers with that id are of this group.
+/// A promoted server takes a new replication ID. Unless that is committed with the switch, the servers that have it would look
+/// unrelated after another failure.
 #[test]
-fn the_switch_names_the_id_that_the_promotion_made() {
+fn the_switch_records_the_new_replication_id() {
     let mut world = with_line();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -43,10 +43,10 @@ fn the_switch_names_the_id_that_the_promotion_made() {
     );
 }
 
-/// A master that was back for a moment gave its replicas another id. The one that is promoted shows that one as its past, and
-/// only the master showed from where it goes on.
+/// A master that returned briefly gave its replicas a new replication ID. The promoted replica reports that as its previous ID, and
+/// only the old master reported where it forked.
 #[test]
-fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
+fn the_switch_records_a_short_lived_replication_id_of_the_old_master() {
     let mut world = with_line();
     world.probe();
     let replica = "role:slave master_replid:cc master_repl_offset:95 keys:10";
@@ -78,7 +78,7 @@ fn the_switch_names_the_id_that_the_old_master_had_for_a_moment() {
     );
 }
 
-/// Nothing was sent to it yet: nobody has to wait until it is given up.
+/// The replica has not been sent a command yet, so it can be replaced without waiting.
 #[test]
 fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
     let mut world = World::new();
@@ -114,9 +114,9 @@ fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
     assert_eq!(commits[..3], expected, "{}", world.transcript);
 }
 
-/// Else the same replica would be chosen and refused for ever, and the group have no master.
+/// Otherwise the same replica would be chosen and refused forever, leaving the group without a master.
 #[test]
-fn keys_of_a_server_that_may_not_be_promoted_keep_nobody_from_it() {
+fn keys_on_a_priority_zero_replica_do_not_block_an_empty_candidate() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.servers.get_mut(&at(6380)).unwrap().priority = 0;
@@ -130,10 +130,10 @@ fn keys_of_a_server_that_may_not_be_promoted_keep_nobody_from_it() {
     );
 }
 
-/// The log was slow, and the new master is back without its data before the switch is proposed again: as the process that the group has
-/// chosen it would be followed, and everybody lose what they have.
+/// The commit is slow, and the new master restarts empty before the switch is proposed again. If the switch recorded the new process,
+/// all replicas would copy it and lose their data.
 #[test]
-fn the_switch_names_no_other_process_than_the_chosen_one() {
+fn the_switch_records_only_the_chosen_process() {
     let mut world = with_line();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();

@@ -1,4 +1,8 @@
-//! A failover under `durability sync`, automatic or planned. The ledger decides which server may be promoted.
+//! Runs a failover under `durability sync`, automatic or planned.
+//!
+//! The log holds the failover's progress (the plan) and the replicas that may have confirmed a write (the ledger). Each server is
+//! fenced, which detaches it and makes it read-only, and replies with a receipt: its run ID and final offset. The rules in
+//! `model/durability.rs` then decide which server may be promoted.
 //!
 //! ```text
 //! Starting --planned: pause writes--> Pausing --> CatchingUp --> Fencing --> Promoted --Switch--> Reconfiguring --> Close
@@ -67,7 +71,7 @@ enum State {
     Pausing,
     CatchingUp(CatchUp),
     CatchUpFailed,
-    /// With the pause, if a replica has caught up during it.
+    /// Holds the result of the pause, if a replica caught up during it.
     Fencing(Option<CatchUp>),
     Promoted(Box<Promoted>),
     Reconfiguring(Reconfiguration),
@@ -348,7 +352,7 @@ impl Promoted {
         let old = receipts(cx)
             .values()
             .find(|receipt| receipt.run_id == ledger.master);
-        // With strays, the ledger's master is already the promoted server.
+        // With strays (replicas that were released while unreachable), the ledger's master is already the promoted server.
         let old = old.filter(|_| ledger.replicas.is_empty());
         let branch = old
             .zip(self.receipt.fork.as_ref())

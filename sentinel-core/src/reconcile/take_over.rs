@@ -1,4 +1,4 @@
-//! Replaces a failover leader that is gone, has a stalled disk, no longer watches the master, or makes no progress.
+//! Replaces a failover leader that is gone, has a stalled disk, no longer monitors the master, or makes no progress.
 
 use super::context::Context;
 use crate::commit::{Phase, Plan, PlanCause};
@@ -12,10 +12,10 @@ const PROGRESS_PATIENCE_MS: u64 = 3_000;
 const FORCED_PATIENCE_MS: u64 = 12_000;
 /// A phase that may take all of `failover-timeout` gets this much longer.
 const TIMEOUT_GRACE_MS: u64 = 5_000;
-/// How often to look again while no sentinel could take over.
+/// How often to evaluate again while no sentinel could take over.
 const NO_SUCCESSOR_MS: u64 = 500;
 
-/// Watches another sentinel's plan. The Raft leader takes it over, or assigns it to a sentinel that watches the master.
+/// Supervises another sentinel's failover. The Raft leader takes it over, or assigns it to a sentinel that monitors the master.
 pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
     let (node, name) = (cx.node, &cx.group.name);
     let Some(seen) = &mut cx.work.seen else { return };

@@ -1,4 +1,5 @@
-//! One node against a model log (commits at once) and model Redis servers. Output is Sentinel event lines.
+//! Tests one node's reconciler against a model log that commits at once, and model Redis servers. The tests check a transcript of
+//! commits, commands and Sentinel events.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
@@ -38,14 +39,14 @@ struct Server {
     has_current_snapshot: bool,
     /// `FAILOVER TO` is waiting for this replica.
     handing_to: Option<HostPort>,
-    /// Does what `FAILOVER TO` asks at once; else it waits.
+    /// Whether `FAILOVER TO` completes at once instead of waiting.
     hands_over: bool,
-    /// Does what it is told, but the answer is lost.
+    /// The server runs commands, but its replies are lost.
     is_mute: bool,
     run_id: String,
     keys: u64,
     priority: u32,
-    /// What its monitor learns only later.
+    /// A new priority that the monitor has not seen yet.
     unseen_priority: Option<u32>,
     replid: Option<&'static str>,
     /// `master_replid2`, `second_repl_offset`.
@@ -60,14 +61,14 @@ struct World {
     transcript: String,
     commits: bool,
     crashed: Option<Crash>,
-    /// Reconf flags shown now.
+    /// The current `reconf` flags.
     flags: BTreeMap<HostPort, crate::decide::groups::Reconf>,
-    /// What clients were told.
+    /// The replies to clients' failover requests.
     answers: BTreeMap<u64, Result<HostPort, NoChoice>>,
-    /// Told to the core one after the other: what an effect leads to comes after the other effects of its step.
+    /// Queued inputs, so that the result of an effect arrives after the other effects of the same step.
     inbox: VecDeque<GroupsInput>,
     is_stepping: bool,
-    /// Runs before each operation: a fault at that moment.
+    /// Runs before each operation, to inject a fault.
     before: Option<fn(&mut World, &HostPort, &Operation)>,
 }
 
@@ -103,7 +104,7 @@ impl World {
             server.run_id = format!("process-{}", address.port);
         }
         let now = MonoTime(1_000_000);
-        // Long ago: what the files of the sentinels know is in the log.
+        // Start in the past, so that the wait for other sentinels' files is over.
         let begun = MonoTime(now.0 - crate::observe::repair_delay::REPAIR_DELAY_MS);
         let core = Engine::new(ME, Arc::new(state.clone()), begun);
         let mut world = Self {
@@ -351,7 +352,7 @@ fn a_dead_master_is_replaced_and_the_other_replica_follows() {
   commit: close done
 ";
     assert_eq!(world.transcript, expected);
-    // A library that wants a plain `slave` would find none.
+    // A client library that looks for the plain `slave` flag would find no replica.
     assert!(
         world.flags.is_empty(),
         "flags outlive the plan: {:?}",
@@ -360,7 +361,7 @@ fn a_dead_master_is_replaced_and_the_other_replica_follows() {
 }
 
 #[test]
-fn without_a_choice_at_hand_the_executor_chooses_from_fresh_reports() {
+fn the_failover_leader_chooses_from_fresh_reports_if_the_plan_has_no_replica() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.servers.get_mut(&at(6381)).unwrap().offset = 200;
@@ -407,7 +408,7 @@ fn a_replica_that_refuses_the_promotion_is_passed_over() {
 }
 
 #[test]
-fn with_nobody_to_promote_the_plan_is_closed_and_the_master_left_alone() {
+fn without_a_candidate_the_plan_is_closed_and_the_master_left_alone() {
     let mut world = World::new();
     for port in [6380, 6381] {
         world.servers.get_mut(&at(port)).unwrap().up = false;
@@ -435,7 +436,7 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
             assert!(world.servers[&at(6379)].paused, "writes must be paused");
             assert_eq!(world.servers[instance].offset, 500, "nothing may be lost");
         }
-        // Somebody else may be at the address of the promoted one by now.
+        // Another server may have taken the promoted replica's address by now.
         if let Operation::StepDown { parking: itself, .. } = what {
             assert_eq!(itself, instance, "it would copy whoever is there");
         }
@@ -480,7 +481,7 @@ fn a_forced_failover_whose_replica_never_catches_up_is_undone() {
 }
 
 #[test]
-fn a_plan_of_a_dead_executor_is_taken_over_and_finished() {
+fn the_plan_of_a_dead_failover_leader_is_taken_over_and_finished() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -507,7 +508,7 @@ fn a_plan_of_a_dead_executor_is_taken_over_and_finished() {
 }
 
 #[test]
-fn a_take_over_after_the_promotion_only_commits_what_is_a_fact() {
+fn a_take_over_after_the_promotion_commits_the_switch() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.servers.get_mut(&at(6380)).unwrap().follows = None;
@@ -518,7 +519,7 @@ fn a_take_over_after_the_promotion_only_commits_what_is_a_fact() {
 }
 
 #[test]
-fn an_executor_without_progress_is_replaced_even_if_it_is_connected() {
+fn a_stuck_failover_leader_is_replaced_even_if_it_is_connected() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.open(OTHER, false, Some(at(6380)));
@@ -527,7 +528,7 @@ fn an_executor_without_progress_is_replaced_even_if_it_is_connected() {
 }
 
 #[test]
-fn a_returned_old_master_is_demoted_at_the_first_look() {
+fn a_returned_old_master_is_demoted_after_the_first_probe() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -637,7 +638,7 @@ fn simulated_crashes_come_at_their_step_and_before_anything_else() {
     }
 }
 
-/// Whatever the order of faults, only what invariant 3 allows is sent (asserted in `operate`), and the group heals.
+/// Under any of these faults, only the committed choice is promoted (asserted in `operate`), and the group recovers.
 #[test]
 fn exhaustive_faults_of_one_server_at_each_operation_heal() {
     for victim in [6380, 6381] {
@@ -669,9 +670,9 @@ fn exhaustive_faults_of_one_server_at_each_operation_heal() {
     }
 }
 
-/// The transaction with CLIENT KILL cuts this node's own probe link for a moment: no reason to call it done.
+/// `CLIENT KILL` in the transaction briefly closes this node's probe connection. That must not end the reconfiguration.
 #[test]
-fn a_replica_that_is_out_of_sight_right_after_it_was_re_pointed_keeps_the_plan_open() {
+fn a_replica_that_disconnects_right_after_replicaof_keeps_the_plan_open() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
@@ -694,13 +695,13 @@ fn a_replica_that_is_out_of_sight_right_after_it_was_re_pointed_keeps_the_plan_o
     );
 }
 
-/// Nothing is begun or continued by a node that was stalled; what is due is done when TILT is over.
+/// A node that has stalled neither starts nor continues any work until TILT ends.
 #[test]
 fn nothing_is_done_in_tilt() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
-    // The process stood still.
+    // The process stalls for 5 s.
     world.now = world.now.plus(5_000);
     world.open(ME, false, Some(at(6380)));
     world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6380));
@@ -715,7 +716,7 @@ fn nothing_is_done_in_tilt() {
 }
 
 #[test]
-fn a_server_that_nobody_has_looked_at_waits() {
+fn a_server_is_not_demoted_before_its_data_is_known() {
     let mut world = World::new();
     let server = world.servers.get_mut(&at(6381)).unwrap();
     (server.follows, server.has_current_snapshot) = (None, false);
@@ -726,9 +727,9 @@ fn a_server_that_nobody_has_looked_at_waits() {
     assert!(world.transcript.contains("6381 SLAVEOF"), "{}", world.transcript);
 }
 
-/// A name of the group that leads to the new master by now (a script moved it) is the master, not another one.
+/// A script may have moved one of the group's host names to the new master. That alias is not a second master.
 #[test]
-fn the_master_under_a_second_address_is_never_told_to_follow_itself() {
+fn an_alias_of_the_master_is_never_demoted() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();

@@ -1,4 +1,5 @@
-//! What the executor remembers of one group, apart from the state of a procedure.
+//! Holds the reconciler's local state for one group: commands in flight, timers, repairs, and what this node knows about the open
+//! plan (the log's record of a failover). Each failover procedure keeps its own state separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,14 +18,14 @@ use crate::time::MonoTime;
 
 /// A plan that is older than this when it is applied here may have been started before this node restarted.
 const JUST_OPENED_MS: u64 = 1_000;
-/// The same for a forced failover, whose pause may still be in force.
+/// The corresponding limit for a forced failover, whose pause may still be in force.
 const JUST_FORCED_MS: u64 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct Work {
     pub(super) in_flight: BTreeMap<HostPort, InFlight>,
     pub(super) proposing: Proposing,
-    /// When to look again, unless something happens first.
+    /// When to evaluate the group again, unless an input arrives first.
     pub(super) wake: Option<MonoTime>,
     /// The open plan, whichever sentinel leads it.
     pub(super) seen: Option<Box<SeenPlan>>,
@@ -37,7 +38,7 @@ pub(super) struct Work {
     /// This process has granted a request while no plan was open, and has not led a plan since.
     pub(super) expects_plan: bool,
     pub(super) repairs: Repairs,
-    /// Present while the group has a ledger.
+    /// Present while `durability sync` is in force.
     pub(super) ledger: Option<Box<LedgerWork>>,
 }
 
@@ -60,7 +61,7 @@ pub(super) struct SeenPlan {
 }
 
 impl Work {
-    /// Takes a new committed state of the group.
+    /// Handles a new committed state of the group.
     pub(super) fn follow(&mut self, group: &Group, now: MonoTime) {
         LedgerWork::follow(&mut self.ledger, group);
         let mark = group.plan.as_deref().map(PlanMark::of);
@@ -81,7 +82,7 @@ impl Work {
     }
 }
 
-/// This node's time as the failover leader of one generation of a plan.
+/// This node's term as the failover leader of one generation of a plan.
 #[derive(Debug, Default)]
 pub(super) struct LeaderTerm {
     /// The failover epoch and the generation.
@@ -96,11 +97,11 @@ pub(super) struct LeaderTerm {
     pub(super) fenced: BTreeSet<HostPort>,
     /// Servers that did not reply to a command of this node, which may still arrive.
     pub(super) unanswered: BTreeSet<HostPort>,
-    /// This end of the plan was proposed.
+    /// The outcome with which this node has proposed to close the plan.
     pub(super) closing: Option<PlanOutcome>,
 }
 
-/// Since when somebody else may have sent commands for the plan.
+/// Since when another process may have sent commands for the plan.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Origin {
     /// Never: this node has led it from the start.

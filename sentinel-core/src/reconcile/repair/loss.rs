@@ -23,7 +23,7 @@ fn is_recorded_process(cx: &Context<'_>, reply: &Reply<'_>) -> bool {
     cx.facts(reply.server).map(|facts| &facts.run_id) == recorded
 }
 
-/// Takes the reply to a `REPLICAOF`, which has the server's INFO from just before. Under `sync` the ledger gives the loss.
+/// Handles the reply to `REPLICAOF`, which has the server's INFO from just before. `durability sync` computes its loss elsewhere.
 pub(super) fn count(cx: &mut Context<'_>, reply: &Reply<'_>) {
     if let Some(before) = reply
         .report()
@@ -78,7 +78,7 @@ pub(crate) fn at_close(cx: &Context<'_>, plan: &Plan, bound: &LossBound) -> Opti
     // A master that still answers as one may take more writes. They are counted when it is demoted.
     let may_take_writes =
         old.is_some_and(|facts| facts.connected && facts.role() == Some(ReportedRole::Master));
-    // Another process has run there since the estimate, and cannot be asked what it took.
+    // Another process has run there since the estimate, and cannot be asked how many writes it accepted.
     let recorded = cx
         .group
         .lineage

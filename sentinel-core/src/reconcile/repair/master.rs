@@ -1,4 +1,7 @@
-//! Fencing around a master that restarts (`data-park`), and making a master writable that reports the replica role.
+//! Repairs the master's role between failovers.
+//!
+//! Under `data-park`, a restarted master and the replicas that might copy it are fenced: pointed at an unreachable master, so that
+//! they keep their data and accept no writes. A master that wrongly reports the replica role is made writable again.
 
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;

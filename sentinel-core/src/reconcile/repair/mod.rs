@@ -1,5 +1,7 @@
-//! Between failovers, one sentinel corrects every server that differs from the log. That is the Raft leader, or another sentinel if
-//! the leader does not watch or reach the master ([`crate::observe::delegation`]). Every sentinel corrects a replica that this one neglects.
+//! Corrects the servers whose role or master differs from the log, between failovers.
+//!
+//! One sentinel, the caretaker, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
+//! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured.
 
 pub(super) mod loss;
 mod master;
@@ -87,7 +89,7 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     }
 }
 
-/// Takes every reply whose guard holds, during a plan too.
+/// Handles every reply whose guard holds, including those during a failover.
 pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
     sync::take(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {

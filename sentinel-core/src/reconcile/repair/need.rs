@@ -1,4 +1,4 @@
-//! What each replica needs in order to replicate from the committed master.
+//! Determines what each replica needs in order to replicate from the committed master.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -30,7 +30,7 @@ pub(crate) enum Need {
     Held(&'static str),
 }
 
-/// What each replica needs and may be given.
+/// What each replica needs, restricted to what the data safety rules allow.
 pub(crate) fn needs(cx: &Context<'_>) -> Vec<(HostPort, Need)> {
     // Usually no replica needs anything, so the view is built lazily.
     let mut view = None;

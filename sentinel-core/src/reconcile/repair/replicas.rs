@@ -1,4 +1,5 @@
-//! Pointing replicas at the committed master, or protecting those whose data that would destroy.
+//! Points replicas at the committed master. A server that would lose data is protected instead: it stays read-only until an operator
+//! runs `SENTINEL ACCEPT-LOSS` (rule 4 in docs/DATA.md).
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
@@ -18,9 +19,9 @@ use crate::reconcile::context::{Context, Flow, Reply};
 /// `REPLICAOF` is repeated after this long, doubling up to the maximum.
 const RETRY_MS: u64 = 1_000;
 const RETRY_MAX_MS: u64 = 5_000;
-/// A server that lacks or denies the command will not change its mind soon.
+/// A server that lacks or denies the command is unlikely to accept it soon.
 const REFUSED_RETRY_MAX_MS: u64 = 60_000;
-/// A replica of another master may already be on its way back.
+/// A replica of another master may already be in the process of being reconfigured.
 const WRONG_MASTER_GRACE_MS: u64 = 200;
 /// Right after a switch or a start, the next report may release a held server, so `+data-held` waits this long.
 const HELD_GRACE_MS: u64 = 1_000;
@@ -126,7 +127,7 @@ fn doubled(ms: u64, attempt: &Attempt, max_ms: u64) -> u64 {
     ms.saturating_mul(1 << attempt.tries.min(6)).min(max_ms)
 }
 
-/// Takes the reply to [`follow`].
+/// Handles the reply to [`follow`].
 pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let attempt = cx.work.repairs.attempts.entry(reply.server.clone()).or_default();
     // The replica is not synchronising, so it does not count against `parallel-syncs`.
@@ -163,7 +164,7 @@ pub(crate) fn clear_flags(cx: &mut Context<'_>) {
     }
 }
 
-/// Rule 4: commits a protection, then fences the server. During an upgrade the server is only left alone.
+/// Commits a protection, then fences the server. During an upgrade the server is only left alone.
 fn protect(cx: &mut Context<'_>, server: &HostPort) {
     let view = cx.view();
     let protection = match overwrite(&view, server) {

@@ -1,5 +1,8 @@
 //! Keeps the ledger of a `durability sync` group current while its master serves, and collects the servers' receipts.
 //!
+//! The ledger is the log's record of the replicas that may have confirmed a write (see `model/durability.rs`). A receipt is a
+//! server's report of its run ID and offset. Fencing detaches a server and makes it read-only, so that its receipt stays valid.
+//!
 //! A new or restarted server is fenced, then the master's offset is read, then both are committed. Only then is it attached.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,7 +50,7 @@ pub(crate) struct LedgerWork {
 }
 
 impl LedgerWork {
-    /// Forgets what no longer counts.
+    /// Discards the replies when the scope changes.
     pub(crate) fn follow(work: &mut Option<Box<Self>>, group: &Group) {
         let scope = group.ledger.as_ref().map(|ledger| {
             match group.plan.as_deref().filter(|_| group.is_replacing_master()) {
@@ -92,7 +95,7 @@ pub(crate) fn forget_delays(cx: &mut Context<'_>) {
     cx.work.ledger.iter_mut().for_each(|work| work.not_before.clear());
 }
 
-/// Whether the delay after the server's last command is over. If not, arranges to look again then.
+/// Whether the delay after the server's last command is over. If not, schedules an evaluation for then.
 pub(crate) fn is_due(cx: &mut Context<'_>, server: &HostPort) -> bool {
     let at = cx
         .work
@@ -124,8 +127,8 @@ pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     }
 }
 
-/// The ledger as its next change must see it. Strays are remembered as soon as every sentinel understands them, even if a failover
-/// begins before the log says so.
+/// The ledger on which to base the next change. It tracks strays (replicas that were released while unreachable) as soon as every
+/// sentinel supports them, even if a failover begins before the committed ledger does.
 pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
     let mut ledger = ledger.clone();
     if cx.node.state.understood >= STRAYS_SINCE {
@@ -188,7 +191,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     }
 }
 
-/// What a replica may be given, where its monitor's report says `reported`.
+/// Adjusts the need that a replica's monitor has `reported`. Only a process that the ledger lists may be attached.
 pub(super) fn need(cx: &Context<'_>, ledger: &Ledger, replica: &HostPort, reported: Need) -> Need {
     if !cx
         .facts(replica)

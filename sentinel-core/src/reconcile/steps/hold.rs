@@ -1,7 +1,9 @@
-//! Before writes stop, short-lived connections get time to finish, while new ones wait for the address ([`crate::clients::address_wait`]).
-//! Then the proxies are asked to hold their clients between commands, so that they can move them afterwards.
+//! Prepares clients for a planned failover, before writes stop.
 //!
-//! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the plan.
+//! Short-lived connections get time to finish, while new ones wait for the address ([`crate::clients::address_wait`]). Then the
+//! proxies are asked to hold their clients between commands, so that they can move them afterwards.
+//!
+//! A proxy that is late only loses its connections. The hold ends with the switch, or when this node no longer leads the failover.
 
 use crate::commit::Phase;
 use crate::deadlines::{GRACE_MS, drain_ms};
@@ -24,7 +26,7 @@ impl ProxyHold {
     }
 }
 
-/// Complete when the proxies have drained, or have had their time.
+/// Complete when the proxies have drained, or the wait for them has timed out.
 pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
     // A predecessor may have paused writes already.
     if !cx.work.term.is_inherited {

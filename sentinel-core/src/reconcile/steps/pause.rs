@@ -1,4 +1,4 @@
-//! Pausing writes on the master, and waiting until a replica has everything that it wrote before.
+//! Pauses writes on the master, and detects when a replica has caught up with it.
 //!
 //! Writes are never paused for longer than [`LONGEST_PAUSE_MS`] without a break. A predecessor's pause may be in force, or one
 //! whose reply was lost. A new pause then gets only the rest of that time, or the old one is ended first.
@@ -43,7 +43,7 @@ enum Earlier {
     Possible,
     /// It was requested at this time or later.
     Since(MonoTime),
-    /// The same, and the server refuses `CLIENT UNPAUSE`.
+    /// Like `Since`, but the server refuses `CLIENT UNPAUSE`.
     Stuck(MonoTime),
 }
 
@@ -80,7 +80,7 @@ impl Pause {
         }
     }
 
-    /// Asks for a pause; [`Self::take`] continues. `rehearsal` is a replica whose disk is tested first.
+    /// Requests a pause; [`Self::take`] handles the reply. `rehearsal` is a replica whose disk is tested first.
     pub(crate) fn begin(
         &mut self,
         cx: &mut Context<'_>,
@@ -189,7 +189,7 @@ impl CatchUp {
         !self.reached_by.is_empty()
     }
 
-    /// Takes a replica's reply to ROLE or INFO.
+    /// Handles a replica's reply to ROLE or INFO.
     pub(crate) fn take(&mut self, reply: &Reply<'_>) -> Progress {
         let progress = self.progress(reply.role(), reply.report());
         if progress == Progress::Reached && !self.is_reached_by(reply.server) {
@@ -264,7 +264,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pause_that_may_be_in_force_is_never_made_longer_than_one() {
+    fn an_earlier_pause_is_never_extended_beyond_the_limit() {
         let since = MonoTime(1_000);
         let at = |age_ms: u64, earlier| next(earlier, LONGEST_PAUSE_MS, since.plus(age_ms));
         for earlier in [Earlier::Possible, Earlier::Since(since), Earlier::Stuck(since)] {
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_of_another_stream_says_nothing() {
+    fn an_offset_under_another_replication_id_is_ignored() {
         let catch_up = CatchUp {
             sent: MonoTime(1),
             answered: MonoTime(2),

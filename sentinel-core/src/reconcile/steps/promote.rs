@@ -1,4 +1,5 @@
-//! Promoting the chosen replica with `REPLICAOF NO ONE`, or giving it up.
+//! Promotes the replica that the plan (the log's record of the failover) has chosen, with `REPLICAOF NO ONE`. If the replica is
+//! unreachable, refuses or has become unfit, this step replaces it or aborts the failover.
 
 use sentinel_proto::event::EventName;
 use sentinel_proto::info::{InstanceReport, ReportedRole};
@@ -82,13 +83,13 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// 0.1 s, doubling to 5 s.
+    /// Delays the next command by 0.1 s, doubling up to 5 s.
     pub(crate) fn retry(&mut self, now: MonoTime) {
         self.not_before = Some(now.plus(100u64.saturating_mul(1 << self.tries.min(6)).min(5_000)));
         self.tries = self.tries.saturating_add(1);
     }
 
-    /// The same, and it counts against the replica.
+    /// Like `retry`, but also starts the timer after which the replica is given up.
     fn fail(&mut self, now: MonoTime) {
         self.failing_since.get_or_insert(now);
         self.retry(now);
@@ -114,7 +115,7 @@ impl Promotion {
         }
     }
 
-    /// For the first choice of a tenure, on which a predecessor may have acted.
+    /// Starts the first promotion of this node's term as failover leader. A predecessor may already have sent the command.
     pub(crate) fn first(cx: &Context<'_>, replica: &HostPort) -> Self {
         let status = if cx.work.term.may_have_begun() {
             Status::Unknown
@@ -162,7 +163,7 @@ impl Promotion {
         self.status == Status::Replica || cx.work.term.origin == Origin::Own && !cx.work.term.has_sent()
     }
 
-    /// Takes the monitor's report. If a promotion is expected, this is how a successor finds one that is done.
+    /// Reads the monitor's report. If a promotion is expected, this is how a successor detects that it has already happened.
     pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
         if may_choose(plan) && self.is_impostor(cx) {
             if !self.is_promoted() {
@@ -234,14 +235,14 @@ impl Promotion {
         cx.cancel_late_commands(plan, &self.replica)
     }
 
-    /// Sends the promotion. [`Self::take`] continues.
+    /// Sends the promotion. [`Self::take`] handles the reply.
     pub(crate) fn send(&mut self, cx: &mut Context<'_>, plan: &Plan, comparison: Comparison) -> Flow {
         if self.is_untouched(cx) {
             if may_choose(plan) && !comparison.has_caught_up {
                 select::reselect(cx, plan, self)?;
             }
         } else if cx.facts(&self.replica).and_then(InstanceFacts::role) != Some(ReportedRole::Master) {
-            // Nothing can arrive late any more, so its role settles the matter. A master is promoted again, which checks its identity.
+            // No earlier command can still arrive, so its role is conclusive. A master is promoted again, to check its identity.
             cx.send(&self.replica, Operation::ReadRole);
             return cx.wait(ASK_AGAIN_MS);
         }
@@ -264,7 +265,7 @@ impl Promotion {
         WAIT
     }
 
-    /// Takes any reply before the switch. A read that finds a master counts as a promotion only if `trusts_reads`; otherwise the
+    /// Handles any reply before the switch. A read that finds a master counts as a promotion only if `trusts_reads`; otherwise the
     /// monitor, which also knows the process, decides.
     pub(crate) fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, trusts_reads: bool) {
         use OperationResult::{Denied, Done, Refused, Unanswered};
@@ -331,7 +332,7 @@ impl Promotion {
                 (self.status, self.report) = (Status::Promoted(cx.wall), report.clone());
                 cx.crash_if_armed(Crash::AfterPromotion);
             }
-            // The server will not change its mind, so another candidate is tried at once.
+            // A retry would be refused too, so another candidate is tried at once.
             OperationResult::Refused(_) => {
                 self.objection.get_or_insert(Objection::Refused);
                 self.backoff.failing_since = Some(MonoTime(cx.now.0.saturating_sub(GIVE_UP_MS)));
@@ -353,7 +354,7 @@ impl Promotion {
     }
 }
 
-/// Publishes `+failover-state-wait-promotion`, once per tenure.
+/// Publishes `+failover-state-wait-promotion`, once per term as failover leader.
 pub(crate) fn announce(cx: &mut Context<'_>, replica: &HostPort) {
     if std::mem::replace(&mut cx.work.term.sent, Sent::ByThisNode) != Sent::ByThisNode {
         cx.publish(EventName::FailoverStateWaitPromotion, replica);

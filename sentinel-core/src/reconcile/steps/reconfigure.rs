@@ -1,4 +1,5 @@
-//! After the switch: demotes the old master at once, points the replicas at the new one `parallel-syncs` at a time, and closes the plan.
+//! Finishes a failover after the new address is committed. It demotes the old master at once, points the replicas at the new one
+//! `parallel-syncs` at a time, and closes the plan (the log's record of the failover).
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,7 @@ use crate::reconcile::repair::need::{Need, needs};
 use crate::reconcile::repair::{loss, replicas, sync};
 use crate::time::MonoTime;
 
-/// `REPLICAOF` also closes the monitor's connection, so a replica may be out of sight for this long afterwards.
+/// `REPLICAOF` also closes the monitor's connection, so a replica may appear unreachable for this long afterwards.
 const RECONNECT_PATIENCE_MS: u64 = 1_500;
 /// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
 const RESTART_MS: u64 = 50;
@@ -53,7 +54,7 @@ impl Reconfiguration {
             Some(_) => sync::attach(cx, &needs),
             None => self.repoint(cx, plan, &needs),
         }
-        // Replicas cannot follow a new master that is down or has restarted with less data, and the next failover must not wait.
+        // Replicas cannot sync from a new master that is down or has restarted with less data, and the next failover must not wait.
         let is_hopeless = || {
             cx.facts(&cx.group.address)
                 .is_some_and(|facts| facts.sdown_since.is_some())

@@ -1,4 +1,4 @@
-//! Taking writes away from a master that is still reachable, without losing any.
+//! Stops writes on a master that is still reachable and demotes it, without losing any write.
 //!
 //! ```text
 //! Idle --CLIENT PAUSE--> Comparing --the replica has caught up--> [promotion] --> the master steps down
@@ -30,11 +30,11 @@ use crate::time::MonoTime;
 
 /// The replica must catch up within this percentage of the pause.
 const CATCH_UP_PERCENT: u64 = 25;
-/// Commands that rely on the pause are sent within this percentage. The rest is for their way to the server.
+/// Commands that rely on the pause are sent within this percentage. The rest allows for their time in transit.
 const TRUSTED_PERCENT: u64 = 40;
 /// Slow links extend both up to this percentage, which is certain even if the server's clock runs faster.
 const CERTAIN_PERCENT: u64 = 80;
-/// Pauses by one leader before a promotion. A promotion that is found late gets one more.
+/// The maximum number of pauses by one leader before a promotion. A promotion that is detected late gets one more.
 const MAX_PAUSES: u32 = 2;
 
 const TIMEOUT: Flow = Err(Stop::Abort(PlanOutcome::RevokeTimeout));
@@ -47,7 +47,7 @@ pub(crate) struct Revocation {
     pub(crate) revoked_at: Option<WallTime>,
     /// It was sent a command to become a replica.
     pub(crate) may_be_demoted: bool,
-    /// It has confirmed that.
+    /// It has confirmed that it is a replica.
     is_demoted: bool,
     /// It refused to become the master again, and is not asked before this time.
     restore_after: Option<MonoTime>,
@@ -300,7 +300,7 @@ impl Revocation {
             .filter(|_| self.is_demoted && self.has_caught_up(replica))
     }
 
-    /// Takes a reply, also for the promotion. `rollback` is the outcome of a rollback in progress; returns the one from now on.
+    /// Handles a reply, and passes it to the promotion. `rollback` is the outcome of a rollback in progress; returns its new value.
     pub(crate) fn take(
         &mut self,
         cx: &mut Context<'_>,
@@ -366,7 +366,7 @@ impl Revocation {
         rollback
     }
 
-    /// Takes the replica's position. Once it is final, the promotion need not wait.
+    /// Records the replica's position. Once it is final, the promotion need not wait.
     fn compare(&mut self, promotion: &mut Promotion, reply: &Reply<'_>) {
         if let Stage::Comparing(catch_up) = &mut self.stage
             && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.take(reply)
@@ -376,7 +376,7 @@ impl Revocation {
         }
     }
 
-    /// Takes the master's final offset. If it may have taken a write since the pause, the replica is compared again.
+    /// Records the master's final offset. If it may have accepted a write since the pause, the replica is compared again.
     fn note_demotion(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
         self.is_demoted = true;
         // The `PING`s to its replicas move the offset too, but not the write counter.

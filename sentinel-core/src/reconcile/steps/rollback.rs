@@ -1,7 +1,7 @@
-//! Ending a plan before its switch: the old master takes writes again, and a promoted replica replicates from it.
+//! Rolls back a failover before its switch: the old master accepts writes again, and a promoted replica replicates from it.
 //!
-//! The plan is closed only when no switch can still be committed, and the replica is known to be a replica or to hold writes of
-//! its own.
+//! The plan (the log's record of the failover) is closed only when no switch can still be committed, and the replica is known to be
+//! a replica or to hold writes of its own.
 
 use sentinel_proto::types::HostPort;
 

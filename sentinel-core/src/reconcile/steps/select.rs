@@ -1,4 +1,4 @@
-//! Selecting the replica to promote, and checking a choice again after it had to wait.
+//! Selects the replica to promote and commits it to the plan, the log's record of the failover. A delayed choice is checked again.
 //!
 //! The ranking is in [`crate::decide::data::selection`]. This step decides when the reports are good enough to apply it.
 
@@ -45,7 +45,7 @@ pub(crate) fn reply_within_ms(cx: &Context<'_>) -> u64 {
         .saturating_add(REPLY_WITHIN_MS)
 }
 
-/// Whether the plan may promote another replica than its present one.
+/// Whether the plan may promote a replica other than its current one.
 pub(crate) fn may_choose(plan: &Plan) -> bool {
     !matches!(plan.cause, PlanCause::Named { .. })
 }
@@ -94,7 +94,7 @@ pub(crate) fn refresh_reports(cx: &mut Context<'_>) -> Flow {
     cx.not_before(deadline)
 }
 
-/// Takes a replica's INFO ahead of its monitor, which is given the same report.
+/// Applies a replica's INFO without waiting for its monitor, which receives the same report.
 pub(crate) fn update_facts(
     observations: &mut GroupObservations,
     replica: &HostPort,
@@ -176,7 +176,8 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     })
 }
 
-/// An inherited choice never stands: the old master may have served while nobody led the plan.
+/// Whether the choice is recent enough to need no recheck. An inherited one never is, because the old master may have accepted
+/// writes while the plan had no leader.
 fn choice_stands(cx: &Context<'_>, plan: &Plan) -> bool {
     let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
     chosen.is_some_and(|(_, at)| cx.wall.0.abs_diff(at.0) <= CHOICE_STANDS_MS) && !cx.work.term.is_inherited
@@ -275,7 +276,7 @@ fn keep_or_replace(
                 && view.loss(replica, other) != Loss::None
     };
     let is_held_with_more = |r: &Refusal| r.reason == Awaiting && trails(&view, replica, &r.replica);
-    // The promotion would be bound to no process, and nobody has seen this one's data.
+    // Without a known run ID, the promotion would apply to any process at that address, whatever its data.
     let is_unknown = is_silent && cx.work.candidates.run_id(replica).is_none() && !view.are_rules_off();
     match &selection.chosen {
         Some(best) if best != replica && is_better(best) => replace(cx, plan, promotion),

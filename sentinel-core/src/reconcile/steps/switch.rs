@@ -1,4 +1,4 @@
-//! Committing the new master's address, once its promotion is confirmed.
+//! Commits the new master's address, once its promotion is confirmed.
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
@@ -70,7 +70,7 @@ pub(crate) fn conclusion(
     }
 }
 
-/// For a leader that has not seen the choice. A process that was started as a master has no former replication ID.
+/// Lets a leader that did not see the choice identify the process. One that started as a master has no former replication ID.
 fn may_have_been_chosen(cx: &Context<'_>, replica: &HostPort, snapshot: &ServerSnapshot) -> bool {
     let is_recorded = cx
         .group
