@@ -1,4 +1,6 @@
-//! R3, on the cluster's side: who may join, and whose Raft messages are accepted.
+//! Decides which sentinels may join this cluster, and which may send it Raft messages (R3 in docs/dev/MEMBERSHIP.md).
+//!
+//! Both decisions use the peer's statement: the description of itself and its masters that it sends on every connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +17,7 @@ use crate::time::MonoTime;
 
 /// A cluster that has refused this node is assumed to refuse it again for this long.
 const REFUSED_MS: u64 = 60_000;
-/// The most refusals that are remembered in each direction.
+/// The maximum number of refusals that are remembered in each direction.
 const MAX_REFUSALS: usize = 64;
 
 /// A refused request to join.
@@ -95,7 +97,7 @@ pub(super) fn is_worth_logging(why: &JoinRefusal, previous: Option<&Refusal>) ->
         && previous.is_none_or(|previous| previous.why != *why)
 }
 
-/// Answers a peer's request to join the cluster `gid`.
+/// Answers a peer's request to join the cluster `cluster_id`.
 pub(super) fn answer(known: &mut Knowledge, key: PublicKey, cluster_id: u64, out: &mut Output<'_>) {
     let Some(peer) = known
         .peers
@@ -151,7 +153,7 @@ fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinA
     }
 }
 
-/// Why a peer may not join, whoever is the Raft leader.
+/// Why a peer may not join, regardless of which member is the Raft leader.
 pub(super) fn objection(
     known: &Knowledge,
     key: PublicKey,
@@ -180,7 +182,7 @@ pub(super) fn objection(
     }
 }
 
-/// Finds a master name that means other servers to the peer.
+/// Finds a master name under which the peer monitors different servers.
 fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefusal> {
     statement.names.iter().find_map(|(name, theirs)| {
         let ours = known.raft.state.groups.get(name)?;

@@ -1,4 +1,4 @@
-//! When this node publishes its hellos.
+//! Schedules this node's hellos: the messages on `__sentinel__:hello` through which sentinels discover each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,7 +93,7 @@ impl Announcer {
         if is_stranger {
             return self.publish(known, name, true, now);
         }
-        // `EnableFailover` needs several members to hear themselves at the same time, so in long rounds they all follow the first.
+        // `EnableFailover` needs several members to receive their own hellos at once, so in long rounds they publish together.
         let round_ms = round_ms(known);
         let is_old = |at: &MonoTime| now.ms_since(*at) >= round_ms / 2;
         if hello.cluster_id != 0
@@ -139,7 +139,7 @@ impl Announcer {
         }
     }
 
-    /// The hello about one master, if it is due or answers a stranger.
+    /// The hello about one master, if it is due or answers a sentinel outside the cluster.
     fn publish(
         &mut self,
         known: &Knowledge,

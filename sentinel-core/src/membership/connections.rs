@@ -1,4 +1,4 @@
-//! Which connections this node keeps, and what it has last said on them.
+//! Decides which peers to dial and which to disconnect, and resends this node's statement (its self-description) when that changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

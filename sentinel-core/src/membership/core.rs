@@ -1,4 +1,4 @@
-//! The entry point: records each input, and lets the current phase decide.
+//! The entry point of the membership state machine. It records each input, and lets the current phase (see `phase/`) decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -24,7 +24,7 @@ use super::{admission, explain, follow, statement};
 use crate::commit::Member;
 use crate::time::MonoTime;
 
-/// One node's membership. See the module's documentation.
+/// The membership state machine of one node. It does no IO, and returns effects for the caller to run.
 #[derive(Debug)]
 pub struct MembershipCore {
     pub(super) known: Knowledge,
@@ -313,7 +313,7 @@ impl MembershipCore {
         self.known.monitors(name)
     }
 
-    /// This node's current statement.
+    /// This node's current statement: the description of itself that it sends to peers.
     #[must_use]
     pub fn statement(&self, now: MonoTime) -> Statement {
         statement::of(&self.known, now)

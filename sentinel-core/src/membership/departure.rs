@@ -1,4 +1,6 @@
-//! R7, R10 and R16: when a member gives up on its cluster.
+//! Decides when a member leaves or rebuilds a cluster that has ended, has removed it, or cannot elect a Raft leader.
+//!
+//! These are R7, R10 and R16 in docs/dev/MEMBERSHIP.md. A cluster is half-formed if it has never enabled failover.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +38,7 @@ impl Stalemate {
     }
 }
 
-/// Leaves if the cluster has ended, or this node has lost its place in it.
+/// Leaves if the cluster has ended, or this node has been removed or has lost log entries.
 pub(super) fn on_notice(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     let raft = &known.raft;
     // R16: a node whose log was rolled back may have forgotten a vote.
@@ -151,7 +153,7 @@ fn never_had_three(known: &Knowledge) -> bool {
     })
 }
 
-/// Whether so many voters have left under R7 that no majority remains. None of them had a `EnableFailover`, so none was committed.
+/// Whether so many voters have left under R7 that no majority remains. None of them had an `EnableFailover`, so none was committed.
 fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
     let voters = known.raft.config.voters();
     let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfMade));

@@ -1,4 +1,4 @@
-//! The sentinels that `peer` and `known-sentinel` lines name, and whether they have arrived.
+//! Tracks whether the expected sentinels, those that `peer` and `known-sentinel` lines list, have connected or joined.
 
 use std::collections::BTreeSet;
 
@@ -52,7 +52,8 @@ impl Knowledge {
         (keys.len() > 1).then_some(keys)
     }
 
-    /// R13: all expected sentinels are connected, trusted and in no other cluster, and expect the same set.
+    /// Whether all expected sentinels are connected, trusted and in no other cluster, and expect the same set. The startup waits are
+    /// then skipped (R13 in docs/dev/MEMBERSHIP.md).
     pub(super) fn is_complete(&self, now: MonoTime) -> bool {
         let Some(expected) = self.expected_keys() else {
             return false;

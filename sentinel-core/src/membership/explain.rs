@@ -1,4 +1,4 @@
-//! R14: finds the reasons why this node does not fail over.
+//! Works out why this node cannot fail over, so that operators get a reason and a remedy (R14 in docs/dev/MEMBERSHIP.md).
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
     if let Some(reason) = local_fault(known).or_else(|| why_cluster_is_idle(known, now)) {
         out.reasons.insert(None, reason);
     }
-    // R10 needs hellos.
+    // Rebuilding a cluster of two voters (R10) needs hellos.
     if known.raft.config.voters().len() == 2 && known.leaderless_ms(now) >= NO_LEADER_MS {
         for name in known.monitored() {
             out.reasons
@@ -68,7 +68,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
     }
 }
 
-/// A warning for each new kind of trouble. All members log it, because a stalled one's log may be on the same disk.
+/// A warning for each new kind of network or disk trouble. All members log it, because a stalled one's log may be on the same disk.
 pub(super) fn new_trouble(known: &Knowledge, measured: &Measurements) -> Option<String> {
     let trouble = |measured| Infrastructure::of(measured).trouble(&known.raft.state);
     let previous = trouble(&known.measured).as_ref().map(std::mem::discriminant);

@@ -1,4 +1,5 @@
-//! R12: a member proposes its own record, and its configuration file once per cluster.
+//! Keeps this member's record in the log up to date, and imports its configuration file once per cluster (R12 in
+//! docs/dev/MEMBERSHIP.md).
 
 use sentinel_proto::peer::LeftBecause;
 
@@ -76,7 +77,7 @@ impl FileImport {
     }
 }
 
-/// A file never changes a settled master, however high its config epoch is.
+/// Once failover is enabled, a file never changes the master's address, however high its config epoch is.
 fn warn_of_ignored_masters(known: &Knowledge, out: &mut Output<'_>) {
     for own in known.local.settings.groups.values() {
         let Some(group) = known.raft.state.groups.get(&own.name) else {

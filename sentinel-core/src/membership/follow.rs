@@ -1,4 +1,5 @@
-//! R12: until failover is enabled, the master's address follows what Redis Sentinels and the servers report.
+//! Updates a master's address from what Redis Sentinels and the servers report, until this cluster enables failover (R12 in
+//! docs/dev/MEMBERSHIP.md).
 
 use sentinel_proto::hello::Hello;
 use sentinel_proto::types::{HostPort, MasterName};

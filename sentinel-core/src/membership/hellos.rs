@@ -1,4 +1,6 @@
-//! The hellos that this node has received on the monitored servers.
+//! Remembers the hellos (discovery messages on `__sentinel__:hello`) that this node has received from the monitored servers.
+//!
+//! An echo is one of this node's own hellos. It shows that the node would also receive those of other sentinels.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use super::types::Published;
 use super::{ECHO_GAP_MS, HEARD_MS, RECENT_MS};
 use crate::time::MonoTime;
 
-/// The most senders that are remembered per master.
+/// The maximum number of senders that are remembered per master.
 const MAX_SENDERS: usize = 64;
 /// A refused `PUBLISH` is remembered for this long.
 const REFUSED_MS: u64 = 5_000;
@@ -22,9 +24,9 @@ pub(super) struct Sender {
     pub(super) cluster_id: u64,
     /// Its cluster has enabled failover for the master.
     pub(super) is_enabled: bool,
-    /// It was heard on a server of this group, and not on a foreign one.
+    /// The hello arrived through a server of this group, and not through an unrelated one.
     pub(super) is_shared: bool,
-    /// So was the hello before it.
+    /// The value of `is_shared` for the previous hello.
     pub(super) was_shared: bool,
     pub(super) at: MonoTime,
 }

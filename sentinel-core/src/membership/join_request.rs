@@ -1,4 +1,4 @@
-//! R3, on the newcomer's side: whom to ask for admission, and what to do with the answer.
+//! Chooses a cluster to join, requests admission and handles the answer. This is the newcomer's side of R3 in docs/dev/MEMBERSHIP.md.
 
 use sentinel_proto::peer::{JoinAnswer, JoinRefusal, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
@@ -149,8 +149,8 @@ impl JoinRequest {
     }
 }
 
-/// A member of the cluster to join: a settled one first, then the smallest rank. One that has refused this node comes last, unless it
-/// manages this node's servers.
+/// Picks a member of the cluster to join, preferring one that has enabled failover, then the smallest rank. A cluster that has refused
+/// this node comes last, unless it manages this node's servers.
 pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, &Statement)> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let is_dissolved = peer

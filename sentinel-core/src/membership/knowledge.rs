@@ -1,4 +1,5 @@
-//! What a node knows in every phase. It holds observations, and decides nothing.
+//! Holds the observations that all membership phases share: the configuration file, Raft's status, the connected peers and the
+//! hellos. It makes no decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -60,7 +61,7 @@ pub(super) struct Knowledge {
     pub(super) hellos: Hellos,
     pub(super) refusals: Refusals,
     pub(super) measured: Arc<Measurements>,
-    /// The address of another process with our key, and when it was last met. This node does nothing meanwhile.
+    /// The address of another process with our key, and when it was last seen. This node does nothing meanwhile.
     pub(super) copy_at: Option<(HostPort, MonoTime)>,
     /// Why the store could not change its cluster, and when.
     pub(super) store_error: Option<(String, MonoTime)>,
@@ -95,7 +96,7 @@ impl Knowledge {
         }
     }
 
-    /// Takes Raft's status, and returns whether the node has changed its cluster.
+    /// Records Raft's status, and returns whether the node has changed its cluster.
     pub(super) fn set_raft(&mut self, raft: RaftFacts, now: MonoTime) -> bool {
         let has_moved = (raft.raft_id, raft.cluster_id) != (self.raft.raft_id, self.raft.cluster_id);
         // A status is sent only when it changes, so the previous leader was in office until now.
@@ -197,8 +198,8 @@ impl Knowledge {
         }
     }
 
-    /// A Raft leader that has lost its majority still sends heartbeats from time to time, but its statement tells the truth.
-    /// It may also have left for another cluster.
+    /// Whether the Raft leader reports that it no longer leads, or has left for another cluster. Heartbeats cannot show this, because
+    /// a leader that has lost its majority still sends them from time to time.
     pub(super) fn has_idle_leader(&self) -> bool {
         let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
         raft_leader.is_some_and(|peer| {

@@ -1,4 +1,4 @@
-//! A sentinel is subjectively down after `sdown_after` of silence on all connections, during which this process ran.
+//! Tracks which other sentinels are subjectively down: silent on all connections for `sdown_after_ms` while this process was running.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::time::MonoTime;
 pub struct Life {
     /// Last sign of life; starts when the peer became known.
     pub last_ok: MonoTime,
-    /// Since when subjectively down.
+    /// When the peer became subjectively down.
     pub sdown_since: Option<MonoTime>,
 }
 
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn who_did_not_run_blames_nobody_and_takes_nothing_back() {
+    fn a_local_stall_neither_sets_nor_clears_sdown() {
         let mut l = Liveness::default();
         l.step(MonoTime(1000), 2000, &heard(None));
         assert!(l.step(MonoTime(6000), 2000, &heard(None)).is_empty(), "stalled");

@@ -1,11 +1,13 @@
-//! R20: what the cluster that remains takes from one that gives up its members.
+//! Decides what this cluster adopts from another branch of it whose members are joining (R20 in docs/dev/MEMBERSHIP.md).
 //!
 //! | The other cluster has | This one |
 //! |---|---|
 //! | a master that it added | adds it |
 //! | an option or a pause that only it changed | takes it |
-//! | another address | lets a ledger decide, then the servers, then the higher config epoch. The other master is protected if it may have writes of its own |
-//! | anything else that is newer | keeps its own, and says what is lost |
+//! | another address | prefers the side with `durability sync`, then the servers' roles, then the higher config epoch |
+//! | anything else that is newer | keeps its own, and logs what is lost |
+//!
+//! The master that loses is protected from being overwritten if it may have writes of its own.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +26,7 @@ pub(super) struct Sides<'a> {
     pub(super) ours: &'a State,
     pub(super) theirs: &'a State,
     pub(super) other: &'a Group,
-    /// The departed sentinel sees its master run as one, and has been naming it to clients.
+    /// The departed sentinel sees its master in the master role, and has been directing clients to it.
     pub(super) is_serving: bool,
     pub(super) mutants: Mutants,
 }
@@ -34,7 +36,7 @@ impl Sides<'_> {
         self.ours.groups.get(&self.other.name).map(|group| &**group)
     }
 
-    /// Whether the other cluster has changed a setting since the two parted.
+    /// Whether the other cluster has changed a setting since the two diverged.
     fn they_changed(&self, setting: &Setting) -> bool {
         self.other
             .stamps
@@ -42,7 +44,7 @@ impl Sides<'_> {
             .is_some_and(|stamp| !self.ours.has_seen(*stamp))
     }
 
-    /// Monitoring a master anew changes all its settings.
+    /// Removing a master and monitoring it again counts as changing all its settings.
     fn we_changed(&self, setting: &Setting) -> bool {
         let stamps = [setting, &Setting::Monitor].map(|setting| self.own()?.stamps.get(setting));
         let is_unseen = |stamp| !self.theirs.has_seen(stamp);
@@ -154,7 +156,7 @@ impl Sides<'_> {
             return self.only_they_changed(&Setting::Address);
         }
         let departure = self.theirs.provenance.departure.as_ref();
-        // A ledger that predates the recovery lapsed with it.
+        // `durability sync` counts only if it was enabled after the recovery, which invalidated any earlier ledger.
         let has_ledger = departure.is_some_and(|departure| departure.ledgers.contains(&other.name))
             && self.they_changed(&Setting::of(&OptionChange::Durability(true)));
         if has_ledger != own.ledger.is_some() {

@@ -1,4 +1,7 @@
-//! How sentinels form one cluster and keep it: bootstrap, joining, replacement, recovery, and when failover is enabled.
+//! Forms the sentinels into one Raft cluster and maintains it: bootstrap, joining, replacement, recovery, and enabling failover.
+//!
+//! Sentinels discover each other through hellos, which they publish on the monitored servers. Once connected, they exchange
+//! statements, in which each describes itself, its cluster and its masters.
 //!
 //! ```text
 //!   Unjoined --R3 admitted--> Joining --log received--> Joined (learner or voter; at most one is the Raft leader)
@@ -15,7 +18,7 @@
 //! * An unjoined node never bootstraps while it hears of a cluster that has enabled failover, and sends no command to any server.
 //! * Anybody may publish a hello, so a hello can only delay a decision. Decisions rest on statements from authenticated peers.
 //! * A Raft ID never has two logs: a node takes a new ID whenever it leaves or rebuilds a cluster.
-//! * Precedence between clusters depends on rank and ID, never on time or size.
+//! * Precedence between clusters depends on rank (a number drawn at bootstrap) and ID, never on time or size.
 //!
 //! [`MembershipCore::step`] is pure. `sentinel-node` and the simulator run its effects. docs/dev/MEMBERSHIP.md explains the
 //! numbered rules. Redis Sentinel has no membership: whoever publishes a hello is a sentinel (`sentinelProcessHelloMessage`).
@@ -91,9 +94,9 @@ const NO_LEADER_MS: u64 = 4_000;
 const REPLACE_MS: u64 = 2_000;
 /// A log that lacks at most this many entries is caught up. With hundreds of masters, some are always in flight.
 const IN_FLIGHT_ENTRIES: u64 = 64;
-/// The most voters. Further members stay learners.
+/// The maximum number of voters. Further members stay learners.
 pub const MAX_VOTERS: usize = 7;
-/// The most members.
+/// The maximum number of members.
 pub const MAX_MEMBERS: usize = 64;
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
-//! Mutations of the rules, each of which the simulator must detect. They exist only with the feature `mutants`.
+//! Deliberate faults in the membership rules (docs/dev/MEMBERSHIP.md), each of which the simulator must detect. They can be activated
+//! only with the `mutants` feature.
 
 /// A mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
-    /// A member leaves any cluster that has no Raft leader for a while, even a settled one.
+    /// A member leaves any cluster that has no Raft leader for a while, even one that has enabled failover.
     LeaveAny,
     /// The file is imported once per node instead of once per cluster.
     LinesOnce,
@@ -11,7 +12,7 @@ pub enum Mutant {
     NoOrder,
     /// The cluster ID does not break a tie in rank.
     RankAlone,
-    /// A settled cluster dissolves too.
+    /// A cluster dissolves even after it has enabled failover.
     DissolveEnabled,
     /// `EnableFailover` ignores other clusters and unjoined nodes.
     EnableDeaf,

@@ -1,6 +1,7 @@
-//! R20, on the side that leaves: a sentinel hands over the state of its former cluster before it joins the one that remains.
+//! Sends the state of this sentinel's former cluster to the cluster that it is about to join, to be merged there. This is the sending
+//! side of R20 in docs/dev/MEMBERSHIP.md.
 //!
-//! Until then it keeps naming its own masters, so no client sees an older address or a lower epoch from it.
+//! Until then the sentinel keeps reporting its own masters, so no client sees an older address or a lower epoch from it.
 
 use std::sync::Arc;
 

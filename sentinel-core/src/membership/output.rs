@@ -1,4 +1,4 @@
-//! What one step of the core produces, and the requests to Raft that are still unanswered.
+//! Collects the effects of one membership step, and tracks unanswered requests to Raft so that they are not sent twice.
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
         .iter()
         .filter(|(_, peer)| ![0, known.raft.cluster_id].contains(&peer.statement.cluster_id));
     let (_, outsider) = outsiders.find(|(key, peer)| {
-        // If both clusters have settled this master, R8 applies instead.
+        // If both clusters have enabled failover for this master, one suspends it instead (R8 in docs/dev/MEMBERSHIP.md).
         peer.statement
             .names
             .get(name)
@@ -51,7 +51,7 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
     ))
 }
 
-/// A majority of the master's own sentinels is no majority of the cluster.
+/// Warns if a majority of the master's own sentinels is not a majority of the cluster.
 fn dependent(known: &Knowledge, name: &MasterName) -> Option<Finding> {
     let (state, voters) = (&known.raft.state, &known.raft.config.new);
     let own = voters.iter().filter(|node| state.monitors(**node, name)).count();

@@ -24,9 +24,9 @@ const BURST_MS: u64 = 10;
 /// The milliseconds from the end of one tick to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rest {
-    /// If [`super::MembershipCore::has_input`].
+    /// The delay if [`super::MembershipCore::has_input`] is true.
     pub busy_ms: u64,
-    /// Otherwise. It is never shorter.
+    /// The delay otherwise, which is at least `busy_ms`.
     pub quiet_ms: u64,
 }
 

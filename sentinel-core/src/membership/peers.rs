@@ -1,4 +1,5 @@
-//! The connected sentinels, when each key was last heard, and who answers at each address.
+//! Tracks the connected sentinels with their latest statements (self-descriptions), when each key was last heard, and which key
+//! answers at each address.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::types::{Dialled, PeerConnected};
 use super::{GONE_MS, HEARD_MS};
 use crate::time::MonoTime;
 
-/// The most keys, and the most addresses, that are remembered.
+/// The maximum number of keys, and of addresses, that are remembered.
 const MAX_REMEMBERED: usize = 1024;
 
 /// A connected sentinel.
@@ -23,14 +24,14 @@ pub(super) struct Peer {
     /// Since when it has been connected with its current Raft ID and cluster.
     pub(super) since: MonoTime,
     pub(super) statement: Arc<Statement>,
-    /// Its last backing of this node, and when it arrived.
+    /// Its last message of support for an automatic recovery by this node, and when that arrived.
     pub(super) support: Option<(Support, MonoTime)>,
     /// Its hello was received while it was connected.
     pub(super) was_heard: bool,
     pub(super) offer: Option<Received>,
 }
 
-/// An offer that has not been taken.
+/// State that a peer has offered from its former cluster, and that is not merged yet.
 #[derive(Debug, Clone)]
 pub(super) struct Received {
     pub(super) offer: Offer,

@@ -1,4 +1,4 @@
-//! Which members are connected, which are absent, and which will never return under their Raft ID.
+//! Determines which members are connected, which are absent, and which will never return under their Raft ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,7 +104,7 @@ impl Knowledge {
     }
 
     /// Whether this node would have received a member's hellos throughout [`GONE_MS`]. `peer` lines do not count here: they show
-    /// who is at an address now, but not where a member has moved.
+    /// which sentinel is at an address now, but not where a member has moved.
     pub(super) fn would_hear(&self, node: NodeId, now: MonoTime) -> bool {
         let mut shared = self
             .monitored()

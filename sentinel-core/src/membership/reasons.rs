@@ -1,4 +1,4 @@
-//! R14: the reasons why failover is not enabled, each with its remedy.
+//! Defines the reasons why failover is not enabled, and their messages, each with a remedy (R14 in docs/dev/MEMBERSHIP.md).
 
 use std::fmt;
 
@@ -51,7 +51,7 @@ pub enum Reason {
         /// The ODOWN quorum.
         odown_quorum: u32,
     },
-    /// This node lost its place, and waits for its cluster.
+    /// This node lost its membership, and is waiting to rejoin its cluster.
     Rejoining,
     /// This node is about to bootstrap the cluster.
     Bootstrapping,

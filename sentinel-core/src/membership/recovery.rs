@@ -1,4 +1,5 @@
-//! R17 and R18: the state with which a survivor starts a new cluster, and when an operator may ask for that.
+//! Prepares the state with which a surviving sentinel starts a new cluster after the majority is lost, and checks whether an operator
+//! may request that (R17 and R18 in docs/dev/MEMBERSHIP.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -115,7 +116,7 @@ pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallT
     membership.expected = Arc::default();
     for group in state.groups.values_mut().map(Arc::make_mut) {
         (group.plan, group.config_epoch) = (None, state.current_epoch);
-        // The survivor may have missed enrolments and a higher floor.
+        // The survivor's `durability sync` ledger may lack newer sync replicas and a higher minimum offset.
         group.ledger = None;
         match roles
             .get(&group.name)

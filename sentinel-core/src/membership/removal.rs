@@ -1,4 +1,4 @@
-//! Whether a sentinel can be spared: for `SENTINEL RAFT REMOVE`, `SENTINEL RESET` and a shutdown.
+//! Checks whether the cluster can do without a sentinel, for `SENTINEL RAFT REMOVE`, `SENTINEL RESET` and shutdown.
 
 use std::collections::BTreeSet;
 
@@ -86,7 +86,7 @@ impl Removal {
     }
 }
 
-/// Judges the removal of a sentinel. `is_changing` says that a configuration change is in flight.
+/// Checks whether a sentinel may be removed. `is_changing` says that a configuration change is in flight.
 pub(super) fn check(
     known: &Knowledge,
     myid: &SentinelId,

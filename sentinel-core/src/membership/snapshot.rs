@@ -1,4 +1,4 @@
-//! `SENTINEL RAFT MEMBERS`: the cluster as this node sees it.
+//! Builds this node's view of the cluster for operators, as `SENTINEL RAFT MEMBERS` shows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub struct MemberSnapshot {
     pub stable_ms: Option<u64>,
     /// Its log version.
     pub version: Option<u32>,
-    /// Its round trip and disk.
+    /// Its measured round-trip time and disk latency.
     pub measured: Measured,
 }
 
@@ -99,7 +99,7 @@ pub struct ClusterSnapshot {
     pub is_forming: bool,
     /// This voter should finish a pending membership change before it stops.
     pub is_needed: bool,
-    /// Limits of the way in which masters share sentinels. Each is about one master.
+    /// Warnings about the way in which masters share sentinels. Each is about one master.
     pub warnings: Vec<crate::observe::preflight::Finding>,
     /// Why failover is not enabled for any master.
     pub reason: Option<String>,

@@ -1,4 +1,4 @@
-//! The statement that this node sends to its peers.
+//! Builds this node's statement: the description of itself, its cluster and its masters that it sends to every connected peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
     groups
         .map(|group| {
             let name = &group.name;
-            // Once a master is settled, its hellos no longer matter. Reporting them would resend the whole statement for each.
+            // Once failover is enabled, hellos no longer matter. Reporting them would resend the whole statement for each.
             let enabled = known.is_enabled(name);
             let others = || hellos.other_members(name, raft.cluster_id, now);
             let about = MasterStatement {
@@ -116,7 +116,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
     let clusters = members.map(|(key, peer)| {
         let statement = &peer.statement;
         let is_branch = is_branch(known, statement);
-        // R8 suspends a master only for a cluster that really manages it.
+        // A master is suspended only for a cluster that really manages it (R8 in docs/dev/MEMBERSHIP.md).
         let conflicts =
             |name: &MasterName| has_leader(statement) && (is_branch || known.shares_servers(name, statement));
         let names = statement

@@ -1,4 +1,4 @@
-//! R18 and R19: automatic recovery when a majority of the sentinels have lost their data directories.
+//! Recovers automatically when a majority of the sentinels have lost their data directories (R18 and R19 in docs/dev/MEMBERSHIP.md).
 //!
 //! Every sentinel that knows no Raft leader backs one survivor, the one with the newest log. A survivor that more than half of
 //! all known sentinels have backed for [`HOLD_MS`] starts a successor cluster. Redis Sentinel would fail over with the same count.
@@ -74,7 +74,7 @@ impl ConditionTimer {
     }
 }
 
-/// A member's waits.
+/// The timers that a member runs before it yields to another cluster or starts a successor.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
     stranded: ConditionTimer,
@@ -215,7 +215,7 @@ fn support(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Support> {
 struct Seat<'a> {
     myid: Option<&'a SentinelId>,
     address: &'a HostPort,
-    /// The connected sentinel that has this place.
+    /// The connected sentinel that occupies this seat.
     holder: Option<PublicKey>,
 }
 

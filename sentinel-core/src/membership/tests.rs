@@ -1,4 +1,4 @@
-//! The rules one by one, on one core whose surroundings are said to it. How they work together is the simulator's matter.
+//! Tests each membership rule on a single core with scripted inputs. The simulator tests how the rules work together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ fn settings(odown_quorum: u32) -> State {
     state
 }
 
-/// Number 5, lone or the raft_leader of group 50, at port 26385.
+/// The node under test: node 5 at port 26385, either unjoined or the Raft leader of cluster 50.
 struct Node {
     core: MembershipCore,
     now: MonoTime,
@@ -85,7 +85,7 @@ impl Node {
         Self::of(raft, enough)
     }
 
-    /// Numbers 5 and these are voters.
+    /// The Raft leader of a cluster whose voters are node 5 and `others`.
     fn leading(others: &[u8]) -> Self {
         let mut state = bootstrapped(&settings(2), 50, NodeId(5), &member(5));
         state.last_applied = 9;
@@ -121,7 +121,7 @@ impl Node {
         self.core.step(self.now, input, &mut self.effects);
     }
 
-    /// Time passes, in which this node hears its own hellos, and those of these numbers.
+    /// Advances time, while this node receives its own hellos and those of `speakers`.
     fn wait(&mut self, ms: u64, speakers: &[u8]) {
         for _ in 0..ms / TICK_MS {
             self.now = self.now.plus(TICK_MS);
@@ -202,7 +202,7 @@ fn about(master: HostPort) -> MasterStatement {
     }
 }
 
-/// What number `n` says: lone (gid 0), or a member of that group.
+/// The statement of node `n` as a member of this cluster, or as unjoined if `cluster_id` is 0.
 fn said(n: u8, cluster_id: u64) -> Statement {
     let group = (cluster_id != 0).then(|| ClusterStatement {
         term: 0,
@@ -234,7 +234,7 @@ fn said(n: u8, cluster_id: u64) -> Statement {
 }
 
 #[test]
-fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
+fn the_unjoined_node_with_the_smallest_id_bootstraps_after_a_second() {
     let mut node = Node::unjoined(2, false);
     node.meet(7, true, said(7, 0));
     node.wait(800, &[]);
@@ -248,7 +248,7 @@ fn the_smallest_of_trusted_lone_nodes_founds_after_a_second() {
 }
 
 #[test]
-fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
+fn an_untrusted_peer_counts_for_bootstrap_only_after_its_hello() {
     let mut node = Node::unjoined(2, false);
     node.meet(7, false, said(7, 0));
     node.wait(4_000, &[]);
@@ -258,7 +258,7 @@ fn a_stranger_founds_nothing_until_it_is_heard_on_a_server() {
 }
 
 #[test]
-fn nobody_founds_beside_a_group_that_is_heard() {
+fn a_hello_from_an_existing_cluster_delays_bootstrap() {
     let mut node = Node::unjoined(2, false);
     node.meet(7, true, said(7, 0));
     node.tell(Input::Heard(name(), hello(9, 90)));
@@ -273,7 +273,7 @@ fn nobody_founds_beside_a_group_that_is_heard() {
 }
 
 #[test]
-fn one_sentinel_founds_by_silence_only_where_its_file_says_that_one_is_enough() {
+fn a_single_sentinel_bootstraps_only_with_quorum_one_in_its_file() {
     let mut node = Node::unjoined(1, true);
     node.wait(4_000, &[]);
     assert_eq!(node.bootstraps(), None);
@@ -288,7 +288,7 @@ fn one_sentinel_founds_by_silence_only_where_its_file_says_that_one_is_enough() 
 }
 
 #[test]
-fn who_asks_to_join_is_told_why_not() {
+fn a_refused_join_request_gets_a_reason() {
     let mut node = Node::leading(&[]);
     node.meet(7, true, said(7, 0));
     assert_eq!(node.answer_to(7), JoinAnswer::Yes { rank: 50 });
@@ -312,7 +312,7 @@ fn who_asks_to_join_is_told_why_not() {
 }
 
 #[test]
-fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
+fn failover_is_enabled_once_a_stable_majority_receives_its_own_hellos() {
     let enables = |node: &Node| {
         let topic = Topic::EnableFailover(name());
         node.effects
@@ -325,7 +325,7 @@ fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
     assert!(!enables(&node), "three seconds of quiet");
     node.wait(1_400, &[]);
     assert!(enables(&node));
-    // One of two does not hear itself.
+    // One of the two members does not receive its own hellos.
     let mut node = Node::leading(&[3]);
     let mut deaf = said(3, 50);
     deaf.names.get_mut(&name()).unwrap().hears_itself = false;
@@ -337,7 +337,7 @@ fn a_name_is_settled_once_a_majority_of_all_hears_itself_and_nothing_else() {
             .reasons()
             .any(|(_, why)| matches!(why, Reason::NotHeard { .. }))
     );
-    // An unjoined node that watches the master is waited for, but not forever.
+    // An unjoined node that monitors the master is waited for, but not forever.
     let mut node = Node::leading(&[3]);
     node.meet(3, true, said(3, 50));
     node.meet(7, true, said(7, 0));
@@ -371,10 +371,10 @@ fn a_removal_is_predicted_and_never_ends_the_majority() {
 }
 
 #[test]
-fn a_newcomer_in_the_place_of_a_voter_takes_it_in_one_change() {
+fn a_newcomer_at_the_address_of_a_voter_replaces_it_in_one_change() {
     let mut node = Node::leading(&[3, 4]);
     node.meet(3, true, said(3, 50));
-    // Number 8 answers where number 4 was, is a learner and has the log.
+    // Node 8 answers at node 4's address, is a learner and has the log.
     let mut raft = node.core.raft().clone();
     let mut state = State::clone(&raft.state);
     let newcomer = Member {
@@ -403,7 +403,7 @@ fn a_newcomer_in_the_place_of_a_voter_takes_it_in_one_change() {
 }
 
 #[test]
-fn a_newcomer_votes_once_it_has_the_log_but_for_what_is_on_its_way() {
+fn a_learner_is_promoted_once_it_lacks_only_in_flight_entries() {
     let promotes = |matched: u64, committed: u64| {
         let mut node = Node::leading(&[3]);
         node.meet(3, true, said(3, 50));
@@ -426,9 +426,9 @@ fn a_newcomer_votes_once_it_has_the_log_but_for_what_is_on_its_way() {
     assert!(!promotes(8, 20), "nor what made it a learner");
 }
 
-/// Number 6 was added while this node was away, and leads now.
+/// Node 6 was added while this node was unreachable, and is now the Raft leader.
 #[test]
-fn a_voter_that_lags_behind_takes_raft_from_a_newer_member() {
+fn a_lagging_voter_accepts_raft_messages_from_a_newer_member() {
     let node = Node::leading(&[3]);
     let (raft, mut newer) = (node.core.raft(), said(6, 50));
     assert_eq!(may_speak_raft(raft, key(6), &newer, true), Some(NodeId(6)));
@@ -448,9 +448,9 @@ fn a_voter_that_lags_behind_takes_raft_from_a_newer_member() {
     );
 }
 
-/// It has the secret, so it may join: as itself.
+/// A peer with the password may join, but not under another member's `myid`.
 #[test]
-fn to_say_that_one_has_joined_is_not_to_have_been_let_in() {
+fn a_peer_that_claims_to_have_joined_must_still_pass_admission() {
     let mut node = Node::leading(&[6]);
     node.meet(6, true, said(6, 50));
     let liar = Statement {
@@ -502,7 +502,7 @@ fn redis_sentinel(master: HostPort, config_epoch: u64) -> Input {
     Input::RedisSentinel(name(), hello)
 }
 
-/// Where it goes to, by what is proposed.
+/// Delivers a hello, and returns the master address that the node proposes in response.
 fn followed(node: &mut Node, hello: Input) -> Option<HostPort> {
     node.effects.clear();
     node.tell(hello);
@@ -516,7 +516,7 @@ fn followed(node: &mut Node, hello: Input) -> Option<HostPort> {
 }
 
 #[test]
-fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
+fn redis_sentinel_failovers_are_adopted_until_failover_is_enabled() {
     let masters = |ports: &[u16]| {
         let masters = ports.iter().map(|port| at(*port)).collect();
         Input::Masters(BTreeMap::from([(name(), masters)]))
@@ -552,7 +552,7 @@ fn what_classic_sentinels_did_is_followed_until_the_group_acts() {
 }
 
 #[test]
-fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
+fn an_ignored_file_with_a_higher_epoch_causes_one_warning() {
     let mut node = Node::leading(&[]);
     let mut state = State::clone(&node.core.raft().state);
     apply(&mut state, 10, &Command::EnableFailover { master: name() });
@@ -579,7 +579,7 @@ fn a_file_with_a_later_epoch_than_the_group_acts_on_is_warned_of_once() {
 }
 
 #[test]
-fn who_only_knows_the_secret_does_not_end_a_group_that_is_led() {
+fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
     let mut node = Node::leading(&[6]);
     let successor = |n: u8| {
         // `recover` keeps the rank. An automatic recovery does not, and never ends a cluster that has a Raft leader.
@@ -625,7 +625,7 @@ fn who_only_knows_the_secret_does_not_end_a_group_that_is_led() {
 }
 
 #[test]
-fn a_removed_sentinel_says_so_for_as_long_as_nobody_leads_it() {
+fn a_removed_sentinel_reports_its_removal_while_it_has_no_leader() {
     let mut node = Node::leading(&[6, 7]);
     node.meet(6, true, said(6, 50));
     let raft = RaftFacts {

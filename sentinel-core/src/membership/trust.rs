@@ -1,4 +1,4 @@
-//! Which peers are trusted, and which of them belong in the same cluster as this node.
+//! Decides which peers are trusted, and which of them are related to this node, meaning that they belong in the same cluster.
 
 use std::collections::BTreeSet;
 
@@ -114,7 +114,7 @@ impl Knowledge {
         })
     }
 
-    /// Whether an address leads to a server of the group, and not to a foreign one that has taken its place.
+    /// Whether an address leads to a server of the group, and not to an unrelated one that has reused the address.
     pub(super) fn has_server(&self, group: &Group, address: &HostPort) -> bool {
         group.servers().any(|server| {
             self.names.same(server, address) == Some(true)
@@ -122,7 +122,7 @@ impl Knowledge {
         })
     }
 
-    /// Whether a member of another cluster has nothing but names in common with this node. An unjoined node may know only a dead
+    /// Whether a member of another cluster shares only master names with this node. An unjoined node may know only a dead
     /// server, so it leaves that judgement to the cluster. A cluster that is still forming does so once.
     pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
         let is_forming = self.raft.cluster_id != 0 && self.raft.state.membership.dissolved.is_none();

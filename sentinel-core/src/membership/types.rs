@@ -1,4 +1,7 @@
-//! The inputs and effects of the membership core.
+//! Defines the inputs and effects of the membership state machine.
+//!
+//! A hello is a discovery message that is published on a monitored server. A statement is the description of itself that a sentinel
+//! sends to connected peers. Rule numbers refer to docs/dev/MEMBERSHIP.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -94,7 +97,7 @@ pub struct RaftFacts {
     pub raft_id: NodeId,
     /// The cluster's ID, or 0 if the node has not joined one.
     pub cluster_id: u64,
-    /// The cluster's rank.
+    /// The cluster's rank. When two clusters meet, the smaller rank has precedence.
     pub rank: u64,
     /// The clusters that this node has left.
     pub left: Vec<Left>,
@@ -112,7 +115,7 @@ pub struct RaftFacts {
     pub config: Config,
     /// The voters of the configurations that are not applied yet.
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,
-    /// The log has a `EnableFailover`, applied or not.
+    /// The log has an `EnableFailover`, applied or not.
     pub enable_in_log: bool,
     /// The log has a `Dissolve`, applied or not.
     pub dissolve_in_log: bool,
@@ -201,9 +204,9 @@ pub enum Input {
     Lost(PublicKey),
     /// An address was dialled.
     Dialled(HostPort, Dialled),
-    /// A server of this group delivered one of our hellos.
+    /// A server of this group delivered a hello in this implementation's format, possibly this node's own.
     Heard(MasterName, ClusterHello),
-    /// The same from a foreign server, which does not show that the sender monitors the same data.
+    /// Like `Heard`, but from an unrelated server, so it does not show that the sender monitors the same data.
     HeardOnForeign(MasterName, ClusterHello),
     /// A server of this group delivered a Redis Sentinel's hello.
     RedisSentinel(MasterName, Hello),
@@ -227,7 +230,7 @@ pub enum Input {
     ExchangeFailed(String),
     /// The process at this address has our key.
     Copied(HostPort),
-    /// The round trips and disks of the members.
+    /// The members' measured round-trip times and disk latencies.
     Measured(Arc<crate::observe::infrastructure::Measurements>),
     /// An operator's request.
     Operator(Request),
@@ -278,7 +281,7 @@ pub enum RebuildCause {
 pub enum BootstrapCause {
     /// Other unjoined nodes are connected, and this one has the smallest `myid`.
     Meeting,
-    /// The same, without waiting, because all expected sentinels are connected.
+    /// Like `Meeting`, but without waiting, because all expected sentinels are connected.
     Complete,
     /// The quorum is 1 and no other sentinel was heard.
     Silence,
@@ -302,7 +305,7 @@ pub enum ConfigChange {
 }
 
 impl ConfigChange {
-    /// For the log, once it is done. `state` is from before the change.
+    /// The log message for the completed change. `state` is from before the change.
     #[must_use]
     pub fn describe(&self, state: &State) -> String {
         let name = |node: &NodeId| {
@@ -327,7 +330,7 @@ impl ConfigChange {
     }
 }
 
-/// What the core asks its shell to do.
+/// An action for the caller of the state machine to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
     /// Publish a hello on the servers of its group.
@@ -363,7 +366,7 @@ pub enum Effect {
     Bootstrap {
         /// The cause.
         by: BootstrapCause,
-        /// The first state, without `gid` and `members`.
+        /// The first state, without its cluster ID and members.
         base: Box<State>,
         /// This node.
         member: Box<Member>,

@@ -1,4 +1,7 @@
-//! R4 and R13: when the cluster enables failover for a master.
+//! Decides when the Raft leader enables failover for a master (R4 and R13 in docs/dev/MEMBERSHIP.md).
+//!
+//! The connected members must reach the ODOWN quorum and be more than half of the master's known sentinels, and membership must be
+//! stable. This keeps two clusters from managing the same master.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! R20, on the side that remains: the Raft leader holds back repairs and failovers, and merges what departed sentinels offer.
+//! Merges the state that sentinels bring from another branch of this cluster. The Raft leader suspends repairs and failovers of the
+//! disputed masters meanwhile. This is the receiving side of R20 in docs/dev/MEMBERSHIP.md; `offer.rs` is the sending side.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +85,7 @@ impl Merging {
             self.since = None;
             return;
         }
-        // A peer joins only after its state has been taken.
+        // A peer joins only after its state has been merged.
         let has_joined = |key| {
             known
                 .peers
@@ -239,7 +240,7 @@ fn conclusion(
     lost.chain(done).map(step).collect()
 }
 
-/// `None` while the servers of a master in dispute have not been heard, or a failover under `durability sync` is under way.
+/// `None` while the servers of a disputed master have not reported, or a failover under `durability sync` is under way.
 fn changes(
     known: &Knowledge,
     sides: &[Sides<'_>],
@@ -285,7 +286,7 @@ fn changes(
     (!is_waiting || !commands.is_empty()).then_some(commands)
 }
 
-/// The shell fills in the time.
+/// The code that runs the effect fills in the time.
 fn attribution(known: &Knowledge) -> Attribution {
     Attribution {
         author: Author {

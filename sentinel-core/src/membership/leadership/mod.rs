@@ -1,4 +1,5 @@
-//! The Raft leader's duties: yielding to other clusters or merging them, changing the configuration, enabling failover and raising the log version.
+//! Runs the Raft leader's membership duties: yielding to other clusters or merging them, changing the Raft configuration, enabling
+//! failover and raising the log version.
 
 mod enable_failover;
 mod merging;

@@ -1,4 +1,6 @@
-//! R6 and R8: when two clusters meet, one yields.
+//! Decides which of two clusters yields when both monitor the same master (R6 and R8 in docs/dev/MEMBERSHIP.md).
+//!
+//! The smaller rank, a number drawn at bootstrap, has precedence. The cluster ID breaks a tie.
 
 use sentinel_proto::peer::KnownCluster;
 use sentinel_proto::types::MasterName;
@@ -11,7 +13,7 @@ use crate::membership::output::Output;
 use crate::membership::succession::ConditionTimer;
 use crate::membership::types::Topic;
 
-/// R6: a cluster with nothing settled merges into one that is settled or has precedence. Returns whether it is doing so.
+/// R6: a cluster that has not enabled failover dissolves into one that has, or that has precedence. Returns whether it is doing so.
 pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) -> bool {
     let raft = &known.raft;
     if raft.enable_in_log && !known.mutants.has(Mutant::DissolveEnabled) {
@@ -34,7 +36,7 @@ pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_
     out.is_proposing(&Topic::Dissolve)
 }
 
-/// R8: suspends each master that a cluster with precedence has settled too.
+/// R8: suspends each master for which a cluster with precedence has also enabled failover.
 pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
     if reports.clusters.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! R3, R9 and R15: adding, promoting, replacing and retiring members, one change at a time.
+//! Adds, promotes, replaces and retires members, one Raft configuration change at a time (R3, R9 and R15 in docs/dev/MEMBERSHIP.md).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What the connected members report about sentinels outside the cluster.
+//! Combines the statements (status messages) of the connected members, so that the Raft leader also knows of the outside sentinels
+//! and clusters that only other members can see.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +20,9 @@ pub(super) struct Reports {
     pub(super) clusters: BTreeSet<KnownCluster>,
     /// The connected members whose file is not imported yet.
     pub(super) not_imported: BTreeSet<NodeId>,
-    /// One report for each master that is not settled.
+    /// One report for each master whose failover is not enabled yet.
     pub(super) masters: BTreeMap<MasterName, MasterReport>,
-    /// R13 holds.
+    /// All expected sentinels are connected and expect the same set (R13 in docs/dev/MEMBERSHIP.md).
     pub(super) is_complete: bool,
 }
 
@@ -60,7 +61,7 @@ impl Reports {
         let has_ended = |other: &KnownCluster| {
             raft.state.membership.predecessors.contains(&other.cluster_id) && other.rank >= raft.rank
         };
-        // While the cluster forms, only the Raft leader knows whom it has refused.
+        // While the cluster forms, only the Raft leader knows which sentinels it has refused.
         let is_unrelated = |other: &KnownCluster| {
             let mut statements = known.peers.statements();
             !raft.enable_in_log

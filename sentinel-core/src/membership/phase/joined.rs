@@ -1,4 +1,5 @@
-//! A voter or learner that has the cluster's log.
+//! The phase of a voter or learner that has the cluster's log. It checks whether to leave or recover, imports its configuration file,
+//! and runs the Raft leader's duties while it leads.
 
 use sentinel_proto::peer::{LeftBecause, Statement};
 
@@ -77,7 +78,7 @@ impl Joined {
         None
     }
 
-    /// R6: members leave once they have applied `Dissolve`, the Raft leader last.
+    /// Members leave once they have applied `Dissolve`, the Raft leader last (R6 in docs/dev/MEMBERSHIP.md).
     fn leave_if_dissolved(&mut self, raft: &RaftFacts, now: MonoTime) -> Option<Transition> {
         raft.state.membership.dissolved?;
         let waited_ms = now.ms_since(*self.dissolved_at.get_or_insert(now));

@@ -1,4 +1,4 @@
-//! A node that was admitted to a cluster waits for its log.
+//! The phase of a node that has been admitted to a cluster and is waiting for its log.
 
 use super::Transition;
 use crate::membership::departure::{self, Stalemate};

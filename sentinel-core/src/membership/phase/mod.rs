@@ -1,4 +1,4 @@
-//! The phases of a node's membership, and the transitions between them.
+//! Defines the phases of a node's membership, and the transitions between them. Rule numbers refer to docs/dev/MEMBERSHIP.md.
 
 mod joined;
 mod joining;

@@ -1,4 +1,5 @@
-//! R1 and R2: a node that is in no cluster asks to join one, or bootstraps one with other unjoined nodes.
+//! The phase of a node that is in no cluster. It asks to join one, or bootstraps one with other unjoined nodes (R1 and R2 in
+//! docs/dev/MEMBERSHIP.md).
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ pub(in crate::membership) struct Unjoined {
     /// The other unjoined nodes.
     peers: BTreeSet<PublicKey>,
     peers_since: MonoTime,
-    /// Since when there has been any.
+    /// Since when `peers` has been non-empty.
     waiting_since: Option<MonoTime>,
     /// When a peer, trusted or not, last said that its cluster manages one of this node's masters.
     survivor_seen_at: Option<MonoTime>,
@@ -128,7 +129,7 @@ fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
             .any(|(key, peer)| may_act(&peer.statement) && known.is_related(key, peer))
 }
 
-/// A survivor can find this node before this node has received its hello, so an untrusted statement counts like one.
+/// A surviving member can connect before its hello arrives here, so an untrusted peer's statement about itself counts as a hello.
 fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
     let is_survivor = |statement: &Statement| {
         statement
@@ -161,7 +162,7 @@ fn is_sole_sentinel(known: &Knowledge, now: MonoTime) -> bool {
         && now.ms_since(known.started) >= SILENCE_MS
 }
 
-/// R16: a sentinel that lost its place in a cluster never starts a second one by itself.
+/// R16: a sentinel that was removed from a cluster, or lost log entries, never bootstraps a second one by itself.
 pub(in crate::membership) fn may_only_join(left: &[Left]) -> bool {
     left.last().is_some_and(|left| left.why == LeftBecause::Removed)
 }

@@ -1,8 +1,8 @@
-//! What a member says of its file: only what the group does not know.
+//! Tests that a member imports its configuration file only if it adds something to the cluster's state.
 
 use super::*;
 
-/// The commands about its file of a member whose lone time found these replicas, in a group that knows the first.
+/// The import commands of a member that discovered these replicas before joining, in a cluster that knows only 6380.
 fn proposed(replicas: &[u16]) -> Vec<Command> {
     let with = |state: &mut State, ports: &[u16]| {
         let group = Arc::make_mut(state.groups.get_mut(&name()).unwrap());
@@ -31,7 +31,7 @@ fn proposed(replicas: &[u16]) -> Vec<Command> {
 }
 
 #[test]
-fn a_file_that_says_nothing_new_costs_no_entry() {
+fn a_file_with_nothing_new_is_not_proposed() {
     assert_eq!(proposed(&[]), []);
     assert_eq!(proposed(&[6380]), []);
 }

@@ -1,4 +1,4 @@
-//! What came with a version of the log is used once all members understand it.
+//! Tests that a new log version is used only once all members support it.
 
 use sentinel_proto::peer::{POSITIONS_SINCE, SIGNATURES_SINCE};
 
@@ -14,7 +14,7 @@ fn of_version(version: u32, statement: Statement) -> Statement {
 }
 
 #[test]
-fn who_is_away_or_of_an_earlier_build_is_waited_for() {
+fn an_unreachable_or_older_member_blocks_a_new_version() {
     let mut node = Node::leading(&[6, 7]);
     node.meet(6, true, said(6, 50));
     node.wait(1_000, &[6]);
@@ -29,7 +29,7 @@ fn who_is_away_or_of_an_earlier_build_is_waited_for() {
 }
 
 #[test]
-fn a_group_goes_on_to_the_next_version_when_its_last_member_is_upgraded() {
+fn the_version_rises_when_the_last_member_is_upgraded() {
     let mut node = Node::leading(&[6]);
     let mut state = State::clone(&node.core.raft().state);
     state.understood = SIGNATURES_SINCE;
@@ -48,7 +48,7 @@ fn a_group_goes_on_to_the_next_version_when_its_last_member_is_upgraded() {
 }
 
 #[test]
-fn a_new_group_begins_with_what_those_understand_who_have_met() {
+fn a_new_cluster_starts_with_the_version_that_all_peers_support() {
     let begins_with = |version| {
         let mut node = Node::unjoined(2, false);
         node.meet(7, true, of_version(version, said(7, 0)));
@@ -65,7 +65,7 @@ fn a_new_group_begins_with_what_those_understand_who_have_met() {
 }
 
 #[test]
-fn nobody_is_let_in_who_could_not_read_the_log() {
+fn a_node_that_cannot_read_the_log_is_not_admitted() {
     let mut node = Node::leading(&[]);
     let mut state = State::clone(&node.core.raft().state);
     state.understood = SIGNATURES_SINCE;

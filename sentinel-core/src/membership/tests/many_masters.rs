@@ -1,15 +1,15 @@
-//! Hellos about thousands of names.
+//! Tests the pacing of hellos and ticks with thousands of masters.
 
 use super::*;
 
-/// Beside the one that every node has here.
+/// The number of masters in addition to the one that every test node has.
 const NAMES: usize = crate::commit::limits::MAX_GROUPS - 1;
 
 fn numbered(number: usize) -> MasterName {
     MasterName::new(format!("m{number:04}")).unwrap()
 }
 
-/// The raft_leader of a group that has settled none of them.
+/// The Raft leader of a cluster with the maximum number of masters, none of which has failover enabled.
 fn crowded() -> Node {
     let mut raft = Node::leading(&[6]).core.known.raft;
     let state = Arc::make_mut(&mut raft.state);
@@ -47,7 +47,7 @@ fn tick(node: &mut Node) -> Vec<MasterName> {
 }
 
 #[test]
-fn each_name_has_its_turn_and_no_tick_has_all() {
+fn hellos_cover_every_master_and_are_spread_over_ticks() {
     let mut node = crowded();
     spoken_of(&mut node);
     for _round in 0..3 {
@@ -62,7 +62,7 @@ fn each_name_has_its_turn_and_no_tick_has_all() {
 }
 
 #[test]
-fn members_speak_of_a_name_at_the_same_time_and_once() {
+fn a_hello_from_a_member_triggers_one_hello_for_the_same_master() {
     let mut node = crowded();
     spoken_of(&mut node);
     let last = numbered(NAMES - 1);
@@ -77,7 +77,7 @@ fn members_speak_of_a_name_at_the_same_time_and_once() {
 }
 
 #[test]
-fn however_many_names_wait_to_be_settled_their_quiet_adds_up() {
+fn ticks_stay_frequent_enough_to_enable_failover() {
     let mut node = crowded();
     for took_ms in [0, 6, 60, 400] {
         let period_ms = took_ms + node.core.rest(took_ms).quiet_ms;
@@ -124,7 +124,7 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
 }
 
 #[test]
-fn what_is_shown_after_a_resting_tick_is_what_a_look_at_all_names_shows() {
+fn a_refreshed_snapshot_equals_a_full_one() {
     let mut node = crowded();
     node.meet(6, true, said(6, 50));
     let before = node.core.snapshot(node.now);

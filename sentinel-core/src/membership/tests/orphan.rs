@@ -1,9 +1,11 @@
-//! A learner without an entry. Two newcomers' entries are in the log when the first of them becomes a learner: that membership
-//! takes the other's entry away again, and what Raft says of itself and what is applied need not be of the same moment.
+//! Tests the handling of a learner that has no member record.
+//!
+//! If two newcomers have records when the first becomes a learner, applying that configuration deletes the second one's record. The
+//! second can still become a learner, because the applied state may lag behind Raft's status.
 
 use super::*;
 
-/// Number 8 is a learner whose entry is gone, as Raft says next; the state is that after `applied`.
+/// A Raft leader and its next status, in which node 8 is a learner without a record and the log is applied up to `applied`.
 fn leading_with_orphan(applied: u64) -> (Node, RaftFacts) {
     let mut node = Node::leading(&[3]);
     node.meet(3, true, said(3, 50));
@@ -22,7 +24,7 @@ fn has(node: &Node, wanted: impl Fn(&Effect) -> bool) -> bool {
 }
 
 #[test]
-fn its_entry_is_proposed_again_while_it_is_here() {
+fn the_record_of_a_connected_learner_is_proposed_again() {
     let (mut node, raft) = leading_with_orphan(12);
     node.meet(8, true, said(8, 50));
     node.tell(Input::Raft(Box::new(raft)));
@@ -36,7 +38,7 @@ fn its_entry_is_proposed_again_while_it_is_here() {
 }
 
 #[test]
-fn it_is_removed_when_nobody_is_it() {
+fn a_disconnected_learner_without_a_record_is_removed() {
     let (mut node, raft) = leading_with_orphan(12);
     node.tell(Input::Raft(Box::new(raft)));
     node.wait(400, &[]);
@@ -45,7 +47,7 @@ fn it_is_removed_when_nobody_is_it() {
 }
 
 #[test]
-fn nothing_is_changed_before_the_membership_in_use_is_applied() {
+fn nothing_changes_before_the_current_configuration_is_applied() {
     let (mut node, raft) = leading_with_orphan(11);
     node.tell(Input::Raft(Box::new(raft)));
     node.meet(9, true, said(9, 50));

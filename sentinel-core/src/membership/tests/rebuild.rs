@@ -1,9 +1,9 @@
-//! R10: who makes a group of two anew must be sure that the other one cannot do the same.
+//! Tests that one of two voters rebuilds the cluster only if the other cannot do the same (R10 in docs/dev/MEMBERSHIP.md).
 
 use super::*;
 use crate::membership::GONE_MS;
 
-/// Number 3, the other voter, was not heard for long; number 8 answers where it was.
+/// The other voter, node 3, stays silent for longer than `GONE_MS`, while node 8 answers at its address.
 fn after_silence(mut node: Node) -> Node {
     node.meet(8, true, said(8, 0));
     node.tell(Input::Dialled(at(26_383), Dialled::Key(key(8))));
@@ -16,7 +16,7 @@ fn is_made_anew(node: &Node) -> bool {
     effects.any(|effect| matches!(effect, Effect::Rebuild { .. }))
 }
 
-/// A raft_leader that has lost its follower, of a group that acts: it is not left as half-made.
+/// A former Raft leader that has lost its follower. Failover is enabled, so it does not leave the cluster as half-formed.
 fn deposed() -> Node {
     let mut node = Node::leading(&[3]);
     let mut state = State::clone(&node.core.raft().state);
@@ -33,12 +33,12 @@ fn deposed() -> Node {
 }
 
 #[test]
-fn a_group_of_two_is_made_anew_when_another_answers_for_the_silent_one() {
+fn a_cluster_of_two_is_rebuilt_when_another_key_replaces_the_silent_voter() {
     assert!(is_made_anew(&after_silence(deposed())));
 }
 
 #[test]
-fn a_host_that_took_the_address_of_the_other_one_knows_nothing_of_its_data() {
+fn a_node_that_took_the_address_of_the_other_voter_does_not_rebuild() {
     let mut node = deposed();
     node.tell(Input::Address(at(26_383)));
     node.wait(GONE_MS + 5_000, &[]);
@@ -46,7 +46,7 @@ fn a_host_that_took_the_address_of_the_other_one_knows_nothing_of_its_data() {
 }
 
 #[test]
-fn silence_where_the_other_one_does_not_speak_says_nothing() {
+fn silence_does_not_count_without_a_shared_master() {
     let mut node = deposed();
     let mut state = State::clone(&node.core.raft().state);
     let elsewhere = Member {
@@ -62,9 +62,9 @@ fn silence_where_the_other_one_does_not_speak_says_nothing() {
     assert!(!is_made_anew(&after_silence(node)));
 }
 
-/// The servers refuse hellos, and the file's peer lines are answered by strangers.
+/// The servers refuse hellos, and an unknown sentinel answers at the address in the `peer` line.
 #[test]
-fn silence_where_hellos_are_refused_says_nothing() {
+fn silence_does_not_count_while_hellos_are_refused() {
     let mut node = deposed();
     node.core.known.local.peers = vec![at(26_383)];
     node.core.known.listed = BTreeSet::from([at(26_383)]);
@@ -84,9 +84,9 @@ fn silence_where_hellos_are_refused_says_nothing() {
     assert!(is_made_anew(&node), "now it would have been heard");
 }
 
-/// Who was as deaf as the other one hears itself a moment before it hears the other.
+/// When the servers become reachable again, a node receives its own hellos shortly before those of the other voter.
 #[test]
-fn silence_of_a_time_without_servers_says_nothing() {
+fn silence_does_not_count_while_no_server_is_reachable() {
     let mut node = deposed();
     node.meet(8, true, said(8, 0));
     node.tell(Input::Dialled(at(26_383), Dialled::Key(key(8))));

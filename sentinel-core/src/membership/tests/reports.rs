@@ -1,10 +1,10 @@
-//! What members report counts as what the raft_leader sees itself: R4, R6, R8.
+//! Tests that the Raft leader acts on other members' reports as on its own observations (R4, R6 and R8 in docs/dev/MEMBERSHIP.md).
 
 use sentinel_proto::peer::KnownCluster;
 
 use super::*;
 
-/// What number 3, a member of group 50, says when it met that group.
+/// The statement of node 3, a member of cluster 50, when it is connected to the cluster `cluster_id`.
 fn met(cluster_id: u64, enabled: bool) -> Statement {
     let mut statement = said(3, 50);
     if let Some(group) = &mut statement.group {
@@ -35,7 +35,7 @@ fn enable_failover(node: &mut Node) {
 }
 
 #[test]
-fn a_group_that_only_another_member_met_is_yielded_to() {
+fn the_leader_yields_to_a_cluster_that_only_another_member_sees() {
     let mut node = Node::leading(&[3]);
     node.meet(3, true, met(40, false));
     assert!(proposes(&node, &Topic::Dissolve), "40 goes before 50");
@@ -53,7 +53,7 @@ fn a_group_that_only_another_member_met_is_yielded_to() {
 }
 
 #[test]
-fn a_group_that_nobody_here_could_join_is_not_yielded_to() {
+fn the_leader_does_not_yield_to_a_cluster_that_no_member_could_join() {
     let mut statement = met(40, false);
     if let Some(group) = &mut statement.group {
         group.met[0].joinable = false;
@@ -65,7 +65,7 @@ fn a_group_that_nobody_here_could_join_is_not_yielded_to() {
 }
 
 #[test]
-fn settle_waits_for_the_files_of_members() {
+fn enabling_failover_waits_for_the_files_of_members() {
     let mut node = Node::leading(&[3]);
     let unread = Statement {
         lines_applied: false,
@@ -85,7 +85,7 @@ fn settle_waits_for_the_files_of_members() {
 }
 
 #[test]
-fn settle_waits_for_the_file_of_a_member_that_was_away_for_long() {
+fn enabling_failover_waits_for_the_file_of_a_long_absent_member() {
     let mut node = Node::leading(&[3]);
     node.wait(70_000, &[]);
     let unread = Statement {
@@ -103,7 +103,7 @@ fn settle_waits_for_the_file_of_a_member_that_was_away_for_long() {
 }
 
 #[test]
-fn a_rival_is_looked_at_by_those_whom_a_file_names_before_a_name_is_settled() {
+fn enabling_failover_waits_for_expected_sentinels_if_there_are_two_masters() {
     let mut node = Node::leading(&[3]);
     let expect = Command::Expect {
         sentinels: vec![crate::commit::Expected {

@@ -1,4 +1,5 @@
-//! R7: a half-made group of four whose connected majority elects nobody, since the vote that is needed was lost with a disk.
+//! Tests a cluster of four that never enabled failover, and whose connected majority cannot elect a Raft leader because a necessary
+//! vote was lost with a disk (R7 in docs/dev/MEMBERSHIP.md).
 
 use super::*;
 use crate::membership::departure::STALEMATE_MS;
@@ -8,7 +9,7 @@ fn has_left(node: &Node) -> bool {
     effects.any(|effect| matches!(effect, Effect::Leave { .. }))
 }
 
-/// Numbers 3 and 4 are connected, 8 is not, and nobody leads; what 3 says is up to `change`.
+/// Nodes 3 and 4 are connected, node 8 is not, and there is no Raft leader. `change` edits node 3's statement.
 fn leaderless(change: impl Fn(&mut Statement)) -> Node {
     let mut node = Node::leading(&[3, 4, 8]);
     let mut third = said(3, 50);
@@ -25,7 +26,7 @@ fn leaderless(change: impl Fn(&mut Statement)) -> Node {
 }
 
 #[test]
-fn it_is_left_after_a_minute() {
+fn a_member_leaves_after_a_minute() {
     let mut node = leaderless(|_| {});
     node.wait(STALEMATE_MS - 1_000, &[3, 4]);
     assert!(!has_left(&node));
@@ -34,7 +35,7 @@ fn it_is_left_after_a_minute() {
 }
 
 #[test]
-fn it_is_not_left_while_something_may_be_settled() {
+fn a_member_stays_if_failover_may_have_been_enabled() {
     let mut in_log = leaderless(|said| said.group.as_mut().unwrap().enable_in_log = true);
     in_log.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&in_log));
@@ -44,7 +45,7 @@ fn it_is_not_left_while_something_may_be_settled() {
 }
 
 #[test]
-fn who_slept_for_a_minute_does_not_know_how_it_was() {
+fn a_local_stall_restarts_the_wait() {
     let mut node = leaderless(|_| {});
     node.wait(1_000, &[3, 4]);
     node.now = node.now.plus(2 * STALEMATE_MS);
