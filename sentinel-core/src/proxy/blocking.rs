@@ -1,4 +1,4 @@
-//! A blocking command that can be sent again with the rest of its timeout.
+//! Parses blocking commands such as `BLPOP`, so that the proxy can interrupt one and resend it with the rest of its timeout.
 
 use crate::time::MonoTime;
 
@@ -25,15 +25,15 @@ pub(super) struct Blocking {
     is_in_seconds: bool,
     /// 0 means no timeout.
     timeout_ms: u64,
-    /// When the server can have begun it, at the earliest.
+    /// The earliest time at which the server can have started the command.
     pub(super) since: MonoTime,
 }
 
-/// What a request that might block turns out to be.
+/// The classification of a request that might block.
 pub(super) enum Parsed {
     NotBlocking,
     Repeatable(Box<Blocking>),
-    /// It reads from the end of a stream, which would be another position later.
+    /// It reads from the end of a stream, which may have moved by the time it is resent, or its timeout is invalid.
     Unrepeatable,
 }
 
@@ -80,7 +80,7 @@ impl Blocking {
                 .timeout_ms
                 .saturating_sub(now.ms_since(self.since))
                 .max(LEAST_MS);
-            // Redis rounds seconds down to milliseconds, so half of one is added.
+            // Redis rounds seconds down to milliseconds, so half a millisecond is added.
             let text = match self.is_in_seconds {
                 true => format!("{}.{:03}5", ms / 1_000, ms % 1_000),
                 false => ms.to_string(),

@@ -1,11 +1,11 @@
-//! The commands that matter to the proxy, and what their replies will mean.
+//! Classifies the commands that affect whether the proxy can move a connection to another server, and the replies to expect.
 
 use super::blocking::{Blocking, Timeout};
 use super::scripts::Script;
 use super::settings::{Settings, Slot};
 use super::{Reason, Words, is, parse};
 
-/// The most that is kept of a script, and of any other command.
+/// The maximum number of bytes that are buffered for a script, and for any other command.
 const SCRIPT_BYTES: usize = 1 << 20;
 const COMMAND_BYTES: usize = 64 << 10;
 /// `CLIENT` subcommands that leave nothing behind on the connection.
@@ -43,7 +43,7 @@ pub(super) enum Command {
     Script,
     Blocking(Timeout),
     Wait,
-    /// With the number of arguments up to its cursor.
+    /// Holds the number of arguments up to and including the cursor.
     Scan(usize),
     /// From here on, replies cannot be counted.
     Uncounted(Reason),
@@ -100,40 +100,40 @@ impl Command {
     }
 }
 
-/// The meaning of a reply that is still to come.
+/// The meaning of an outstanding reply. A hidden reply answers the proxy's own request, and is not forwarded to the client.
 #[derive(Debug)]
 pub(super) enum Expected {
-    /// So many replies that only need counting.
+    /// This many replies that only need counting.
     Plain(u64),
-    /// Of `CLIENT ID`, which the proxy itself may have sent.
+    /// The reply to `CLIENT ID`, which the proxy itself may have sent.
     Id {
         is_hidden: bool,
     },
-    /// Of a request that restores a setting. It is hidden.
+    /// The hidden reply to a request that restores a setting.
     Restored,
     Setting(Settings),
     Reset,
     /// The request should end a transaction or a watch.
     Ended,
-    /// If it succeeds, the connection cannot move. With the target of a tracking redirect.
+    /// If the request succeeds, the connection cannot move. Holds the target of a tracking redirect, if any.
     Pins(Reason, Option<u64>),
     /// The connection cannot move, whatever the reply.
     Unknown(Reason),
-    /// Of a request that runs or loads a script.
+    /// The reply to a request that runs or loads a script.
     Script(Script),
-    /// Of `EVALSHA` in a transaction after a move. If the script stayed behind, only the other commands would be applied.
+    /// The reply to `EVALSHA` in a transaction after a move. If the new server lacks the script, only the other commands would run.
     QueuedScript(Script),
-    /// Of the client's `SCRIPT EXISTS`.
+    /// The reply to the client's `SCRIPT EXISTS`.
     ScriptsChecked(Vec<Script>),
-    /// Of the proxy's `SCRIPT EXISTS`. It is hidden.
+    /// The hidden reply to the proxy's `SCRIPT EXISTS`.
     ScriptVerified(Script),
     ScriptsFlushed,
-    /// With the command, if it can be sent again.
+    /// The reply to a blocking command. Holds the command if it can be resent.
     Blocked(Option<Box<Blocking>>),
-    /// Of the `CLIENT ID` that follows an interrupted command. Redis 6.2 and 7.0 report a paused command as interrupted and still
-    /// run it. In that case its reply arrives first.
+    /// The reply to the `CLIENT ID` that follows an interrupted command. Redis 6.2 and 7.0 report a paused command as interrupted
+    /// and still run it. In that case its reply arrives first.
     Marker(Box<Blocking>),
-    /// Of a scan, which starts with its next cursor.
+    /// The reply to a scan, which starts with the next cursor.
     Cursor,
     /// The reply would mislead the client, which is closed instead.
     Misleading(Reason),
@@ -188,7 +188,7 @@ impl Expected {
         })
     }
 
-    /// About the memory that it takes.
+    /// The approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         size_of::<Self>()
             + match self {

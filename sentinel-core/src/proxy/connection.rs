@@ -1,4 +1,7 @@
-//! One client's connection, across the servers that it is attached to.
+//! Tracks one client connection through the proxy, and decides whether it can move to another server.
+//!
+//! Only a clean connection moves: one with no unanswered or partly sent request, and no open transaction. During a hold, which
+//! precedes a planned failover, new requests wait so that connections become clean.
 
 use sentinel_proto::resp::{Malformed, RequestScanner, Scanned};
 
@@ -41,7 +44,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// A connection that never moves, and whose bytes are never looked at.
+    /// Creates a connection that never moves, and whose bytes are copied without being parsed.
     #[must_use]
     pub fn copying() -> Self {
         Self {
@@ -85,7 +88,7 @@ impl Connection {
         self.scripts.are_used
     }
 
-    /// What it shares with other connections, and would lose.
+    /// The server-side state that a move would lose: a tracking redirect to this connection, or cached scripts.
     fn tie(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
         let Server {
             config_epoch,
@@ -153,7 +156,7 @@ impl Connection {
         self.has_quit
     }
 
-    /// Appends what may be forwarded, and takes that from `input`. What stays must be offered again after any other call.
+    /// Moves what may be forwarded from `input` to `to_server`. The caller must offer the remaining input again after any other call.
     pub fn client_sent(
         &mut self,
         input: &mut &[u8],
@@ -342,7 +345,7 @@ impl Connection {
         (self.pinned, self.is_copying) = (Some(reason), true);
     }
 
-    /// Appends what the client is to receive. Returns whether that needs a barrier under `durability sync`.
+    /// Appends the bytes for the client. Returns whether they need a barrier (a wait for a replica) under `durability sync`.
     ///
     /// # Errors
     /// The client must be closed, after it has received what was appended.
@@ -451,7 +454,7 @@ impl Connection {
             }
             Expected::Setting(settings) => {
                 self.server.client_id = number_after(&reply, b"\nid\r\n:").or(self.server.client_id);
-                // The new user may be allowed to ask.
+                // The new user may be allowed to run `CLIENT ID`.
                 self.server.has_asked_for_id &= !settings.has(Slot::Login) || self.server.client_id.is_some();
                 self.settings.current.update(settings);
             }
@@ -535,7 +538,7 @@ impl Connection {
         Some(id)
     }
 
-    /// Takes the result of `CLIENT UNBLOCK`: whether the client was blocked, or `None` if it was refused.
+    /// Records the result of `CLIENT UNBLOCK`: whether the client was blocked, or `None` if it was refused.
     pub fn unblocked(&mut self, was_blocked: Option<bool>) {
         let is_unanswered = matches!(self.server.expected.front(), Some(Expected::Blocked(_)));
         self.server.is_unblock_refused = is_unanswered && was_blocked.is_none();

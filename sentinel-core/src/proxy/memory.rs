@@ -1,4 +1,4 @@
-//! What a proxy remembers for all of its connections.
+//! Holds the state that all of a proxy's connections share, and that determines whether they can move to another server.
 
 use std::collections::BTreeSet;
 

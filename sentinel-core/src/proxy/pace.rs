@@ -1,14 +1,14 @@
-//! How many TLS handshakes the proxy starts on the master at once.
+//! Limits how many TLS handshakes the proxy starts on the master at once.
 //!
 //! Redis does handshakes on the thread that answers `PING`. A new master that gets all clients at once is silent for long
 //! enough to be replaced, and so is its successor. The limit doubles while handshakes stay quick, and falls when they queue.
 
-/// One handshake is always allowed for each such part of `down-after-milliseconds`.
+/// The minimum limit is one handshake per this many milliseconds of `down-after-milliseconds`.
 const MS_PER_HANDSHAKE: u64 = 500;
 /// Clients that are already connected wait behind the handshakes too.
 const MAX_QUEUE_MS: u64 = 250;
 
-/// What the handshakes so far say about the master.
+/// An adaptive limit on concurrent handshakes, based on how long earlier ones took.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Pace {
     limit: u64,

@@ -1,4 +1,4 @@
-//! Which replicas serve the proxy's replica address. Each sentinel reports what it sees, and the proxy combines the reports.
+//! Chooses the replicas behind the proxy's replica address. Each sentinel reports what it sees, and the proxy combines the reports.
 
 use std::collections::BTreeSet;
 

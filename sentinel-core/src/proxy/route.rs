@@ -1,10 +1,10 @@
-//! Which of the sentinels' answers a proxy follows.
+//! Combines the sentinels' answers about a master into the route that a proxy uses, so that a stale answer cannot undo a newer one.
 
 use sentinel_proto::types::HostPort;
 
 use crate::model::durability::Mode;
 
-/// What a sentinel says about a master.
+/// A master's address and settings, as a sentinel reports them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Route {
     /// The master's address.
@@ -13,12 +13,12 @@ pub struct Route {
     pub config_epoch: u64,
     /// Its durability.
     pub mode: Mode,
-    /// How long a reply may wait for a barrier.
+    /// How long a reply may wait for a barrier, which is a replica's acknowledgement under `durability sync`.
     pub down_after_ms: u64,
 }
 
 impl Route {
-    /// Takes what is safe to believe from a sentinel that may be out of date: a later address, and more durability.
+    /// Merges a report that may be out of date. Only a higher config epoch or a stronger durability mode is accepted.
     #[must_use]
     pub fn advanced_by(&self, report: &Self) -> Self {
         let newer = if report.config_epoch > self.config_epoch {

@@ -1,4 +1,4 @@
-//! The scripts that one connection has mentioned and the proxy does not remember.
+//! Tracks the scripts that one connection has used and that are not in the proxy's shared cache.
 //!
 //! A reply does not always show whether the server has cached a script: it may have failed, or only been queued. The proxy then
 //! asks with `SCRIPT EXISTS`. A cached script that the proxy cannot load elsewhere ties the connection to its server.
@@ -46,7 +46,7 @@ pub(super) struct Scripts {
     pub(super) are_used: bool,
     /// The server may have these.
     uncertain: BTreeMap<Digest, Script>,
-    /// The server has these, or will not say.
+    /// The server has these, or refused `SCRIPT EXISTS` for them.
     unloadable: BTreeSet<Digest>,
     has_overflowed: bool,
 }

@@ -1,4 +1,4 @@
-//! One server connection of a client: the replies that are still to come, and who receives them.
+//! Tracks the server side of a proxied connection: the outstanding replies, and whether each goes to the client or the proxy.
 
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ pub(super) enum Delivery {
     Withheld,
 }
 
-/// What belongs to one server connection.
+/// The state of one server connection, which is reset when the client moves.
 #[derive(Debug, Default)]
 pub(super) struct Server {
     pub(super) config_epoch: u64,
@@ -48,7 +48,7 @@ pub(super) struct Server {
     pub(super) unblock: Unblock,
     /// The current blocking command cannot be interrupted.
     pub(super) is_unblock_refused: bool,
-    /// The command that the server has reported as interrupted, until the marker is sent.
+    /// The command that the server has reported as interrupted, until the `CLIENT ID` marker that verifies this is sent.
     pub(super) unproven: Option<Box<Blocking>>,
     /// The cursor of an unfinished scan.
     pub(super) cursor: Option<u64>,

@@ -1,4 +1,4 @@
-//! A connection's login and settings, as the requests that restore them.
+//! Records a connection's login and settings as requests, which the proxy replays when it moves the connection to another server.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The connection against a model server, which uses the whole-frame decoder and encoder.
+//! Tests the proxy's `Connection` against scripted replies, and against a model server that decodes and encodes whole frames.
 
 use bytes::BytesMut;
 use proptest::prelude::*;
@@ -113,7 +113,7 @@ enum Step {
     Release,
     Receive(usize),
     Hold(bool),
-    /// The three moments of `CLIENT UNBLOCK`: it is sent, it runs, and its answer arrives.
+    /// Advances `CLIENT UNBLOCK` by one of its three stages: it is sent, it runs, and its reply arrives.
     Unblock,
     Move,
 }
@@ -321,7 +321,7 @@ fn words(requests: &[u8]) -> String {
 }
 
 #[test]
-fn what_keeps_a_connection_from_moving() {
+fn stateful_commands_keep_a_connection_from_moving() {
     use Reason::*;
     for (dialogue, obstacle) in [
         ("MULTI", Some(Transaction)),
@@ -449,7 +449,7 @@ fn some_blocked_commands_are_not_interrupted() {
             "{lines:?}"
         );
     }
-    // Somebody else's CLIENT UNBLOCK reaches the client.
+    // The error from another client's CLIENT UNBLOCK is forwarded.
     let mut scripted = Scripted::default();
     scripted.send(&request("BLPOP a 0"));
     assert_eq!(
@@ -498,7 +498,7 @@ fn only_logins_and_a_busy_server_need_no_barrier() {
 }
 
 #[test]
-fn input_that_cannot_be_followed_is_copied() {
+fn input_that_cannot_be_tracked_is_copied() {
     let endless = [request("MULTI"), request("EXEC")].concat().repeat(50_000);
     for bytes in [
         &b"SET k \"a b\"\r\n"[..],
