@@ -1,4 +1,4 @@
-//! Whether an address query waits for a planned failover.
+//! Decides whether an address query waits for a planned failover.
 //!
 //! The old master closes its clients just before the switch is committed. They ask for the address at once, and would reconnect
 //! to a read-only server. Before that it pauses writes, so the first write of a new client would wait, and fail with the close.
@@ -63,7 +63,7 @@ impl Query<'_> {
         group.map(|group| &**group)
     }
 
-    /// Whether the open plan is a coordinated failover.
+    /// Whether the failover in progress is a coordinated one.
     #[must_use]
     pub fn is_coordinated(&self, state: &State) -> bool {
         let plan = self.group(state).and_then(|group| group.plan.as_ref());

@@ -1,28 +1,28 @@
-//! What a data server that starts is to be.
+//! Decides the role that a starting Redis server should take.
 //!
-//! Redis starts as what its file says: a former master as a master, also with an empty disk, and its replicas copy whatever it
-//! has. So a server asks before it starts:
+//! Redis starts in the role that its file names. A former master starts as a master even with an empty disk, and its replicas
+//! then copy it. So a server asks the sentinels before it starts:
 //!
-//! | The server | is told |
+//! | Server | Answer |
 //! |---|---|
-//! | any, under `durability sync` | to follow its own address |
-//! | the committed master, and nobody else is known to hold data | to be the master |
-//! | ... and some that were in sync are away | to wait for them, at most `data-grace`: they may hold more, and would copy it |
-//! | ... and others that hold data are there | to follow its own address |
-//! | ... and nobody is there | to be the master if it has data, else to wait for somebody who has |
-//! | a replica, and the master that is up is known to have all that it held | to follow that master |
-//! | any other replica | to follow its own address |
-//! | one that is not known yet, and has data | to follow its own address |
-//! | one that is not known yet, and is empty | to follow the master, once there is one |
+//! | Any, under `durability sync` | Start parked |
+//! | The committed master, if no other server is known to have data | Be the master |
+//! | ... if in-sync replicas are unreachable | Wait up to `data-grace`: they may have more data, and would copy this server |
+//! | ... if replicas with data are running | Start parked |
+//! | ... if none of them is running | Be the master if it has data; otherwise wait for a server that has |
+//! | A replica that is empty, or whose data the running master is known to contain | Replicate from the master |
+//! | Any other replica | Start parked |
+//! | An unknown server with data | Start parked |
+//! | An unknown, empty server | Replicate from the master, once there is one |
 //!
-//! Who follows its own address serves reads, takes no writes, and copies nobody. The sentinels compare what it shows with what the others
-//! show, and tell it whom to follow, or to be the master ([`crate::decide::data`]). So nobody waits for a server that waits, and whoever comes
-//! first after an outage loses nothing to one that comes later with less. The master is no exception: one that comes back with an old
-//! snapshot would take writes for as long as its replacement takes, and lose them. Only where the sentinels give no orders (the master is
-//! paused) it is told to be the master, since nobody would tell it later.
+//! A parked server, represented here as a replica of itself, serves reads, rejects writes and copies nothing. The sentinels compare
+//! it with the others, and then attach or promote it ([`crate::decide::data`]). So servers never wait for each other in a cycle, and
+//! the first to start after an outage is not overwritten by a later one that has less. The master is parked too: with an old
+//! snapshot, it would accept writes until it is replaced, and lose them. The exception is a master for which failover is disabled,
+//! because no sentinel would promote it later.
 //!
-//! Invariant: "be the master" is said to the committed master only, and not to an empty one while a server that holds data
-//! is there, or one that is known to keep them may come back.
+//! Invariant: only the committed master is told to be the master. An empty one is not, while a server with data is running, or
+//! one that is known to have persisted data may return.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,25 +32,25 @@ use sentinel_proto::types::HostPort;
 use crate::commit::Group;
 use crate::model::history::Position;
 
-/// What it is to be.
+/// The answer to a starting server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BootRole {
-    /// Nobody's replica.
+    /// Start as the master.
     Master,
-    /// A replica of this server, which may be itself.
+    /// Start as a replica of this address. The server's own address means parked.
     ReplicaOf(HostPort),
-    /// Nothing yet: ask again.
+    /// Do not start yet, and ask again.
     Wait(BootWait),
 }
 
-/// Why a server is not to start yet.
+/// Why a server must not start yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BootWait {
     /// It was the master, and a failover is about to replace it.
     Replaced,
-    /// It is the master, and these may hold more.
+    /// It is the master, and these unreachable replicas may have more data.
     Others(Vec<HostPort>),
-    /// It is the master and has nothing, these have.
+    /// It is the master and is empty, while these replicas may have data.
     Holders(Vec<HostPort>),
     /// It is new, and the master does not answer.
     NoMaster(HostPort),
@@ -87,40 +87,40 @@ fn listed(servers: &[HostPort]) -> String {
     each.join(", ")
 }
 
-/// Who asks.
+/// The server that asks for its role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Starting<'a> {
-    /// The server, as the log spells it.
+    /// Its address, as written in the Raft log.
     pub server: &'a HostPort,
-    /// What is on its disk; `None` = nobody has looked, what the log remembers counts.
+    /// Whether its disk has data. With `None`, the log's record of the server decides.
     pub has_data: Option<bool>,
-    /// For how long it has been told to wait.
+    /// How long it has waited so far.
     pub waited_ms: u64,
 }
 
-/// Who is there.
+/// What this sentinel observes of the group's running servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Running {
-    /// The master, if it answers and says that it is one.
+    /// The master, if it replies and reports the master role.
     pub master: Option<LiveMaster>,
-    /// Replicas that have shown what they hold.
+    /// The replicas that have reported their data.
     pub replicas: BTreeSet<HostPort>,
-    /// Those of them that hold keys now, on a disk or not.
+    /// Those of them that currently have keys, persisted or not.
     pub holding: BTreeSet<HostPort>,
-    /// The sentinels give no orders about this group: it is paused, or another group of sentinels acts.
+    /// The sentinels send no commands to this group, for example because failover is paused or another cluster manages it.
     pub is_left_alone: bool,
 }
 
 /// A master that answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LiveMaster {
-    /// Its process.
+    /// Its `run_id`.
     pub run_id: String,
-    /// How far it is.
+    /// Its replication ID and offset.
     pub position: Option<Position>,
 }
 
-/// Judges one server.
+/// Decides the role of one starting server.
 #[must_use]
 pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> BootRole {
     let Starting { server, has_data, .. } = starting;
@@ -136,7 +136,7 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
     };
     let has_data = has_data.unwrap_or_else(|| keeps(server));
     if *server == group.address {
-        // A snapshot may be one of nothing.
+        // The snapshot on disk may contain no keys.
         let has_data = has_data && records.get(server).is_none_or(|record| record.keys > 0);
         return master_role(group, starting.waited_ms, has_data, running);
     }

@@ -68,7 +68,7 @@ fn both() -> Running {
 }
 
 #[test]
-fn a_master_with_data_waits_for_a_while() {
+fn a_master_with_data_waits_for_replicas_up_to_data_grace() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let server = &at(6379);
@@ -87,14 +87,14 @@ fn a_master_with_data_waits_for_a_while() {
     let wait = BootRole::Wait(BootWait::Others(vec![at(6381)]));
     assert_eq!(ask(0, &[6380]), wait);
     let grace_ms = all.options.data_grace_ms;
-    // Who may have an old snapshot takes no writes before it is compared.
+    // The master may have an old snapshot, so it accepts no writes until it has been compared with the replicas.
     assert_eq!(ask(0, &[6380, 6381]), BootRole::ReplicaOf(at(6379)));
     assert_eq!(ask(grace_ms, &[6380]), BootRole::ReplicaOf(at(6379)));
     assert_eq!(ask(grace_ms, &[]), BootRole::Master);
 }
 
 #[test]
-fn a_paused_master_is_told_to_be_one_since_nobody_would_tell_it_later() {
+fn a_master_is_not_parked_while_failover_is_paused() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let running = Running {
@@ -114,7 +114,7 @@ fn a_paused_master_is_told_to_be_one_since_nobody_would_tell_it_later() {
 }
 
 #[test]
-fn an_empty_master_is_none_while_somebody_may_hold_data() {
+fn an_empty_master_is_held_back_while_a_replica_may_have_data() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let itself = BootRole::ReplicaOf(at(6379));
@@ -131,7 +131,7 @@ fn an_empty_master_is_none_while_somebody_may_hold_data() {
     let holders = BootRole::Wait(BootWait::Holders(vec![at(6380), at(6381)]));
     assert_eq!(ask(&all, &nobody, 0), holders);
     assert_eq!(ask(&all, &nobody, u64::MAX), holders);
-    // It keeps nothing over a restart, one of the others does.
+    // The master persists nothing, but one replica does.
     let cache = group([Some(record(5, false)), Some(record(5, false)), full()]);
     let holders = BootRole::Wait(BootWait::Holders(vec![at(6381)]));
     assert_eq!(ask(&cache, &nobody, 0), holders);
@@ -142,7 +142,7 @@ fn an_empty_master_is_none_while_somebody_may_hold_data() {
 }
 
 #[test]
-fn a_replica_copies_only_who_has_what_it_held() {
+fn a_replica_attaches_only_to_a_master_that_has_its_data() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let of = |port| BootRole::ReplicaOf(at(port));
@@ -177,9 +177,9 @@ fn a_new_server_waits_for_a_master() {
     assert_eq!(told(&all, 1, None, None), BootRole::Wait(wait));
 }
 
-/// After an outage of everything the replicas start at once, and the master once they are there.
+/// After a total outage the replicas start at once, and the master starts when they are running.
 #[test]
-fn a_cold_start_of_everything_goes_on() {
+fn a_cold_start_of_all_servers_does_not_deadlock() {
     let records = || {
         [
             None,

@@ -1,4 +1,4 @@
-//! What a restart does to credentials.
+//! Decides which credentials apply after a restart: those in the file, or those set at run time.
 //!
 //! A sentinel's own login and users can change at run time. As with master options, an unchanged line of the file never overrides
 //! such a change, and an edited one does. An edited password for the servers waits until they accept it.
@@ -21,7 +21,7 @@ pub struct RuntimeChange {
 /// The result of [`restore`].
 #[derive(Default)]
 pub struct Restored {
-    /// What to start with.
+    /// The credentials to start with.
     pub credentials: Credentials,
     /// The subjects whose run-time value is kept.
     pub kept: Vec<String>,

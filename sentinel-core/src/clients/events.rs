@@ -1,7 +1,9 @@
-//! What a node says about a change of the replicated state: Sentinel's events, in Sentinel's order. Pure.
+//! Translates changes of the replicated state into Redis Sentinel's events, in Sentinel's order.
+//!
+//! A plan is the log's record of a failover in progress. It produces these events:
 //!
 //! ```text
-//! change          every node                      executor only                    others only
+//! change          every node                      failover leader only             others only
 //! PlanOpened      +new-epoch, +vote-for-leader    +try-failover, +elected-leader,
 //!                                                 +failover-state-select-slave
 //! ReplicaChosen                                   +selected-slave,
@@ -12,18 +14,17 @@
 //! PlanClosed                                      +failover-end, -failover-abort-...
 //! ```
 //!
-//! * Only names that this node watches are spoken of, as by a sentinel that has no others in its file; but `+switch-master`, and
-//!   the `+slave` after it, come for all names of the group, because address queries answer for all.
-//! * In another group of sentinels ([`jumped`]) only the difference to what was said before is news.
-//! * The executor is what Sentinel calls the leader of a failover; its log reads like that leader's log, the others'
-//!   like those of followers.
-//! * `+switch-master` comes once from each node, when the switch is applied, and `+slave` for every replica right after
-//!   it: clients depend on both.
+//! * A node reports only on the masters that it monitors. The exceptions are `+switch-master` and the `+slave` events after it,
+//!   which cover all masters of the cluster, because address queries do too.
+//! * After a node moves to another cluster, it publishes only the difference from its previous state ([`jumped`]).
+//! * The failover leader's log reads like that of Sentinel's leader, and the other nodes' logs like those of its followers.
+//! * Each node publishes `+switch-master` once, when it applies the switch, followed at once by `+slave` for every replica.
+//!   Clients depend on both.
 //!
 //! References: sentinel.c `sentinelStartFailover`, `sentinelVoteLeader`, `sentinelFailoverSelectSlave`,
 //! `sentinelResetMasterAndChangeAddress`. Deviations from Sentinel: `+switch-master` comes when the switch is committed, not
-//! after the last replica follows, so `+failover-state-reconf-slaves` and `+failover-end` name the new address; an attempt
-//! that ended because the master came back is `-failover-abort-not-elected`, for Sentinel has no name for it.
+//! after the last replica is reconfigured, so `+failover-state-reconf-slaves` and `+failover-end` name the new address. If the
+//! master's return ends an attempt, the event is `-failover-abort-not-elected`, because Sentinel has none for that case.
 
 mod servers;
 
@@ -36,12 +37,12 @@ use crate::observe::delegation::{counts, monitors_here, watchers_differ};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};
 
-/// A state, and who this node is to Raft in it.
+/// A replicated state from the point of view of one node.
 #[derive(Debug, Clone, Copy)]
 pub struct Seen<'a> {
     /// The state.
     pub state: &'a State,
-    /// This node.
+    /// This node's Raft ID in that state.
     pub me: NodeId,
 }
 
@@ -50,7 +51,7 @@ impl<'a> Seen<'a> {
         monitors_here(self.state, self.me, master)
     }
 
-    /// The others that watch a name.
+    /// The other sentinels that monitor a master.
     fn sentinels(self, master: &'a MasterName) -> impl Iterator<Item = &'a Member> {
         let Self { state, me } = self;
         let others = state.members.iter().filter(move |(node, _)| **node != me);
@@ -59,7 +60,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// The events of an entry, or of a snapshot (no changes), or of the first state of another group that this node shows.
+/// The events of a log entry, of a snapshot (`changes` is empty), or of this node's first state in another cluster.
 #[must_use]
 pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
@@ -76,7 +77,7 @@ pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Ev
     events
 }
 
-/// The events of one change. `before` and `after`: the state before and after the entry that made it.
+/// The events of one change. `before` and `after` are the states around the entry that caused it.
 #[must_use]
 pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> Vec<Event> {
     let seen = Seen { state: after, me };
@@ -119,7 +120,7 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
     }
 }
 
-/// About the members of the group of sentinels, and what it may act on.
+/// Events about cluster membership, and about enabling or suspending failover.
 fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event> {
     match change {
         Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, seen),
@@ -146,7 +147,7 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
     }
 }
 
-/// About a failover, from its plan's opening to its end.
+/// Events about the progress of a failover.
 fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
     let Seen { state: after, me } = seen;
     match change {
@@ -204,8 +205,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
     }
 }
 
-/// The difference between two states that are not one entry apart: what changed for clients, without the steps in between.
-/// Nothing when nothing did.
+/// Events for the net difference between two states that are not one entry apart. Intermediate steps are not reported.
 #[must_use]
 pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let all = before.me != after.me || watchers_differ(before.state, after.state);
@@ -216,7 +216,7 @@ pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let is_new = |group: &&&Arc<Group>| !before.state.groups.contains_key(&group.name);
     let new = changed.iter().filter(is_new).count();
     let some_are_gone = before.state.groups.len().saturating_add(new) > after.state.groups.len();
-    // Most entries change nothing that is told, and there may be hundreds of groups.
+    // Avoid scanning what may be hundreds of groups, because most entries produce no event.
     let mut events = match all || some_are_gone {
         true => no_longer_monitored(before, after),
         false => Vec::new(),
@@ -237,7 +237,7 @@ pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     events
 }
 
-/// The names that this node watches from now on, and no longer, of those that the group had before and has now.
+/// Events for the masters that exist in both states, and that this node has started or stopped monitoring.
 fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let both = |name: &MasterName| before.state.groups.contains_key(name);
     let mut events = no_longer_monitored(before, after);
@@ -261,7 +261,7 @@ fn no_longer_monitored(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
         .collect()
 }
 
-/// What is new about a master that was watched before.
+/// Events for a master that this node monitors in both states.
 fn difference(known: &Group, group: &Group, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     let mut events = match known.address == group.address {
         false => moved(group, &known.address, &group.address),
@@ -300,7 +300,7 @@ pub fn startup_events(seen: Seen<'_>) -> Vec<Event> {
         .collect()
 }
 
-/// `+sdown` or `-sdown` of another sentinel: one for each master that both watch, as Sentinel keeps it once per master.
+/// `+sdown` or `-sdown` for another sentinel, once for each master that both monitor, because Sentinel tracks peers per master.
 #[must_use]
 pub fn sentinel_sdown(member: &Member, down: bool, seen: Seen<'_>) -> Vec<Event> {
     let name = if down {
@@ -314,7 +314,7 @@ pub fn sentinel_sdown(member: &Member, down: bool, seen: Seen<'_>) -> Vec<Event>
         .unwrap_or_default()
 }
 
-/// Nothing when the group is gone: a later change of the same entry removed it.
+/// Returns no events if a later change in the same entry removed the group.
 fn about_group(state: &State, master: &MasterName, build: impl FnOnce(&Group) -> Vec<Event>) -> Vec<Event> {
     state
         .groups
@@ -323,7 +323,7 @@ fn about_group(state: &State, master: &MasterName, build: impl FnOnce(&Group) ->
         .unwrap_or_default()
 }
 
-/// The same, of a name that this node watches.
+/// Like `about_group`, but only if this node monitors the master.
 fn about_monitored(
     seen: Seen<'_>,
     master: &MasterName,
@@ -347,7 +347,7 @@ fn sentinel_of(group: &Group, member: &Member) -> InstanceRef {
     InstanceRef::sentinel(&member.myid, &member.address, &group.name, &group.address)
 }
 
-/// One event for each master that this node and the member watch. `seen`: a state in which it is one.
+/// One event for each master that both this node and `member` monitor. The state in `seen` must contain the member.
 fn about_sentinel(name: EventName, node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
     let Seen { state, me } = seen;
     let groups = state.groups.values();
@@ -386,7 +386,7 @@ fn monitored(group: &Group, seen: Seen<'_>) -> Vec<Event> {
     events
 }
 
-/// A master that is new to this node, but not to its group.
+/// Events for a master that is new to this node, but already known to the cluster.
 fn with_replicas(group: &Group, seen: Seen<'_>) -> Vec<Event> {
     let mut events = monitored(group, seen);
     let replicas = group.replicas.keys();
@@ -418,7 +418,7 @@ fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
     events
 }
 
-/// The new executor says where it takes over; `+try-failover` is not repeated, for it is the same attempt.
+/// The new failover leader reports the phase in which it takes over. The attempt is the same, so `+try-failover` is not repeated.
 fn failover_leader_changed(group: &Group, to: NodeId, after: &State, me: NodeId) -> Vec<Event> {
     let Some(plan) = &group.plan else {
         return Vec::new();
@@ -446,7 +446,7 @@ fn failover_leader_changed(group: &Group, to: NodeId, after: &State, me: NodeId)
     events
 }
 
-/// What comes before `+switch-master`; still with the old address, as in Sentinel.
+/// The events that precede `+switch-master`. As in Sentinel, they still name the old address.
 fn before_switch(
     group: &Group,
     (from, to): (&HostPort, &HostPort),

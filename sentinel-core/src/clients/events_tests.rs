@@ -1,4 +1,4 @@
-//! Whole transcripts, as the log of a node shows them: mark of the level, name, payload.
+//! Compares events with expected transcripts in the format of a node's log: level mark, name and payload.
 
 use super::*;
 use crate::commit::{Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, configured};
@@ -23,7 +23,7 @@ fn lines_of(events: &[Event]) -> Vec<String> {
     events.iter().map(|e| format!("{} {e}", e.level.mark())).collect()
 }
 
-/// A node that applies commands and keeps what each of two nodes would log.
+/// Applies commands, and records what the failover leader and an observer would log.
 struct Transcript {
     state: State,
     failover_leader: Vec<String>,
@@ -205,7 +205,7 @@ fn a_failover_reads_as_the_leaders_and_a_followers_log() {
 }
 
 #[test]
-fn a_choice_that_came_with_the_opening_reads_the_same() {
+fn choosing_the_replica_in_open_failover_gives_the_same_events() {
     let (mut one, mut two) = (reference(), reference());
     one.fresh().apply(&open(Some(6380)));
     two.fresh().apply(&open(None)).apply(&choose(6380, 1));
@@ -214,7 +214,7 @@ fn a_choice_that_came_with_the_opening_reads_the_same() {
 }
 
 #[test]
-fn a_new_executor_says_where_it_takes_over() {
+fn a_new_failover_leader_reports_the_phase_it_takes_over() {
     let reassign = Command::Reassign {
         master: name(),
         failover_epoch: 1,
@@ -252,7 +252,7 @@ fn a_new_executor_says_where_it_takes_over() {
 }
 
 #[test]
-fn each_way_to_give_up_has_its_event_on_the_executor_only() {
+fn only_the_failover_leader_publishes_abort_events() {
     let cases = [
         (PlanOutcome::NoGoodReplica, "-failover-abort-no-good-slave"),
         (PlanOutcome::ReplicaTimeout, "-failover-abort-slave-timeout"),
@@ -271,7 +271,7 @@ fn each_way_to_give_up_has_its_event_on_the_executor_only() {
 }
 
 #[test]
-fn administration_is_told_by_every_node() {
+fn every_node_publishes_configuration_changes() {
     let second = MasterName::new("second").unwrap();
     let mut t = reference();
     t.apply(&monitor(second.clone())).fresh();
@@ -318,7 +318,7 @@ fn a_node_does_not_announce_itself() {
 }
 
 #[test]
-fn start_and_sentinels_down() {
+fn startup_and_sentinel_sdown_events() {
     let t = reference();
     assert_lines(
         &lines_of(&startup_events(seen(&t.state, FAILOVER_LEADER))),

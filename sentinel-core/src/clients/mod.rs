@@ -1,4 +1,4 @@
-//! What clients, scripts and starting servers are told, and who may ask.
+//! Decides what a sentinel reports to clients, scripts and starting servers, and controls their access.
 
 pub mod acl;
 pub mod address_wait;

@@ -1,4 +1,4 @@
-//! Whether this node may name a master that no majority confirms: `sentinel stale-reads`.
+//! Decides whether this node may return a master address that no majority confirms (`sentinel stale-reads`).
 //!
 //! A node without a majority may have missed a failover. If it withholds the address, it answers as for an unknown name, so that
 //! clients ask the next sentinel. It never answers with an error, at which redis-py stops.
@@ -11,7 +11,7 @@ use crate::time::MonoTime;
 
 /// Probes are at most a second apart.
 const LONGEST_MS: u64 = 2_000;
-/// A machine has other work, too.
+/// Allows for scheduling delays on a busy machine.
 const SHORTEST_MS: u64 = 100;
 
 /// `sentinel stale-reads`: what a node without a majority answers to address queries.
@@ -31,11 +31,11 @@ pub enum StaleReads {
 /// What this node itself sees of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ServerObservation<'a> {
-    /// When the last probe that was answered acceptably was sent.
+    /// The send time of the last probe that got a valid reply.
     pub answered_probe: Option<MonoTime>,
     /// It is connected, and not subjectively down.
     pub is_up: bool,
-    /// What it says that it is; `None` = it has not said so on this connection.
+    /// The role that it reported on the current connection, if any.
     pub role: Option<ReportedRole>,
     /// The master that it last reported.
     pub follows: Option<&'a HostPort>,
@@ -43,12 +43,12 @@ pub struct ServerObservation<'a> {
     pub is_linked: bool,
     /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
     pub no_hand_over_after: Option<MonoTime>,
-    /// Its process.
+    /// Its `run_id`.
     pub run_id: &'a str,
 }
 
 impl ServerObservation<'_> {
-    /// Whether the server at `address` is configured to replicate from another server. A parked one is not.
+    /// Whether the server at `address` is configured to replicate from another server. A parked (fenced) one is not.
     #[must_use]
     pub fn follows_another(&self, address: &HostPort) -> bool {
         self.role == Some(ReportedRole::Replica)
@@ -59,7 +59,7 @@ impl ServerObservation<'_> {
 }
 
 impl StaleReads {
-    /// Judges one group by what `see` reports of its servers.
+    /// Whether the master's address may be returned, given what `see` reports of the group's servers.
     #[must_use]
     pub fn may_name<'a>(
         self,
@@ -77,7 +77,7 @@ impl StaleReads {
     }
 }
 
-/// The probe must have been sent a moment ago: an answer that lay in the socket while this process was stopped proves nothing.
+/// Uses the probe's send time, because a reply that waited in the socket while this process was stopped proves nothing.
 fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime) -> bool {
     let recent_ms = (down_after_ms / 2).clamp(SHORTEST_MS, LONGEST_MS);
     master

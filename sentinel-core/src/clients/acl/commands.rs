@@ -1,10 +1,10 @@
-//! The commands that rules speak of, as numbers, and sets of them.
+//! Numbers the commands and subcommands, so that an ACL selector can store its permissions as a bit set.
 
 use std::sync::LazyLock;
 
 use sentinel_proto::command::{CommandSpec, TABLE};
 
-/// Names of categories, in Redis's order, which decides between equally good ones.
+/// The category names in Redis's order, which breaks ties when canonical rules are computed.
 pub const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
@@ -36,10 +36,10 @@ const OURS: [&str; 2] = ["sentinel|peer", "sentinel|raft"];
 #[derive(Debug)]
 pub(super) struct Unit {
     pub(super) spec: &'static CommandSpec,
-    /// Of a container: where its subcommands end; they follow it. Of others: the next number.
+    /// One past the number of its last subcommand, or past its own if it has none. Subcommands follow their container.
     pub(super) end: usize,
     pub(super) is_subcommand: bool,
-    /// Redis 7.0 has it.
+    /// Whether Redis 7.0 has this command.
     pub(super) is_standard: bool,
 }
 
@@ -79,24 +79,24 @@ pub(super) fn units() -> &'static [Unit] {
     &UNITS
 }
 
-/// The number of a command of the table.
+/// The index of a command in `units`.
 pub(super) fn number_of(spec: &CommandSpec) -> Option<usize> {
     units().iter().position(|unit| unit.spec.name == spec.name)
 }
 
-/// Finds `ping` or `client|id`, without case.
+/// Finds a name such as `ping` or `client|id`, ignoring case.
 pub(super) fn find(name: &[u8]) -> Option<usize> {
     let is = |unit: &Unit| unit.spec.name.as_bytes().eq_ignore_ascii_case(name);
     units().iter().position(is)
 }
 
-/// The spelling of a category, found without case.
+/// The canonical spelling of a category name that is given in any case.
 pub(super) fn category(name: &[u8]) -> Option<&'static str> {
     let is = |known: &&&str| known.as_bytes().eq_ignore_ascii_case(name);
     CATEGORIES.iter().find(is).copied()
 }
 
-/// Commands of a category, as ACL CAT lists them; `None` = no such category.
+/// The commands of a category, as ACL CAT lists them, or `None` for an unknown category.
 #[must_use]
 pub fn commands_in(name: &[u8]) -> Option<Vec<&'static str>> {
     let category = category(name)?;
@@ -108,7 +108,7 @@ pub fn commands_in(name: &[u8]) -> Option<Vec<&'static str>> {
 
 const WORDS: usize = 4;
 
-/// A set of commands. Numbers beyond its 256 are never in it, so such a command would be denied.
+/// A set of up to 256 commands. A command with a higher number is never a member, so it would be denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CommandSet([u64; WORDS]);
 

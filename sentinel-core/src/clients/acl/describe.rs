@@ -1,4 +1,4 @@
-//! Canonical rules: what ACL LIST, ACL GETUSER and files show (`acl.c: ACLDescribeUser`).
+//! Formats a user as canonical rules, for ACL LIST, ACL GETUSER and files (`acl.c: ACLDescribeUser`).
 
 use super::commands::{CATEGORIES, Unit, units};
 use super::selector::{KeyPattern, Selector};
@@ -32,13 +32,13 @@ impl User {
         &self.root
     }
 
-    /// The others.
+    /// The selectors other than the root.
     #[must_use]
     pub fn selectors(&self) -> &[Selector] {
         &self.selectors
     }
 
-    /// All of it as one line: `user NAME RULES`. Reading it makes the same user.
+    /// The user as one line, `user NAME RULES`. Parsing the line yields the same user.
     #[must_use]
     pub fn line(&self) -> Vec<u8> {
         let mut line = [b"user ", self.name()].concat();
@@ -63,8 +63,8 @@ impl User {
     }
 }
 
-/// A rule inside parentheses, where quotes have a meaning and `)` ends the selector. Redis does not protect them, and
-/// cannot read such users again.
+/// Quotes a rule for use inside parentheses, where quotes are special and `)` ends the selector. Redis does not escape
+/// these characters, and cannot reload such users.
 fn protected(rule: &[u8]) -> Vec<u8> {
     if !rule.iter().any(|byte| b"()\"'".contains(byte)) {
         return rule.to_vec();
@@ -113,8 +113,8 @@ impl Selector {
         self.channels.iter().map(rule).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// Commands, as ACL GETUSER shows them: from all or from none, the categories that come nearest, and then what is
-    /// still different one by one. The rules are tried out on a copy on the way, so they are right by construction.
+    /// Commands, as ACL GETUSER shows them: `+@all` or `-@all`, then the closest categories, then the remaining differences.
+    /// Each rule is also applied to a scratch selector, so the result is correct by construction.
     #[must_use]
     pub fn command_rules(&self) -> Vec<u8> {
         let adds = !self.starts_from_all;
@@ -153,7 +153,7 @@ impl Selector {
         }
     }
 
-    /// Everything as rules.
+    /// The key, channel and command rules together.
     #[must_use]
     pub fn rules(&self) -> Vec<u8> {
         let mut parts = vec![self.key_rules()];
@@ -162,13 +162,13 @@ impl Selector {
         }
         parts.push(self.channel_rules());
         parts.push(self.command_rules());
-        // A single empty pattern has a rule, too; only absent ones are left out.
+        // An empty pattern still has its prefix, so this drops only the parts without patterns.
         parts.retain(|part| !part.is_empty());
         parts.join(&b' ')
     }
 }
 
-/// The category whose commands are mostly like the user's: fewest unlike ones first, then most like ones.
+/// The category that best matches the remaining commands: the fewest mismatches first, then the most matches.
 fn best_category(left: &Selector, adds: bool, applied: &[&str]) -> Option<&'static str> {
     let mut best: Option<(&'static str, usize, usize)> = None;
     for category in CATEGORIES.iter().copied().filter(|name| !applied.contains(name)) {

@@ -1,4 +1,4 @@
-//! The file of `aclfile`: one `user NAME RULES` a line, no quotes, no comments (`acl.c: ACLLoadFromFile`).
+//! Parses an `aclfile`, which has one `user NAME RULES` per line, without quotes or comments (`acl.c: ACLLoadFromFile`).
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use super::selector::has_spaces;
 use super::user::{Policy, User};
 use super::users::Users;
 
-/// Reads a whole file into a new table; `path` is only shown. A `default` that the file does not name may everything.
+/// Parses a file into a new table. `path` appears only in errors. If the file omits `default`, that user is unrestricted.
 ///
 /// # Errors
-/// Every wrong line, as one text.
+/// One message that lists every invalid line.
 pub fn load(path: &str, text: &[u8], policy: &Policy) -> Result<Users, String> {
     let mut users = Users::default();
     let mut names = BTreeSet::new();
@@ -47,7 +47,7 @@ pub fn load(path: &str, text: &[u8], policy: &Policy) -> Result<Users, String> {
     Err(errors)
 }
 
-/// The user of one line, or what is wrong, to be put behind the number of the line.
+/// Parses one line. Each error is worded to follow the line number.
 fn read_line(line: &[u8], policy: &Policy) -> Result<User, Vec<String>> {
     let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
     let [b"user", name, rules @ ..] = words.as_slice() else {
@@ -67,7 +67,7 @@ fn read_line(line: &[u8], policy: &Policy) -> Result<User, Vec<String>> {
         let rule = rule.trim_ascii();
         match user.apply(rule, policy) {
             Ok(()) => {}
-            // Only names of commands are repeated: other rules may be secrets.
+            // Only command names are echoed, because other rules may contain secrets.
             Err(error @ RuleError::Unknown) => {
                 let rule = String::from_utf8_lossy(rule).into_owned();
                 reasons.push(format!(": Error in applying operation '{rule}': {error}"));

@@ -1,14 +1,14 @@
-//! ACL LOG: the latest refusals, similar ones counted together (`acl.c: addACLLogEntry`).
+//! Keeps the latest denials for ACL LOG, and groups similar ones (`acl.c: addACLLogEntry`).
 
 use std::collections::VecDeque;
 
 use crate::time::MonoTime;
 
-/// Similar refusals within this time are one entry.
+/// Similar denials within this time share an entry.
 const GROUPING_MS: u64 = 60_000;
-/// Entries that are looked at for a similar one.
+/// How many of the newest entries are searched for a similar one.
 const LOOKED_AT: usize = 10;
-/// Names are cut here: a client chooses them.
+/// Names are truncated to this length, because the client chooses them.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// What was refused.
@@ -37,7 +37,7 @@ impl Reason {
 /// One refusal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Denial {
-    /// Kind.
+    /// The kind of denial.
     pub reason: Reason,
     /// The command as in the table, the channel, or the word AUTH or HELLO as it was sent.
     pub object: Vec<u8>,
@@ -46,7 +46,7 @@ pub struct Denial {
 }
 
 impl Denial {
-    /// Long names are cut.
+    /// Creates a denial, truncating long names.
     #[must_use]
     pub fn new(reason: Reason, object: &[u8], username: &[u8]) -> Self {
         let cut = |text: &[u8]| {
@@ -62,16 +62,16 @@ impl Denial {
     }
 }
 
-/// Similar refusals.
+/// A group of similar denials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
     /// What was refused.
     pub denial: Denial,
-    /// How often.
+    /// The number of occurrences.
     pub count: u64,
-    /// The last time.
+    /// The time of the latest occurrence.
     pub at: MonoTime,
-    /// The client of the last time, as in CLIENT LIST.
+    /// The client of the latest occurrence, in the format of CLIENT LIST.
     pub client: String,
 }
 
@@ -83,7 +83,7 @@ pub struct AclLog {
 }
 
 impl AclLog {
-    /// An empty log for so many entries (`acllog-max-len`).
+    /// Creates a log that keeps at most `max_entries` entries (`acllog-max-len`).
     #[must_use]
     pub fn new(max_entries: usize) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl AclLog {
         }
     }
 
-    /// Notes a refusal.
+    /// Records a denial.
     pub fn add(&mut self, denial: Denial, client: String, at: MonoTime) {
         let similar = |entry: &LogEntry| entry.denial == denial && at.ms_since(entry.at) <= GROUPING_MS;
         let known = self.entries.iter().take(LOOKED_AT).position(similar);
@@ -114,7 +114,7 @@ impl AclLog {
         self.entries.iter().take(count).cloned().collect()
     }
 
-    /// Forgets everything.
+    /// Clears the log.
     pub fn reset(&mut self) {
         self.entries.clear();
     }

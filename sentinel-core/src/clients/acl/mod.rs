@@ -1,4 +1,4 @@
-//! Access control: who may run which command, and use which channel (`acl.c` of Redis 7.0).
+//! Access control lists decide which commands and channels a user may use. They follow `acl.c` of Redis 7.0.
 //!
 //! ```text
 //! rules ("on >secret +@admin &+switch*") --User::apply--> User --User::check--> Ok | Denied
@@ -8,12 +8,12 @@
 //!
 //! - A user has a root selector and any number of further ones; a request is allowed when one of them allows all of it.
 //! - Rules name commands of this server only, as in Sentinel: `+get` is an unknown command here.
-//! - Keys are parsed and shown; no command of a sentinel has keys, so they decide nothing.
-//! - Passwords are kept as SHA-256 only; the hash function comes from outside ([`Policy`]).
-//! - What a rule can make us remember is bounded ([`MAX_ENTRIES`]); Redis has no bound.
+//! - Key patterns are parsed and listed, but have no effect, because no sentinel command takes keys.
+//! - Passwords are stored only as SHA-256 hashes. The caller supplies the hash function ([`Policy`]).
+//! - The size of a user is bounded ([`MAX_ENTRIES`]). Redis has no such bound.
 //!
-//! Canonical rules are computed as Redis 7.0 computes them (the fewest categories that come near, then single commands);
-//! commands that it does not have do not count in that choice.
+//! Canonical rules are computed as in Redis 7.0: the fewest categories that approximate the permissions, then single commands.
+//! Commands that Redis 7.0 lacks do not affect the choice of categories.
 
 mod commands;
 mod describe;
@@ -34,5 +34,5 @@ pub use selector::{Denied, KeyPattern, Selector};
 pub use user::{Digest, Hash, Policy, User};
 pub use users::{SetError, Users, is_name};
 
-/// Most patterns, passwords, first arguments or selectors of one user or selector.
+/// The maximum number of patterns, passwords, first arguments or selectors in one user or selector.
 pub const MAX_ENTRIES: usize = 1024;

@@ -1,4 +1,4 @@
-//! From words to rules: selectors in parentheses may be spread over several words.
+//! Groups words into ACL rules, because a selector in parentheses may span several words. Also defines the rule errors.
 
 use super::user::{Policy, User};
 
@@ -26,7 +26,7 @@ pub enum RuleError {
     /// `<password` or `!hash` of a password that the user does not have.
     #[error("The password you are trying to remove from the user does not exist")]
     NoSuchPassword,
-    /// `#hash` or `!hash` that is no hash.
+    /// `#hash` or `!hash` with a malformed hash.
     #[error(
         "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters"
     )]
@@ -39,7 +39,7 @@ pub enum RuleError {
     TooMany,
 }
 
-/// A selector without its closing parenthesis: the word that opens it. `Display` is Redis's text.
+/// A selector lacks its closing parenthesis. Holds the word that opens it. `Display` is Redis's text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Unmatched parenthesis in acl selector starting at '{}'.", String::from_utf8_lossy(.0))]
 pub struct Unmatched(pub Vec<u8>);
@@ -54,7 +54,7 @@ pub fn merge<W: AsRef<[u8]>>(words: &[W]) -> Result<Vec<Vec<u8>>, Unmatched> {
     for word in words {
         let word = word.as_ref();
         open = match open.take() {
-            // As in Redis, one that was open is forgotten.
+            // As in Redis, a new selector discards one that is still open.
             _ if word.starts_with(b"(") && !word.ends_with(b")") => Some((word, word.to_vec())),
             None => {
                 rules.push(word.to_vec());
@@ -78,7 +78,7 @@ pub fn merge<W: AsRef<[u8]>>(words: &[W]) -> Result<Vec<Vec<u8>>, Unmatched> {
     }
 }
 
-/// Makes a user from one line of rules without quotes, as in an ACL file. Any bytes: an entry for fuzzing and tests.
+/// Builds a user from one line of unquoted rules, as in an ACL file. Takes arbitrary bytes, for fuzzing and tests.
 ///
 /// # Errors
 /// The first rule that is refused; [`RuleError::Syntax`] for a selector that is not closed.

@@ -1,4 +1,4 @@
-//! One set of permissions: commands, keys, channels.
+//! An ACL selector is one set of permissions for commands, keys and channels. Rules modify it, and requests are checked against it.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use super::rules::RuleError;
 /// Why a request may not be run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Denied {
-    /// The command.
+    /// The command is not allowed.
     Command,
-    /// The channel or pattern that is this word of the request.
+    /// The channel or pattern at this index of the request is not allowed.
     Channel(usize),
 }
 
@@ -32,7 +32,7 @@ pub struct KeyPattern {
 /// One set of permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Selector {
-    /// `+@all` was the last start: the canonical rules remove from all, else they add to none.
+    /// Whether `+@all` was applied more recently than `-@all`. The canonical rules begin with the later of the two.
     pub(super) starts_from_all: bool,
     pub(super) commands: CommandSet,
     /// `+command|word` of commands without subcommands, by command number.
@@ -44,7 +44,7 @@ pub struct Selector {
 }
 
 impl Selector {
-    /// Allows nothing but, where new users get them, all channels.
+    /// Creates a selector that allows no commands or keys, and either all channels or none.
     pub(super) fn new(all_channels: bool) -> Self {
         Self {
             starts_from_all: false,
@@ -57,13 +57,12 @@ impl Selector {
         }
     }
 
-    /// Allows everything this server has.
+    /// Whether all commands and channels are allowed.
     #[must_use]
     pub fn is_unrestricted(&self) -> bool {
         self.allows_all_commands() && self.all_channels
     }
 
-    /// Applies one rule.
     pub(super) fn apply(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"allkeys" | b"~*" => self.set_all_keys(true),
@@ -109,7 +108,7 @@ impl Selector {
         self.first_args.clear();
     }
 
-    /// Also in a category, the rights of a container are those of all its subcommands.
+    /// The permission of a container applies to all its subcommands, even when it is set through a category.
     pub(super) fn set_command(&mut self, number: usize, allowed: bool) {
         self.commands.set(number, allowed);
         let end = units().get(number).map_or(number, |unit| unit.end);
@@ -139,7 +138,7 @@ impl Selector {
         if unit.is_subcommand {
             return Err(RuleError::FirstArgOfSubcommand);
         }
-        // Redis also takes blanks, and cannot read such a user again.
+        // Redis accepts whitespace here, and then cannot reload the user.
         if word.is_empty() || has_spaces(word) {
             return Err(RuleError::Syntax);
         }
@@ -200,7 +199,7 @@ impl Selector {
                 },
             )?,
         }
-        // `%RW~*` is shown as `~*`, so it must be that: Redis takes more patterns after it, and cannot read them again.
+        // `%RW~*` is listed as `~*`, so it must behave the same. Redis accepts more patterns after it, and cannot reload them.
         let is_all = |key: &KeyPattern| key.pattern == b"*" && key.read && key.write;
         if self.keys.iter().any(is_all) {
             self.set_all_keys(true);
@@ -221,7 +220,7 @@ impl Selector {
         push(&mut self.channels, pattern.to_vec())
     }
 
-    /// Whether this selector alone allows a request that the table found.
+    /// Checks a request against this selector alone.
     pub(super) fn check<W: AsRef<[u8]>>(&self, spec: &CommandSpec, words: &[W]) -> Result<(), Denied> {
         if !self.allows_all_commands() && !spec.before_auth() && !self.allows_command(spec, words) {
             return Err(Denied::Command);
@@ -238,7 +237,7 @@ impl Selector {
         Ok(())
     }
 
-    /// After `+@all`, if whatever was removed since came back: no matter in which words that was said.
+    /// True after `+@all` if every command that was removed since has been restored, by whichever rules.
     fn allows_all_commands(&self) -> bool {
         self.commands == CommandSet::ALL
     }
@@ -255,7 +254,7 @@ impl Selector {
         self.commands.contains(number) || first_arg().is_some()
     }
 
-    /// A pattern to subscribe to must be one of the patterns, literally; a channel must match one.
+    /// A channel must match an allowed pattern. A subscription pattern must equal one literally.
     #[must_use]
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_channels
@@ -269,7 +268,7 @@ impl Selector {
     }
 }
 
-/// The words of a request that are channels or patterns to be allowed. Leaving a channel is always allowed.
+/// The indexes of the channels or patterns in a request that need permission. Unsubscribing needs none.
 fn channel_words(spec: &CommandSpec, words: usize) -> std::ops::Range<usize> {
     match spec.name {
         "subscribe" | "psubscribe" => 1..words,

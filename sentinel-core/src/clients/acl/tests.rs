@@ -1,4 +1,4 @@
-//! Rules, their canonical form, decisions, files and the log.
+//! Tests ACL rules, their canonical form, permission checks, ACL files and ACL LOG.
 
 use proptest::prelude::*;
 use sentinel_proto::command::{TABLE, find_by_full_name};
@@ -135,10 +135,10 @@ fn canonical_rules_are_those_of_redis_7_0() {
 }
 
 #[test]
-fn whoever_got_back_what_was_taken_is_unrestricted_again() {
+fn restoring_removed_commands_makes_a_user_unrestricted() {
     assert!(user("+@all &*").is_unrestricted());
     assert!(!user("+@all -hello &*").is_unrestricted());
-    // Found by `printed_rules_give_the_same_decisions`: it is printed as +@all, so it must be that.
+    // This user is printed as `+@all`, so it must behave that way.
     assert!(user("+@all -hello +@fast &*").is_unrestricted());
 }
 
@@ -283,7 +283,7 @@ fn requests_are_allowed_and_denied() {
 }
 
 #[test]
-fn passwords_are_judged() {
+fn passwords_are_verified() {
     let two = user("on >a >b");
     assert!(two.accepts(b"a", hash) && two.accepts(b"b", hash) && two.is_proven_by(b"a", hash));
     assert!(!two.accepts(b"c", hash) && !two.accepts(b"", hash));
@@ -297,7 +297,7 @@ fn passwords_are_judged() {
 }
 
 #[test]
-fn users_are_set_deleted_and_told_apart() {
+fn users_are_set_deleted_and_recreated() {
     let mut users = Users::default();
     users.set(b"b", &["on", "(+ping", "~k)"], &POLICY).unwrap();
     users.set(b"a", &[] as &[&str], &POLICY).unwrap();
@@ -430,7 +430,7 @@ fn files_are_read_whole_or_not_at_all() {
 }
 
 #[test]
-fn taking_over_a_file_keeps_those_who_stay() {
+fn reloading_a_file_preserves_the_identity_of_remaining_users() {
     let mut users = load("f", b"user a on\nuser b on\nuser default off", &POLICY).unwrap();
     let (a, b) = (users.get(b"a").unwrap().clone(), users.get(b"b").unwrap().clone());
     users.replace(&load("f", b"user c on\nuser a off", &POLICY).unwrap());
@@ -477,7 +477,7 @@ fn similar_refusals_are_counted_together() {
     assert!(none.newest(9).is_empty());
 }
 
-/// One word of rules: often a good one.
+/// Generates one word of a rule list, usually a valid one.
 fn any_rule() -> impl Strategy<Value = Vec<u8>> {
     let names: Vec<String> = units().iter().map(|unit| unit.spec.name.to_owned()).collect();
     let commands = (prop::bool::ANY, prop::sample::select(names))
@@ -509,7 +509,7 @@ fn any_rule() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![3 => commands, 3 => categories, 3 => patterns, 2 => words, 1 => any::<Vec<u8>>()]
 }
 
-/// What a user may do, whatever the rules that say so.
+/// Samples a user's permissions, independently of how its rules are written.
 fn decisions(user: &User) -> Vec<bool> {
     let mut all = vec![
         user.enabled,
@@ -549,7 +549,7 @@ proptest! {
         let again = read.get(b"u").unwrap();
         prop_assert_eq!(decisions(&user), decisions(again), "{}", String::from_utf8_lossy(&line));
         prop_assert_eq!(&line, &again.line());
-        // And as a line of sentinel.conf, where it is text.
+        // A user that is plain text must also round-trip through sentinel.conf.
         if line.is_ascii() && !line.contains(&0) {
             let words = tokenize(&read.config_lines()[1]).unwrap().remove(0).words;
             let mut users = Users::default();

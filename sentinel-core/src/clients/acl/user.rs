@@ -1,4 +1,4 @@
-//! One user: flags, passwords, selectors.
+//! An ACL user consists of flags, passwords and selectors. This module applies rules to it and checks its logins and requests.
 
 use sentinel_proto::command::CommandSpec;
 use sentinel_proto::resp::split_words;
@@ -12,7 +12,7 @@ pub type Digest = [u8; 32];
 /// The hash function.
 pub type Hash = fn(&[u8]) -> Digest;
 
-/// What depends on the process and its configuration.
+/// The ACL settings that the process supplies.
 #[derive(Debug, Clone, Copy)]
 pub struct Policy {
     /// SHA-256.
@@ -27,17 +27,17 @@ pub struct User {
     pub(super) name: Vec<u8>,
     pub(super) enabled: bool,
     pub(super) nopass: bool,
-    /// `sanitize-payload` or `skip-sanitize-payload`; `None` = neither was said. No effect in a sentinel.
+    /// `sanitize-payload`, `skip-sanitize-payload`, or `None` if neither was given. Has no effect in a sentinel.
     pub(super) sanitize: Option<bool>,
     pub(super) passwords: Vec<Digest>,
     pub(super) root: Selector,
     pub(super) selectors: Vec<Selector>,
-    /// Tells it from a user of the same name that was deleted before.
+    /// Distinguishes this user from a deleted one of the same name.
     pub(super) incarnation: u64,
 }
 
 impl std::fmt::Debug for User {
-    /// Hashes of passwords never reach a log.
+    /// Omits the password hashes, so that they never reach a log.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("User")
             .field("name", &String::from_utf8_lossy(&self.name))
@@ -49,7 +49,7 @@ impl std::fmt::Debug for User {
 }
 
 impl User {
-    /// A user that may nothing, not even authenticate.
+    /// Creates a disabled user that may run no command.
     #[must_use]
     pub fn new(name: &[u8], policy: &Policy) -> Self {
         Self {
@@ -64,7 +64,7 @@ impl User {
         }
     }
 
-    /// `default`, who may everything without a password.
+    /// The initial `default` user, which has all permissions and needs no password.
     #[must_use]
     pub fn default_user() -> Self {
         let mut root = Selector::new(true);
@@ -89,43 +89,43 @@ impl User {
         &self.name
     }
 
-    /// Can be authenticated as.
+    /// Whether clients may authenticate as this user.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.enabled
     }
 
-    /// Takes any password.
+    /// Whether the user has the `nopass` flag.
     #[must_use]
     pub fn takes_any_password(&self) -> bool {
         self.nopass
     }
 
-    /// A client that says nothing is this user: only for `default`.
+    /// Whether clients are logged in without AUTH. Meaningful only for `default`.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.enabled && self.nopass
     }
 
-    /// A client of the same name that was created later, after this one was deleted, is another user.
+    /// Whether both are versions of one user. A user that was deleted and recreated counts as a different one.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         self.incarnation == other.incarnation && self.name == other.name
     }
 
-    /// AUTH with this password succeeds.
+    /// Whether AUTH succeeds with this password.
     #[must_use]
     pub fn accepts(&self, password: &[u8], hash: Hash) -> bool {
         self.enabled && (self.nopass || self.has_password(hash(password)))
     }
 
-    /// Enabled, and this is one of its passwords; a user without any proves nothing.
+    /// Whether the user is enabled and has this password. False for a `nopass` user, for which a password proves nothing.
     #[must_use]
     pub fn is_proven_by(&self, password: &[u8], hash: Hash) -> bool {
         self.enabled && !self.nopass && self.has_password(hash(password))
     }
 
-    /// Looks at every byte of every password, so that time tells nothing.
+    /// Compares every byte of every hash, to avoid a timing side channel.
     fn has_password(&self, given: Digest) -> bool {
         let differs = |known: &Digest| known.iter().zip(given).fold(0u8, |acc, (a, b)| acc | (a ^ b));
         self.passwords
@@ -136,7 +136,7 @@ impl User {
     /// Applies one rule; a selector is one rule (see [`super::merge`]). An empty one changes nothing.
     ///
     /// # Errors
-    /// Nothing was changed.
+    /// The rule is invalid. The user is unchanged.
     pub fn apply(&mut self, rule: &[u8], policy: &Policy) -> Result<(), RuleError> {
         match rule.to_ascii_lowercase().as_slice() {
             b"" => {}
@@ -168,7 +168,7 @@ impl User {
         Ok(())
     }
 
-    /// `reset`: as a new user, with `sanitize-payload`.
+    /// The `reset` rule: restores the state of a new user, and sets `sanitize-payload`.
     pub(super) fn reset(&mut self, policy: &Policy) {
         self.enabled = false;
         self.nopass = false;
@@ -205,17 +205,17 @@ impl User {
         std::iter::once(&self.root).chain(&self.selectors)
     }
 
-    /// Everything is allowed, whatever the request.
+    /// Whether the root selector allows every request.
     #[must_use]
     pub fn is_unrestricted(&self) -> bool {
         self.root.is_unrestricted()
     }
 
-    /// Whether the user may run this request; `words` as it was sent, `spec` as the table found it. Whether the user is
-    /// enabled does not matter: that is asked when it authenticates.
+    /// Checks whether the user may run the request `words`, whose entry in the command table is `spec`. The `on` flag is
+    /// ignored here, because it is checked at authentication.
     ///
     /// # Errors
-    /// The most telling reason of all selectors: a channel rather than the command, a later channel rather than an
+    /// The most specific reason among all selectors: a channel rather than the command, a later channel rather than an
     /// earlier one.
     pub fn check<W: AsRef<[u8]>>(&self, spec: &CommandSpec, words: &[W]) -> Result<(), Denied> {
         let mut reason = Denied::Command;
@@ -228,7 +228,7 @@ impl User {
         Err(reason)
     }
 
-    /// Whether a subscription may go on after the rules changed.
+    /// Whether an existing subscription is still allowed after the rules have changed.
     #[must_use]
     pub fn may_listen(&self, channel: &[u8], is_pattern: bool) -> bool {
         self.all_selectors()
@@ -236,7 +236,7 @@ impl User {
     }
 }
 
-/// 64 lower-case hexadecimal digits.
+/// Parses 64 lower-case hexadecimal digits.
 fn digest(text: &[u8]) -> Result<Digest, RuleError> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Ok(byte.wrapping_sub(b'0')),

@@ -1,4 +1,4 @@
-//! All users. `default` always exists.
+//! The table of ACL users, which always contains `default`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::user::{Policy, User};
 /// Why ACL SETUSER changed nothing. `Display` is Redis's text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SetError {
-    /// The name.
+    /// The user name is invalid.
     #[error("Usernames can't contain spaces or null characters")]
     Name,
     /// A selector is not closed.
@@ -21,12 +21,12 @@ pub enum SetError {
     Rule {
         /// The rule.
         rule: Vec<u8>,
-        /// Why.
+        /// Why it was refused.
         error: RuleError,
     },
 }
 
-/// Whether a user may be called so.
+/// Whether this is a valid user name.
 #[must_use]
 pub fn is_name(name: &[u8]) -> bool {
     !has_spaces(name)
@@ -51,7 +51,7 @@ impl Default for Users {
 }
 
 impl Users {
-    /// The user of a client that has not said who it is.
+    /// The user of a client that has not authenticated.
     #[must_use]
     pub fn default_user(&self) -> &Arc<User> {
         &self.default
@@ -67,7 +67,7 @@ impl Users {
         }
     }
 
-    /// All users, by name.
+    /// All users, sorted by name.
     #[must_use]
     pub fn all(&self) -> Vec<&Arc<User>> {
         let mut all: Vec<&Arc<User>> = self.others.values().chain([&self.default]).collect();
@@ -99,7 +99,7 @@ impl Users {
         self.lines().into_iter().map(line).collect()
     }
 
-    /// `requirepass`: the password of `default`; `None` = any.
+    /// Applies `requirepass`, the password of `default`. With `None`, any password is accepted.
     pub fn set_default_password(&mut self, password: Option<&[u8]>, policy: &Policy) {
         let mut user = User::clone(&self.default);
         let rule = password.map_or(b"nopass".to_vec(), |password| [b">", password].concat());
@@ -109,10 +109,10 @@ impl Users {
         self.default = Arc::new(user);
     }
 
-    /// ACL SETUSER: changes a user, or makes one. All rules or none.
+    /// ACL SETUSER: changes or creates a user. The rules are applied atomically.
     ///
     /// # Errors
-    /// Nothing was changed.
+    /// The name or a rule is invalid. The table is unchanged.
     pub fn set<W: AsRef<[u8]>>(&mut self, name: &[u8], words: &[W], policy: &Policy) -> Result<(), SetError> {
         if !is_name(name) {
             return Err(SetError::Name);
@@ -130,10 +130,10 @@ impl Users {
         Ok(())
     }
 
-    /// A `user` line of sentinel.conf: as [`Self::set`], but `default` starts from nothing.
+    /// Applies a `user` line of sentinel.conf. Like [`Self::set`], except that `default` is reset first.
     ///
     /// # Errors
-    /// Nothing was changed.
+    /// The name or a rule is invalid. The table is unchanged.
     pub fn declare<W: AsRef<[u8]>>(
         &mut self,
         name: &[u8],
@@ -152,7 +152,7 @@ impl Users {
         result
     }
 
-    /// Puts a user in the place of the one with its name.
+    /// Inserts a user. If it replaces one of the same name, it inherits that user's identity.
     pub(super) fn put(&mut self, mut user: User) {
         if user.name == self.default.name {
             user.incarnation = 0;
@@ -169,7 +169,7 @@ impl Users {
         self.others.insert(user.name.clone(), Arc::new(user));
     }
 
-    /// ACL DELUSER: removes those that exist; how many. `None` = `default` is among them, nothing was removed.
+    /// ACL DELUSER: returns the number of users removed. If `default` is named, removes nothing and returns `None`.
     pub fn delete<W: AsRef<[u8]>>(&mut self, names: &[W]) -> Option<usize> {
         if names.iter().any(|name| name.as_ref() == self.default.name()) {
             return None;
@@ -181,7 +181,7 @@ impl Users {
         Some(before.saturating_sub(self.others.len()))
     }
 
-    /// Takes over all users of another table (ACL LOAD); those that stay keep their connections.
+    /// ACL LOAD: replaces all users with those of `other`. Users that are in both tables keep their connections.
     pub fn replace(&mut self, other: &Self) {
         self.others.retain(|name, _| other.others.contains_key(name));
         for user in other.all() {

@@ -1,4 +1,4 @@
-//! What is said about single data servers: what becomes of their data, and that somebody works on them.
+//! Builds the events about individual Redis servers: accepted data loss, parking (fencing a master) and scheduled downtime.
 
 use sentinel_proto::event::{Event, EventName};
 

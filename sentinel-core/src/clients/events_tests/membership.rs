@@ -1,4 +1,4 @@
-//! Watching per name, what becomes of the group itself, and going over from one group of sentinels to another.
+//! Tests the events for per-master monitoring, for membership changes, and for moving to another cluster.
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn watching(n: u8, port: u16, names: &[&str]) -> Command {
     }
 }
 
-/// Both watch `redis-master-node`, and only the observer `second`.
+/// Both nodes monitor `redis-master-node`. Only the observer monitors `second`.
 fn two_names() -> Transcript {
     let mut t = Transcript::new();
     t.apply(&watching(1, 16379, &["redis-master-node"]))
@@ -29,7 +29,7 @@ fn second() -> MasterName {
 }
 
 #[test]
-fn only_watched_names_are_spoken_of_but_new_addresses_of_all() {
+fn only_switches_are_published_for_unmonitored_masters() {
     let mut t = two_names();
     assert_lines(
         &t.failover_leader,
@@ -58,7 +58,7 @@ fn only_watched_names_are_spoken_of_but_new_addresses_of_all() {
 }
 
 #[test]
-fn a_name_that_a_node_begins_to_watch_is_monitored_from_then_on() {
+fn starting_and_stopping_monitoring_publishes_events() {
     let mut t = two_names();
     t.fresh().apply(&Command::WatchByAll { master: second() });
     assert_lines(
@@ -79,13 +79,13 @@ fn a_name_that_a_node_begins_to_watch_is_monitored_from_then_on() {
         &t.observer,
         "* -sentinel sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ redis-master-node 127.0.0.1 6379",
     );
-    // The same within an entry that changes something else, too.
+    // `-monitor` is also published when the entry has other changes.
     t.fresh().apply(&Command::Remove { master: second() });
     assert_lines(&t.failover_leader, "# -monitor master second 127.0.0.1 6379");
 }
 
 #[test]
-fn a_sentinel_that_is_gone_is_said_for_each_name_that_both_watched() {
+fn a_removed_sentinel_is_reported_for_each_shared_master() {
     let mut t = two_names();
     let before = t.state.clone();
     let changes = configured(&mut t.state, &[FAILOVER_LEADER].into(), &Default::default());
@@ -94,13 +94,13 @@ fn a_sentinel_that_is_gone_is_said_for_each_name_that_both_watched() {
         &lines(FAILOVER_LEADER),
         "* -sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
     );
-    // Who was taken out watches nothing any more.
+    // A removed member no longer monitors any master.
     assert_eq!(lines(OBSERVER).len(), 2);
     assert!(lines(OBSERVER).iter().all(|line| line.starts_with("# -monitor")));
 }
 
 #[test]
-fn what_may_be_acted_on_is_said() {
+fn enabling_and_suspending_failover_publishes_events() {
     let mut t = two_names();
     t.apply(&watching(1, 16379, &["second"])).fresh();
     t.apply(&Command::EnableFailover { master: second() })
@@ -116,9 +116,9 @@ fn what_may_be_acted_on_is_said() {
     assert_lines(&t.observer, golden);
 }
 
-/// A lone node, the group that it enters, and what it is left with when that ends: nothing is said twice.
+/// No event is repeated when a node joins a cluster, moves to a rebuilt one, or leaves.
 #[test]
-fn in_another_group_only_the_difference_is_news() {
+fn changing_cluster_publishes_only_the_difference() {
     let unjoined_me = NodeId(77);
     let mut unjoined = State::default();
     for (index, command) in (1..).zip([
@@ -139,7 +139,7 @@ fn in_another_group_only_the_difference_is_news() {
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6379
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379";
     assert_lines(&lines_of(&going_over), golden);
-    // The first state that is shown may be that after any entry.
+    // The first state that the node sees in the cluster may come with any entry.
     let changes = [Change::FailoverEnabled(name())];
     let entry = of_entry(
         &changes,
@@ -147,7 +147,7 @@ fn in_another_group_only_the_difference_is_news() {
         seen(&group, FAILOVER_LEADER),
     );
     assert_eq!(entry, going_over);
-    // The same sentinels in a third group, under other identities, and a master that moved meanwhile.
+    // The same sentinels in a rebuilt cluster with new Raft IDs, first with the same master and then with a moved one.
     let mut rebuilt = State::clone(&group);
     let members = std::mem::take(&mut rebuilt.members).into_values();
     rebuilt.members = (5..).map(NodeId).zip(members).collect();
@@ -165,7 +165,7 @@ fn in_another_group_only_the_difference_is_news() {
         "# +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380",
     );
-    // Out of the group.
+    // The node leaves the cluster.
     let left = jumped(seen(&group, FAILOVER_LEADER), seen(&unjoined, NodeId(78)));
     assert_lines(
         &lines_of(&left),

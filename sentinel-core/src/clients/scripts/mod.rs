@@ -1,4 +1,4 @@
-//! The queue of notification and client-reconfig scripts: what is started when, what is run again, what is given up.
+//! Queues notification and client-reconfig scripts, and decides when each is started, retried or abandoned.
 //!
 //! ```text
 //! Schedule --> waiting --Start--> starting --Started--> running --Ended 0, or >= 2--> gone
@@ -8,10 +8,10 @@
 //!
 //! Invariants:
 //! - at most [`MAX_RUNNING`] are starting or running; the oldest one that may start is started first;
-//! - at most [`MAX_QUEUE`] are known: one more drops the oldest that is not running, silently;
-//! - a run ends with [`ScriptInput::Ended`] only: a script that is out of time is killed, and counts until it is gone.
+//! - at most [`MAX_QUEUE`] are queued; a further job silently displaces the oldest one that is not running;
+//! - only [`ScriptInput::Ended`] ends a run; a script that times out is killed, and counts as running until it exits.
 //!
-//! Scripts run in parallel, so their order is only that of their starts. The queue is lost when the process ends.
+//! Scripts run in parallel, so only their starts are ordered. The queue is lost when the process ends.
 //!
 //! References: sentinel.c `sentinelScheduleScriptExecution`, `sentinelRunPendingScripts`,
 //! `sentinelCollectTerminatedScripts`, `sentinelKillTimedoutScripts`, `sentinelPendingScriptsCommand`. Deviations:

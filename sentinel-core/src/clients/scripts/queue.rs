@@ -1,4 +1,4 @@
-//! The queue itself; see the module's description.
+//! The state machine that starts, times out and retries scripts. The parent module lists its states and invariants.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl ScriptQueue {
         Self::default()
     }
 
-    /// Takes an input; what is to be done is appended to `effects`. Inputs about unknown jobs are ignored.
+    /// Handles an input and appends the resulting effects. Inputs about unknown jobs are ignored.
     pub fn step(&mut self, now: MonoTime, input: ScriptInput, effects: &mut Vec<ScriptEffect>) {
         match input {
             ScriptInput::Schedule(argv) => self.schedule(now, argv),
@@ -51,7 +51,7 @@ impl ScriptQueue {
         self.start_due(now, effects);
     }
 
-    /// When [`ScriptInput::Tick`] is due; `None` = only an input changes anything.
+    /// When the next [`ScriptInput::Tick`] is due, or `None` if no timer is needed.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<MonoTime> {
         let full = self.running() >= MAX_RUNNING;
@@ -62,7 +62,7 @@ impl ScriptQueue {
                 ScriptPhase::Running {
                     since, killed: false, ..
                 } => Some(since.plus(self.times.max_run_ms).plus(1)),
-                // The answer to the start comes first.
+                // These jobs wait for an input: the result of the start, or the exit.
                 ScriptPhase::Starting { .. } | ScriptPhase::Running { killed: true, .. } => None,
             })
             .min()
@@ -73,7 +73,7 @@ impl ScriptQueue {
         self.jobs.iter()
     }
 
-    /// Jobs that are starting or running.
+    /// The number of jobs that are starting or running.
     #[must_use]
     pub fn running(&self) -> usize {
         self.jobs.iter().filter(|job| job.is_running()).count()
@@ -202,7 +202,7 @@ impl ScriptQueue {
     }
 }
 
-/// Waits for the run after `runs`: the first pause, doubled with each further one.
+/// Schedules the next run. The delay starts at `first_delay_ms` and doubles with each run.
 fn retry(now: MonoTime, runs: u32, first_delay_ms: u64) -> ScriptPhase {
     let doubled = 1_u64
         .checked_shl(runs.saturating_sub(1))

@@ -1,4 +1,4 @@
-//! Every rule of the queue, and random histories against its invariants.
+//! Tests each rule of the script queue, and checks its invariants on random input sequences.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::time::MonoTime;
 
-/// A queue with what it did.
+/// A queue and a record of its effects.
 #[derive(Default)]
 struct World {
     queue: ScriptQueue,
@@ -36,7 +36,7 @@ impl World {
         ));
     }
 
-    /// The job started last gets this process.
+    /// Reports that the most recently started job runs as `pid`.
     fn runs_as(&mut self, pid: u32) -> JobId {
         let (_, job, _) = *self.starts.last().as_ref().unwrap();
         let job = *job;
@@ -52,7 +52,7 @@ impl World {
         });
     }
 
-    /// To the next deadline; `None` = there is none.
+    /// Advances the clock to the next deadline, if there is one.
     fn reach_deadline(&mut self) -> Option<u64> {
         let at = self.queue.poll_timeout()?;
         assert!(at.0 >= self.now, "a deadline in the past: {at:?} at {}", self.now);
@@ -132,7 +132,7 @@ fn any_other_exit_status_and_a_failed_exec_are_final() {
 }
 
 #[test]
-fn a_failed_fork_is_said_each_time_and_tried_ten_times() {
+fn a_failed_fork_is_reported_each_time_and_tried_ten_times() {
     let mut w = World::default();
     w.schedule("/s");
     let why = StartFailure::Fork;
@@ -146,7 +146,7 @@ fn a_failed_fork_is_said_each_time_and_tried_ten_times() {
 }
 
 #[test]
-fn a_script_that_is_out_of_time_is_killed_once_and_retried() {
+fn a_script_that_times_out_is_killed_once_and_retried() {
     let mut w = World::default();
     w.schedule("/s");
     let job = w.runs_as(5);
@@ -170,7 +170,7 @@ fn a_script_that_is_out_of_time_is_killed_once_and_retried() {
 }
 
 #[test]
-fn a_start_that_took_longer_than_the_limit_is_killed_when_it_is_known() {
+fn a_script_that_times_out_while_starting_is_killed_once_it_has_a_pid() {
     let mut w = World::default();
     w.schedule("/s");
     w.now = MAX_RUN_MS + 1;
@@ -194,7 +194,7 @@ fn sixteen_run_at_a_time_the_oldest_first() {
     });
     w.ends(JobId(3), 0, 0);
     assert_eq!(w.starts.last().unwrap().2, "/s 17");
-    // A retry that is not due yet lets younger ones pass.
+    // A retry that is not due yet does not block newer jobs.
     w.step(ScriptInput::Started {
         job: JobId(1),
         pid: 1,
@@ -242,8 +242,8 @@ fn answers_about_unknown_or_waiting_jobs_change_nothing() {
 }
 
 proptest! {
-    /// Any history of starts, answers and ends, with time going on: the limits hold, no job is started while it runs,
-    /// and once every process ends with 0 nothing is left.
+    /// For any sequence of inputs, the limits hold and no job is started while it runs. The queue drains once every process
+    /// exits with 0.
     #[test]
     fn limits_hold_in_any_history(steps in prop::collection::vec((0_u8..7, 0_usize..20, 0_u64..70_000), 1..400)) {
         let mut w = World::default();
@@ -289,7 +289,7 @@ proptest! {
 }
 
 #[test]
-fn other_times_hold_for_running_jobs_and_for_retries() {
+fn changed_times_apply_to_running_jobs_and_retries() {
     let mut w = World::default();
     w.schedule("/s");
     let job = w.runs_as(5);

@@ -6,18 +6,18 @@ use sentinel_proto::Event;
 
 use crate::time::MonoTime;
 
-/// Jobs known at a time, running ones included (`SENTINEL_SCRIPT_MAX_QUEUE`).
+/// The maximum number of jobs, including running ones (`SENTINEL_SCRIPT_MAX_QUEUE`).
 pub const MAX_QUEUE: usize = 256;
-/// Jobs that run at a time (`SENTINEL_SCRIPT_MAX_RUNNING`).
+/// The maximum number of jobs that run concurrently (`SENTINEL_SCRIPT_MAX_RUNNING`).
 pub const MAX_RUNNING: usize = 16;
-/// Runs of one job in all (`SENTINEL_SCRIPT_MAX_RETRY`).
+/// The maximum number of runs of one job, including the first (`SENTINEL_SCRIPT_MAX_RETRY`).
 pub const MAX_RUNS: u32 = 10;
 /// A run that takes longer, in milliseconds, is killed (`SENTINEL_SCRIPT_MAX_RUNTIME`).
 pub const MAX_RUN_MS: u64 = 60_000;
 /// Pause before the second run, in milliseconds; it doubles with each further run (`SENTINEL_SCRIPT_RETRY_DELAY`).
 pub const FIRST_RETRY_DELAY_MS: u64 = 30_000;
 
-/// The times among them that `SENTINEL DEBUG` changes.
+/// The durations that `SENTINEL DEBUG` can change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScriptTimes {
     /// `SCRIPT-MAX-RUNTIME`, in milliseconds.
@@ -35,36 +35,36 @@ impl Default for ScriptTimes {
     }
 }
 
-/// A job, unique in one process.
+/// Identifies a job within this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct JobId(pub u64);
 
-/// Why there is no process.
+/// Why a script could not be started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartFailure {
-    /// The system has no room for a process: reported as signal 99, and tried again.
+    /// The system could not create a process. Reported as signal 99, and retried.
     Fork,
     /// The path cannot be executed: reported as exit status 2, not tried again.
     Exec,
 }
 
-/// What happens to the queue.
+/// An input to the script queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScriptInput {
-    /// Run this: the path, then its arguments.
+    /// Queues a script, given as its path followed by its arguments.
     Schedule(Arc<[String]>),
-    /// The process of a started job exists.
+    /// The job's process was spawned.
     Started {
         /// The job.
         job: JobId,
-        /// Its process.
+        /// The process ID.
         pid: u32,
     },
-    /// There is no process for a started job.
+    /// The job's process could not be spawned.
     NotStarted {
         /// The job.
         job: JobId,
-        /// Why.
+        /// The cause.
         why: StartFailure,
     },
     /// The process of a job ended.
@@ -76,13 +76,13 @@ pub enum ScriptInput {
         /// `WTERMSIG`; 0 when it exited.
         signal: i32,
     },
-    /// Other times: for running jobs, too, and for retries planned from now on.
+    /// Changes the durations. They apply to running jobs too, and to retries that are scheduled from now on.
     Times(ScriptTimes),
     /// Time passed.
     Tick,
 }
 
-/// What is to be done.
+/// An action that the caller must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScriptEffect {
     /// Start a process; answered with `Started` or `NotStarted`.
@@ -94,19 +94,19 @@ pub enum ScriptEffect {
     },
     /// Send SIGKILL to the job's process.
     Kill(JobId),
-    /// Publish.
+    /// Publish an event.
     Event(Event),
 }
 
-/// Where a job is.
+/// The state of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScriptPhase {
-    /// Not before `due`.
+    /// Waiting for its first run or a retry.
     Waiting {
         /// When it may be started.
         due: MonoTime,
     },
-    /// Started; the process is not known yet.
+    /// The start was requested, and the process ID is not known yet.
     Starting {
         /// When it was started.
         since: MonoTime,
@@ -115,9 +115,9 @@ pub enum ScriptPhase {
     Running {
         /// When it was started.
         since: MonoTime,
-        /// The process.
+        /// The process ID.
         pid: u32,
-        /// It was out of time and was told to end.
+        /// Whether it timed out and was sent SIGKILL.
         killed: bool,
     },
 }
@@ -125,24 +125,24 @@ pub enum ScriptPhase {
 /// A job as `SENTINEL PENDING-SCRIPTS` shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ScriptJob {
-    /// Which one.
+    /// Its ID.
     pub id: JobId,
     /// The path, then its arguments.
     pub argv: Arc<[String]>,
-    /// Where it is.
+    /// Its state.
     pub phase: ScriptPhase,
     /// Times it was started: `retry-num`.
     pub runs: u32,
 }
 
 impl ScriptJob {
-    /// Takes one of the places of [`MAX_RUNNING`].
+    /// Whether the job counts towards [`MAX_RUNNING`].
     #[must_use]
     pub fn is_running(&self) -> bool {
         !matches!(self.phase, ScriptPhase::Waiting { .. })
     }
 
-    /// Its process; 0 = none.
+    /// Its process ID, or 0 if it has no process.
     #[must_use]
     pub fn pid(&self) -> u32 {
         match self.phase {
@@ -151,7 +151,7 @@ impl ScriptJob {
         }
     }
 
-    /// The script.
+    /// The path of the script.
     #[must_use]
     pub fn path(&self) -> &str {
         self.argv.first().map_or("", String::as_str)
