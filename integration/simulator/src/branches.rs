@@ -1,4 +1,6 @@
-//! Branches of one cluster that change their settings apart, and what the invariants must know of them.
+//! Makes the branches of a cluster diverge, and collects what the merge invariant needs to know about them.
+//!
+//! Branches are clusters with a common origin, such as a partitioned cluster and the successor that automatic recovery started.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -77,7 +79,7 @@ impl Node {
         self.step(None, cx);
     }
 
-    /// The cluster whose state this running node has, as a member or after it has left, and that state.
+    /// The cluster ID and state that this running node holds, either as a member or from the cluster that it left.
     fn held(&self) -> Option<(u64, &Arc<State>)> {
         let (disk, memory) = (&self.storage.disk, self.memory.as_ref()?);
         match disk.cluster_id {
@@ -117,7 +119,7 @@ impl World {
             if let Some(before) = before.filter(|before| Some(before.membership.cluster_id) == left) {
                 let (other, name) = (before.membership.cluster_id, &self.directory.names[0]);
                 let master = |state: &State| state.groups.get(name).map(|group| group.address.clone());
-                // The states of this world record no offsets. So nobody knows of writes to an unreachable server that both knew as a master.
+                // This simulation records no offsets, so writes to an unreachable server that both knew as a master go unnoticed.
                 let is_known = |rival: &_| {
                     self.replication.was_promoted_by(rival, other)
                         || self.replication.roles(&self.net, node.slot).contains_key(rival)

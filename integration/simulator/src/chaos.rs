@@ -1,4 +1,4 @@
-//! What happens to the nodes from outside: faults, operators, classic sentinels, forged hellos; and healing.
+//! Injects external events into the membership simulation: faults, operator commands, Redis Sentinels, forged hellos and healing.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -247,7 +247,7 @@ impl World {
         self.push(self.now + 2_000, Event::RedisSentinel);
     }
 
-    /// Whoever may publish says something about nobody, or in the name of somebody's key.
+    /// Publishes a forged hello, as any client with PUBLISH could. It names an unknown key, or the key of a real node.
     pub(crate) fn forge(&mut self) {
         if self.healed_at.is_some() {
             return;
@@ -283,7 +283,7 @@ impl World {
 }
 
 impl Node {
-    /// If it leads and may act: a plan that moves the address, from its opening to its end.
+    /// Proposes a complete failover, if this node is the Raft leader and failover is enabled.
     fn fail_over(&mut self, cx: &mut super::node::Context<'_>) {
         let t = self.mono(cx.now).0;
         let Some(memory) = &mut self.memory else { return };

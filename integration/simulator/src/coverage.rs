@@ -1,4 +1,5 @@
-//! What occurred in the histories of a run. What must occur and did not makes the run fail: it proved less than it says.
+//! Counts the kinds of event in a run of membership histories. The run fails if a required kind never occurred, because it
+//! would have tested less than it claims.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ impl Coverage {
         *self.0.entry(what).or_insert(0) += 1;
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (what, count) in &other.0 {
             *self.0.entry(what).or_insert(0) += count;
@@ -26,7 +27,7 @@ impl Coverage {
         self.0.iter().map(|(what, count)| (*what, *count))
     }
 
-    /// What must occur in a long run of [`crate::evictions`] and did not.
+    /// The required events that are missing from a long run of [`crate::evictions`].
     #[must_use]
     pub fn missing_in_evictions(&self, histories: u64) -> Vec<&'static str> {
         let missing = EVICTIONS
@@ -35,7 +36,7 @@ impl Coverage {
         missing.collect()
     }
 
-    /// What must occur in a run of so many histories and did not.
+    /// The required events that are missing from a run of this length.
     #[must_use]
     pub fn missing(&self, histories: u64) -> Vec<&'static str> {
         let usual = MUST.iter().filter(|_| histories >= 1_000);
@@ -145,9 +146,9 @@ fn left(why: LeftBecause) -> &'static str {
     }
 }
 
-/// What every run of some thousand histories must have in it. Not among them: what only an operator's REMOVE, an upgrade or a
-/// copied directory brings about (`refused removed`, `left removed`, `left upgraded`, `reason copied`), `left refounded`, which
-/// is written by `effect refound` itself, and `refused nothing-in-common`, since nobody asks without a name in common.
+/// Required in every run of 1,000 histories or more. This excludes what only REMOVE, an upgrade or a copied directory causes
+/// (`refused removed`, `left removed`, `left upgraded`, `reason copied`); `left refounded`, which is part of `effect refound`;
+/// and `refused nothing-in-common`, because no node asks to join a cluster with which it shares no master.
 const MUST: [&str; 67] = [
     "change demote",
     "effect publish",
@@ -233,7 +234,7 @@ const EVICTIONS: [&str; 12] = [
     "end: sync forbids a recovery",
 ];
 
-/// What every long run must have in it.
+/// Also required in runs of 20,000 histories or more.
 const RARE: [&str; 4] = [
     "left successor-met",
     "dissolve rejected: settled",

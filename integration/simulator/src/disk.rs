@@ -1,4 +1,4 @@
-//! What a node finds again after a crash, and the order in which it was written.
+//! Models a node's durable state, and records the order of writes so that a crash can fall between any two.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) struct Disk {
     pub(crate) cluster_id: u64,
     pub(crate) rank: u64,
     pub(crate) left: Vec<Left>,
-    /// The settings of the lone time.
+    /// The state that the node uses while it has not joined a cluster.
     pub(crate) settings: Arc<State>,
     pub(crate) lines_cluster_id: u64,
     pub(crate) term: u64,
@@ -39,7 +39,7 @@ pub(crate) enum Write {
 }
 
 impl Write {
-    /// For coverage: the crash came before it, or right after.
+    /// The coverage label for a crash just before or after this write.
     pub(crate) fn crash(self, after: bool) -> &'static str {
         match (self, after) {
             (Self::Vote, false) => "crash before vote",
@@ -58,7 +58,7 @@ impl Write {
     }
 }
 
-/// A disk, and, for a step in which the node will crash, what it held after each write.
+/// A disk. During a step in which the node will crash, the journal records its content after each write.
 #[derive(Debug)]
 pub(crate) struct Storage {
     pub(crate) disk: Disk,
@@ -76,7 +76,7 @@ impl Storage {
         }
     }
 
-    /// What was changed is durable now.
+    /// Marks the changes so far as durable.
     pub(crate) fn wrote(&mut self, write: Write) {
         if let Some(journal) = &mut self.journal {
             journal.push((write, self.disk.clone()));
@@ -91,7 +91,7 @@ impl Storage {
         self.journal.take().unwrap_or_default()
     }
 
-    /// Writes of this step so far.
+    /// The number of writes in this step's journal.
     pub(crate) fn writes(&self) -> usize {
         self.journal.as_ref().map_or(0, Vec::len)
     }

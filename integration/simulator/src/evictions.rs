@@ -1,4 +1,4 @@
-//! Sentinels without volumes: evictions of a majority, replacements behind partitions, and old members that return.
+//! Simulates sentinels without volumes: evictions of a majority, replacements behind partitions, and old members that return.
 //!
 //! Once the network has healed, all sentinels must be in one cluster that acts. There are three exceptions: `durability sync`
 //! forbids a recovery; newcomers that heard of no survivor may have bootstrapped an unrelated cluster; and a cluster that loses
@@ -169,7 +169,7 @@ pub enum Script {
 /// Runs a script, and returns the number of automatic recoveries.
 ///
 /// # Errors
-/// What broke.
+/// A description of the violated invariant.
 pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, String> {
     let eviction = [evict(1, true, 1_000), evict(2, true, 1_000), wait(40_000)];
     let replacement = |split| {
@@ -221,7 +221,7 @@ impl World {
         self.net.split_servers = self.rng.pick(&[0b001, 0b010, 0b100, 0b011, 0b101, 0b110]);
     }
 
-    /// Judges a history that has not ended in one cluster that acts.
+    /// Fails a history that did not end in one cluster that acts, unless an exception applies.
     pub(crate) fn judge_evictions(&mut self, acting: usize) {
         let clusters = self
             .nodes

@@ -1,16 +1,16 @@
-//! The simulator (tier 1): whole nodes without sockets, in a world that is a seed.
+//! A deterministic simulator that runs whole nodes without sockets. The top-level modules simulate cluster membership.
 //!
 //! ```text
 //! Schedule ──> World { nodes, network, servers, clock } ──> invariants at every step, liveness after healing
-//!                 │ each node: MembershipCore + apply (the real ones), a model of Raft, a shell as small as can be
+//!                 │ each node: the real MembershipCore and apply, a model of Raft, and a minimal shell
 //! ```
 //!
-//! * A history is data, drawn from its seed, and the same seed has the same digest in any process.
-//! * Chaos, then healing, then the history must come to one of the ends that there may be (see `liveness.rs`).
-//! * What must occur in a run and did not makes it fail (`coverage.rs`); each rule put out of force must be noticed
-//!   (`mutants.rs`).
+//! * A history is one simulated execution, generated from a seed. A seed yields the same digest in any process.
+//! * Faults are injected and then healed, after which the history must reach an acceptable end state (`liveness.rs`).
+//! * A run fails if a required kind of event never occurs (`coverage.rs`). Every mutation, which disables one rule, must be
+//!   detected (`mutants.rs`).
 //!
-//! The data and the failovers of Redis servers are a world of their own, [`data`]. docs/BENCHMARKS.md has figures.
+//! [`data`] is a separate simulation of failovers and Redis data. docs/BENCHMARKS.md has figures.
 
 mod branches;
 mod chaos;

@@ -1,7 +1,7 @@
-//! After healing: within a bound one group acts on each name that enough sentinels watch; or none does, the world has a reason
-//! for that, and every node that watches the name tells one.
+//! Checks liveness after healing. Within a time limit, exactly one cluster must act on each master that enough sentinels monitor.
+//! If none does, the simulated conditions must justify that, and every node that monitors the master must report a reason.
 //!
-//! Source: MEMBERS R14. Clean starts have bounds of their own (see [`ACTS_COMPLETE_MS`]).
+//! Source: R14 in docs/dev/MEMBERSHIP.md, which defines all numbered rules. Clean starts have tighter limits ([`ACTS_COMPLETE_MS`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,31 +13,31 @@ use super::node::Node;
 use super::schedule::{Files, Kind, NAMES};
 use super::world::{CHECK_MS, Event, World};
 
-/// After healing a history ends at the latest after this.
+/// The longest that a history runs after healing.
 const BOUND_MS: u64 = 200_000;
-/// And not before this, so that what goes wrong late is seen.
+/// The shortest that it runs after healing, so that late failures are seen.
 const SHORTEST_MS: u64 = 24_000;
-/// It has to be good for so long.
+/// How long the converged state must last.
 const STABLE_MS: u64 = 8_000;
-/// An operator reads the reasons after this.
+/// How long after healing the operator steps in.
 const OPERATOR_MS: u64 = 20_000;
-/// Clean start, complete and right peer lines: from the last start to acting on the last of the names.
+/// The limit from the last node's start until failover is enabled for all masters, with no faults and complete `peer` lines.
 pub(crate) const ACTS_COMPLETE_MS: u64 = 6_000;
-/// Clean start without lines.
+/// The same limit without `peer` lines.
 pub(crate) const ACTS_MS: u64 = 14_000;
 
-/// How it goes with healing.
+/// Tracks convergence after healing.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
-    /// Since when all is well.
+    /// The start of the current converged period.
     stable_since: Option<u64>,
-    /// When all was well for the first time.
+    /// When the history first converged.
     pub(crate) first: Option<u64>,
     reset_at: Option<u64>,
 }
 
 impl World {
-    /// Who acts.
+    /// The Raft leaders that may act, once for each master.
     fn actors(&self) -> Vec<Actor> {
         let mut actors = Vec::new();
         let anything = self.mutant.and_then(super::mutants::AnyMutant::world)
@@ -83,7 +83,7 @@ impl World {
                 && runs(x)
                 && runs(y)
         };
-        // What a member meets it reports to its raft_leader.
+        // A member reports other clusters to its Raft leader.
         let reports = |i: usize, to: &Actor| {
             let fellow = nodes[i].is_up() && nodes[i].storage.disk.cluster_id == to.cluster_id;
             let joined = |i: usize, j: usize| nodes[i].link(j).is_some_and(|link| link.said.is_some());
@@ -181,7 +181,7 @@ impl World {
         self.nodes.iter().filter(|node| node.is_up())
     }
 
-    /// An operator who reads what nodes wait for says RESET.
+    /// Models an operator who sends RESET to the nodes that are waiting for expected sentinels.
     fn operate(&mut self, elapsed: u64) {
         if !self.schedule.operator || elapsed < OPERATOR_MS {
             return;
@@ -204,7 +204,7 @@ impl World {
         }
     }
 
-    /// From the last start to acting, where nothing stands in the way.
+    /// Checks how long a start without faults or obstacles took to enable failover.
     pub(crate) fn judge_clean_start(&self) -> Result<(), String> {
         let schedule = &self.schedule;
         let odd = schedule
@@ -245,14 +245,14 @@ impl World {
         first.saturating_sub(last)
     }
 
-    /// The time of a clean start, for statistics, with the files it was made with.
+    /// The kind of files and the duration of a clean start, for statistics.
     pub(crate) fn clean_start(&self) -> Option<(Files, u64)> {
         let clean = self.schedule.kind == Kind::Clean && self.ended && self.broken.is_none();
         let first = self.watch.first.filter(|_| clean)?;
         Some((self.schedule.files, self.clean_start_took(first)))
     }
 
-    /// Nothing more will happen: is it one of the ends that there may be?
+    /// Checks that a history which has reached its time limit is in an acceptable end state.
     fn judge_end(&mut self, actors: &[Actor]) {
         let mut complaint = None;
         for name in 0..self.schedule.names {
@@ -272,7 +272,7 @@ impl World {
                     }
                 },
                 _ if self.schedule.domains => {}
-                // A warning says that other groups cannot be noticed.
+                // With hellos refused, the nodes warn that they cannot detect other clusters.
                 _ if self.schedule.refused & (1 << name) != 0 => {
                     self.coverage.note("end: two do not hear each other")
                 }
@@ -286,7 +286,7 @@ impl World {
         }
     }
 
-    /// A node that watches a name on which nobody acts, and does not say why.
+    /// Finds a node that monitors the master, but reports no reason why failover is disabled.
     fn silent_node(&self, name: usize) -> Option<String> {
         let named = &self.directory.names[name];
         let silent = self.up().filter(|node| node.monitors(name)).find(|node| {
@@ -296,7 +296,7 @@ impl World {
         silent.map(|node| format!("n{} says no reason for name {name}", node.number))
     }
 
-    /// Groups of nodes that run, with the raft ids there.
+    /// The Raft IDs of the running nodes, by cluster ID.
     fn live_clusters(&self) -> BTreeMap<u64, BTreeSet<NodeId>> {
         let mut live: BTreeMap<u64, BTreeSet<NodeId>> = BTreeMap::new();
         for node in self.up().filter(|node| node.storage.disk.cluster_id != 0) {
@@ -306,7 +306,7 @@ impl World {
         live
     }
 
-    /// Why it may be that nobody acts on a name, seen from outside.
+    /// A condition of the simulated world that justifies that no cluster acts on the master.
     fn excuse(&self, name: usize) -> Option<&'static str> {
         let named = &self.directory.names[name];
         let live = self.live_clusters();
@@ -357,7 +357,7 @@ impl World {
         None
     }
 
-    /// Its voters that run are no majority, and nothing but a word gets it going again.
+    /// Whether the cluster's running voters are no majority, and only an operator can recover it.
     fn is_lost(&self, cluster_id: u64, there: &BTreeSet<NodeId>) -> bool {
         let nodes = || {
             self.up()
@@ -375,10 +375,10 @@ impl World {
         let gone = |node: &NodeId| there.contains(node) || self.is_accounted_for(cluster_id, *node);
         let survives = voters.iter().any(|voter| there.contains(voter));
         match voters.len() {
-            // R7.
+            // Members leave a half-formed cluster by themselves (R7).
             0..=1 => enabled,
-            // R10 by a voter, and not where the voter itself is at the other's address, or would not hear it; a learner of a
-            // half-made group cannot know where a voter is that nobody answers for.
+            // A surviving voter rebuilds (R10), unless it has the other's address or could not hear its hellos. A learner of a
+            // half-formed cluster cannot know that a voter is gone if nothing answers for it.
             2 if enabled
                 && voters.iter().any(|other| {
                     self.is_at_anothers(cluster_id, &voters, *other)
@@ -392,7 +392,7 @@ impl World {
         }
     }
 
-    /// A member that is not there any more, and of which that can be known: its key says so, or another is at its address.
+    /// Whether the others can tell that an absent member is gone: a running node has its key or its address.
     fn is_accounted_for(&self, cluster_id: u64, raft_id: NodeId) -> bool {
         let nodes = self
             .up()
@@ -406,7 +406,7 @@ impl World {
         })
     }
 
-    /// The other voter is gone, its key says nothing, and the one that is left has taken its address.
+    /// Whether the other voter is absent, and the surviving one has taken its address.
     fn is_at_anothers(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
         self.is_left_of(cluster_id, voters, other, |node, state| {
             let member = state.members.get(&other);
@@ -414,7 +414,7 @@ impl World {
         })
     }
 
-    /// The other voter is gone, its key says nothing, and the servers of every name that both watch refuse hellos.
+    /// Whether the other voter is absent, and the servers of every master that both monitor refuse hellos.
     fn is_unheard(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
         self.is_left_of(cluster_id, voters, other, |node, state| {
             let named = |name: usize| &self.directory.names[name];
@@ -424,7 +424,7 @@ impl World {
         })
     }
 
-    /// The other voter's key says nothing, and that holds for the one that is left.
+    /// Whether no running node has the other voter's key, and `holds` is true of a surviving voter.
     fn is_left_of(
         &self,
         cluster_id: u64,
@@ -446,7 +446,7 @@ impl World {
         })
     }
 
-    /// Somebody who is in no group with the others, for no reason.
+    /// Reports nodes that remain outside the cluster without justification.
     fn stray(&self) -> Option<String> {
         let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
         let overlap = self.up().all(|node| node.file.watch & 1 == 1) || self.schedule.names == 1;
@@ -497,7 +497,7 @@ impl World {
         (outside > 0 && !excused).then(|| format!("{outside} nodes are outside of the group"))
     }
 
-    /// All nodes, for a failure.
+    /// Describes all nodes, for a failure message.
     pub(crate) fn describe(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {

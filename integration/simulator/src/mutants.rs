@@ -1,4 +1,4 @@
-//! Rules put out of force, one at a time: each must be noticed, else the simulator proves nothing.
+//! The mutations of the membership simulation. Each disables one rule, and detecting it shows that the simulator tests that rule.
 
 use std::sync::Arc;
 
@@ -7,37 +7,37 @@ use sentinel_core::membership::Mutant;
 
 use super::raft_log::Payload;
 
-/// Rules that the shell, or `apply`, keeps.
+/// A mutation of a rule that the shell or `apply` enforces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WorldMutant {
-    /// Who leaves a group, or loses its disk, keeps its raft id.
+    /// A node keeps its Raft ID when it leaves a cluster or loses its disk.
     RaftIdAgain,
-    /// A newcomer's file moves the address of a name that is settled.
+    /// A joining node's file moves a master's address after failover is enabled.
     ImportMoves,
-    /// A group that is made anew begins with what was known to be committed.
+    /// A rebuilt cluster keeps only the entries that were known to be committed.
     RebuildDropsTail,
-    /// The raft_leader acts without Settle.
+    /// The Raft leader acts without `EnableFailover`.
     ActWhileDisabled,
-    /// Dissolve is applied after Settle.
+    /// `Dissolve` is applied after `EnableFailover`.
     DissolveApplied,
-    /// Ranks are drawn from two numbers, and the gid does not decide.
+    /// Ranks have only two possible values, and the cluster ID does not break ties.
     RanksTie,
-    /// The rank is the second of the founding, and the gid does not decide.
+    /// The rank is the bootstrap time in seconds, and the cluster ID does not break ties.
     RankByTime,
-    /// Only members of the configuration in use may speak.
+    /// Raft messages are exchanged only with members of the current configuration.
     MembersOnly,
 }
 
-/// Any of them.
+/// A mutation of the membership core or of the code around it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AnyMutant {
-    /// A rule of the core.
+    /// A mutation of the core.
     Core(Mutant),
     #[doc(hidden)]
     World(WorldMutantId),
 }
 
-/// A rule of the shell or of `apply`.
+/// A mutation of the shell or of `apply`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorldMutantId(pub(crate) WorldMutant);
 
@@ -72,7 +72,7 @@ const WORLD: [(&str, WorldMutant); 8] = [
 ];
 
 impl AnyMutant {
-    /// All, with their names.
+    /// All mutations, with their names.
     pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
         let core = CORE.iter().map(|(name, mutant)| (*name, Self::Core(*mutant)));
         let world = WORLD
@@ -81,7 +81,7 @@ impl AnyMutant {
         core.chain(world)
     }
 
-    /// By its name.
+    /// Looks up a mutation by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::all()
@@ -118,7 +118,6 @@ impl AnyMutant {
     }
 }
 
-/// Applies an entry.
 fn apply_entry(state: &mut State, index: u64, payload: &Payload) -> Option<Outcome> {
     match payload {
         Payload::Blank => {
@@ -139,7 +138,7 @@ fn apply_entry(state: &mut State, index: u64, payload: &Payload) -> Option<Outco
     }
 }
 
-/// [`apply_entry`] with a rule out of force.
+/// [`apply_entry`] with an optional mutation.
 pub(crate) fn apply(
     state: &mut State,
     index: u64,

@@ -1,21 +1,22 @@
-//! The network between hosts: who reaches whom in which direction, how late, and who reaches the servers.
+//! Models the network of the membership simulation: one-way cuts, delays, losses and access to the Redis servers.
+//! A slot is a host that a sentinel can run on.
 
 use super::rng::Rng;
 use super::schedule::{Bits, NAMES, SLOTS, Schedule};
 
-/// A TCP segment that did not arrive is sent again after this.
+/// The delay before a lost TCP segment is retransmitted.
 pub(crate) const RESEND_MS: u64 = 300;
-/// Without a sign of life for so long a connection is given up.
+/// A connection that is silent for this long is closed.
 pub(crate) const BREAKS_MS: u64 = 2_000;
 
 #[derive(Debug)]
 pub(crate) struct Net {
     pub(crate) steady: crate::steady::Steady,
-    /// By sender: receivers that are not reached.
+    /// For each sender, the slots that it cannot reach.
     cut: [Bits; SLOTS],
-    /// By name: places that do not reach its servers.
+    /// For each master, the slots that cannot reach its servers.
     pub(crate) cut_off: [Bits; NAMES],
-    /// Places on different sides are not on the same servers.
+    /// The side of each slot, during a partition that also divides the servers.
     split: Option<Bits>,
     /// The first master's servers that are on the side whose bits are set, during a split.
     pub(crate) split_servers: u8,
@@ -50,13 +51,13 @@ impl Net {
         self.cut_off[name] & (1 << slot) == 0
     }
 
-    /// Whether a place reaches one server of the first master.
+    /// Whether a slot reaches one server of the first master.
     pub(crate) fn reaches_server(&self, slot: usize, server: u8) -> bool {
         let is_near = |sides: Bits| sides >> slot & 1 == Bits::from(self.split_servers >> server & 1);
         self.reaches_servers(slot, 0) && self.split.is_none_or(is_near)
     }
 
-    /// Both are on the same servers, where they reach any.
+    /// Whether no split puts the two slots on different servers.
     pub(crate) fn same_servers(&self, a: usize, b: usize) -> bool {
         self.split.is_none_or(|sides| sides >> a & 1 == sides >> b & 1)
     }
@@ -102,7 +103,7 @@ impl Net {
         self.loss > 0 && rng.chance(self.loss)
     }
 
-    /// Hellos go through two connections that send again; some are lost while those are made anew.
+    /// Hellos cross two TCP connections that retransmit, so they are lost only during reconnects.
     pub(crate) fn is_hello_lost(&self, rng: &mut Rng) -> bool {
         self.loss > 0 && rng.chance(self.loss / 3)
     }

@@ -1,4 +1,4 @@
-//! One node: its disk, and, while it runs, the real core, the model of Raft, and its ends of connections.
+//! A node of the membership simulation has a disk and, while it runs, the real core, a Raft model and its connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,17 +26,17 @@ use super::servers::Directory;
 /// This node's end of a connection.
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
-    /// Tells connections apart.
+    /// A unique ID, shared by both ends.
     pub(crate) connection: u64,
     pub(crate) boot: u64,
     pub(crate) key: PublicKey,
     /// When the other side was last heard.
     pub(crate) heard_at: u64,
-    /// What it last said, and the number of that.
+    /// The peer's latest statement (its description of itself), with its sequence number.
     pub(crate) said: Option<(u64, Arc<Statement>)>,
 }
 
-/// Proposals under way, in order.
+/// Commands that are being proposed one after another.
 #[derive(Debug)]
 pub(crate) struct Pending {
     pub(crate) topic: Topic,
@@ -46,32 +46,32 @@ pub(crate) struct Pending {
     pub(crate) since: u64,
 }
 
-/// A change of the membership under way.
+/// A Raft configuration change in progress.
 #[derive(Debug)]
 pub(crate) struct Changing {
     pub(crate) index: u64,
     pub(crate) term: u64,
-    /// A uniform configuration follows.
+    /// Whether this is a joint configuration, which a uniform one must follow.
     pub(crate) joint: bool,
 }
 
-/// What is gone when the process ends.
+/// The state that is lost when the process ends.
 #[derive(Debug)]
 pub(crate) struct Memory {
     pub(crate) core: MembershipCore,
     pub(crate) raft: Raft,
-    /// By number of the node at the other end.
+    /// Indexed by the peer's node number.
     pub(crate) links: Vec<Option<Link>>,
     pub(crate) targets: Vec<usize>,
     pub(crate) next_dial: [u64; SLOTS],
     pub(crate) lines: [Option<Dialled>; SLOTS],
-    /// What this node says of itself, and the number of that.
+    /// This node's latest statement, with its sequence number.
     pub(crate) said: (u64, Arc<Statement>),
     pub(crate) proposals: Vec<Pending>,
     pub(crate) change: Option<Changing>,
-    /// The generation is being exchanged: Raft stands still.
+    /// A change of cluster in progress. Raft is stopped while the store switches to a new generation.
     pub(crate) exchange: Option<Effect>,
-    /// From when on it is connected with the servers.
+    /// When it becomes connected to the Redis servers.
     pub(crate) servers_at: u64,
     /// The masters that the core was last told of.
     masters: BTreeMap<MasterName, Vec<HostPort>>,
@@ -81,10 +81,10 @@ pub(crate) struct Memory {
 pub(crate) struct Node {
     pub(crate) number: usize,
     pub(crate) slot: usize,
-    /// Nobody starts it again.
+    /// Whether it is gone permanently.
     pub(crate) dead: bool,
     pub(crate) boot: u64,
-    /// Thousandths of real time.
+    /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
     pub(crate) offset: u64,
     pub(crate) file: File,
@@ -96,7 +96,7 @@ pub(crate) struct Node {
     pub(crate) rng: Rng,
 }
 
-/// Something that leaves a node.
+/// An output of a node, which the world delivers or schedules.
 #[derive(Debug)]
 pub(crate) enum Out {
     Wire {
@@ -105,13 +105,13 @@ pub(crate) enum Out {
         item: Item,
     },
     Hello(ClusterHello),
-    /// An exchange of the generation begins.
+    /// The store begins to switch to a new generation.
     Exchange,
     /// A proposal is on its way to Raft.
     Propose,
 }
 
-/// What goes over a connection.
+/// A message between peers.
 #[derive(Debug, Clone)]
 pub(crate) enum Item {
     Raft(Envelope),
@@ -123,11 +123,11 @@ pub(crate) enum Item {
     Statement(u64, Arc<Statement>),
 }
 
-/// What the invariants have to know.
+/// An action that is reported to the invariants.
 #[derive(Debug)]
 pub(crate) enum Note {
     Applied(Applied),
-    /// A raft id is used in a group.
+    /// A node enters a cluster under this Raft ID.
     Enters {
         raft_id: NodeId,
         cluster_id: u64,
@@ -138,7 +138,7 @@ pub(crate) enum Note {
         cluster_id: u64,
         half_made: bool,
     },
-    /// Entries of the old group that are in the state of the new one.
+    /// A cluster is rebuilt. `kept` has the IDs of the old entries that the new state contains.
     Rebuilds {
         old: u64,
         new: u64,
@@ -147,14 +147,14 @@ pub(crate) enum Note {
     Succeeds(crate::invariants::succession::Succeeds),
     /// A member of this cluster leaves for a successor, although the cluster has a Raft leader and is not suspended.
     Deserts(u64),
-    /// Files were waited for.
+    /// A Raft leader has finished waiting for members' files, and proposes to enable failover.
     Enables(Enables),
     /// A failover replaces the first server with the second.
     Promotes((HostPort, HostPort)),
     Broken(String),
 }
 
-/// What a step of a node may use.
+/// The parts of the world that a node can use during a step.
 pub(crate) struct Context<'a> {
     pub(crate) now: u64,
     pub(crate) net: &'a Net,
@@ -167,7 +167,7 @@ pub(crate) struct Context<'a> {
     pub(crate) mutant: Option<AnyMutant>,
     pub(crate) trace: bool,
     pub(crate) coverage: &'a mut Coverage,
-    /// With the number of writes of this step before it.
+    /// Each output, with the number of disk writes that preceded it in this step.
     pub(crate) out: &'a mut Vec<(usize, Out)>,
     pub(crate) notes: &'a mut Vec<Note>,
     pub(crate) digest: &'a mut Digest,
@@ -179,7 +179,7 @@ impl Context<'_> {
     }
 }
 
-/// A hash of all that happens: the same seed has the same.
+/// A hash of all events, which shows whether a seed is deterministic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Digest(pub(crate) u64);
 
@@ -201,7 +201,7 @@ impl Node {
         self.memory.as_ref()?.links.get(to)?.as_ref()
     }
 
-    /// A name is settled in its log, perhaps not committed.
+    /// Whether its log enables failover for any master, even in an uncommitted entry.
     pub(crate) fn has_enabled(&self) -> bool {
         self.storage.disk.log.iter().any(|entry| match &entry.payload {
             Payload::Command(Command::EnableFailover { .. }) => true,
@@ -254,7 +254,7 @@ impl Node {
         inputs
     }
 
-    /// Starts its process, from what is durable only.
+    /// Starts the process from its durable state.
     pub(crate) fn start(&mut self, servers_at: u64, nodes: usize, cx: &mut Context<'_>) {
         let now = self.mono(cx.now);
         let mut raft = Raft::start(&mut self.storage, now.0, self.rng.fork(), cx.world_mutant());
@@ -308,7 +308,7 @@ impl Node {
         }));
     }
 
-    /// One step of the node: inputs, or news of Raft, and everything that follows from them at once.
+    /// Feeds the inputs and any changes in Raft to the core, and runs the effects until no input is left.
     pub(crate) fn step(&mut self, inputs: impl IntoIterator<Item = Input>, cx: &mut Context<'_>) {
         let Some(mut memory) = self.memory.take() else {
             return;

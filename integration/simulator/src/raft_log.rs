@@ -1,4 +1,4 @@
-//! Entries and messages of the model of Raft.
+//! Defines the log entries and messages of the Raft model.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -7,7 +7,7 @@ use sentinel_core::commit::{Command, State};
 use sentinel_core::membership::Config;
 use sentinel_proto::types::NodeId;
 
-/// Voters of both halves, and learners.
+/// A Raft configuration. `old` is set while it is joint.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Votes {
     pub(crate) old: Option<BTreeSet<NodeId>>,
@@ -57,25 +57,25 @@ impl Votes {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Payload {
-    /// The first entry of a raft_term.
+    /// The first entry of a Raft term.
     Blank,
     Command(Command),
     Votes(Votes),
-    /// What a group begins with: stands for a snapshot.
+    /// The initial state of a cluster, which stands in for a snapshot.
     Base(Box<State>),
 }
 
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) term: u64,
-    /// Tells entries apart, whatever they hold.
+    /// Identifies the entry independently of its content.
     pub(crate) id: u64,
-    /// By which its proposer knows it again; 0 = nobody waits.
+    /// Lets the proposer recognise the entry. 0 if no proposer waits for it.
     pub(crate) proposal: u64,
     pub(crate) payload: Payload,
 }
 
-/// Between the Raft of two nodes of one group.
+/// A Raft message between two nodes of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Envelope {
     pub(crate) cluster_id: u64,
@@ -107,7 +107,7 @@ pub(crate) enum Message {
         matched: u64,
         sent_at: u64,
     },
-    /// A member's proposal, forwarded to the raft_leader.
+    /// A member's proposal, forwarded to the Raft leader.
     Propose {
         proposal: u64,
         command: Box<Command>,

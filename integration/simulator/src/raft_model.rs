@@ -1,12 +1,11 @@
-//! Raft, as far as the membership asks for it.
+//! Models the parts of Raft that the membership protocol depends on.
 //!
-//! A model instead of openraft, because of speed: a history of some minutes costs milliseconds, so that hundreds of thousands
-//! can be run; openraft itself, and our storage under it, are tested with the same core in tiers 2 and 3. It is complete where
-//! the rules lean on it: terms and votes, lease, log matching, commitment by majorities of both halves of a joint
-//! configuration, learners, configurations in force from the moment they are in the log, and what is durable when.
-//! Not here: snapshots and compaction (a group begins with a base entry that holds a state), Pre-Vote, leadership transfer.
+//! It replaces openraft for speed: a history of several minutes takes milliseconds, so hundreds of thousands can be run. Other
+//! tests run the same core with openraft and the real storage. The model covers terms, votes, leases, log matching, joint
+//! consensus, learners, configurations that take effect when appended, and the order of durable writes. It omits Pre-Vote,
+//! leadership transfer, snapshots and compaction; a cluster begins with a base entry that holds a state.
 //!
-//! Reference: Raft, sections 5 and 6. Deviation: heartbeats and elections are looked at each [`sentinel_core::membership::TICK_MS`].
+//! Reference: Raft, sections 5 and 6. Deviation: timers are checked only every [`sentinel_core::membership::TICK_MS`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -22,11 +21,11 @@ use super::raft_log::{Entry, Envelope, Message, Payload, Votes};
 use super::rng::Rng;
 
 const HEARTBEAT_MS: u64 = 300;
-/// A raft_leader that was confirmed by a majority within this time leads.
+/// A leader holds its lease for this long after a majority confirmed it.
 const LEASE_MS: u64 = 1_200;
-/// Who heard a raft_leader within this time votes for nobody else.
+/// A follower that heard its leader within this time grants no votes.
 const FOLLOWER_LEASE_MS: u64 = 1_500;
-/// A raft_leader that was heard within this time is known.
+/// A follower reports its leader as known for this long after hearing it.
 const KNOWN_MS: u64 = 2_000;
 const ELECTION_MS: (u64, u64) = (1_500, 3_000);
 
@@ -41,7 +40,7 @@ pub(crate) enum Role {
 struct Progress {
     next: u64,
     matched: u64,
-    /// When the last message that was answered was sent.
+    /// The send time of the latest acknowledged message.
     confirmed_at: Option<u64>,
     sent_at: Option<u64>,
     sent_committed: u64,
@@ -58,7 +57,7 @@ pub(crate) struct Applied {
     pub(crate) after: Arc<State>,
 }
 
-/// What is lost in a crash. Times are those of the node's own clock.
+/// A node's volatile Raft state. Times use the node's own clock.
 #[derive(Debug)]
 pub(crate) struct Raft {
     pub(crate) role: Role,
@@ -67,12 +66,12 @@ pub(crate) struct Raft {
     elect_at: u64,
     progress: BTreeMap<NodeId, Progress>,
     pub(crate) state: Arc<State>,
-    /// What the core was told last: it hears of a membership before it hears what applying that did.
+    /// The state for the core's next update. It lags, so the core sees a configuration before the result of applying it.
     published: Arc<State>,
     applied: u64,
     /// Indexes of the configurations in the log.
     configs: Vec<u64>,
-    /// Anything that [`RaftFacts`] has changed.
+    /// Whether anything in [`RaftFacts`] has changed.
     pub(crate) dirty: bool,
     told: Option<(bool, Option<NodeId>)>,
     pub(crate) out: Vec<Envelope>,
@@ -146,7 +145,7 @@ impl Raft {
         })
     }
 
-    /// A fresh lease, and an entry of its own term applied.
+    /// Whether this node is the leader, holds the lease, and has applied an entry of its own term.
     pub(crate) fn leads(&self, storage: &Storage, t: u64) -> bool {
         self.is_leader()
             && entry(storage, self.applied).is_some_and(|e| e.term == storage.disk.term)
@@ -202,13 +201,13 @@ impl Raft {
         index
     }
 
-    /// Asks the raft_leader to append a command.
+    /// Asks the Raft leader to append a command.
     pub(crate) fn forward(&mut self, to: NodeId, proposal: u64, command: Command, storage: &Storage) {
         let command = Box::new(command);
         self.send(storage, to, Message::Propose { proposal, command });
     }
 
-    /// Heartbeats and elections.
+    /// Sends the heartbeats or starts the election that is due.
     pub(crate) fn tick(&mut self, storage: &mut Storage, t: u64, mutant: Option<WorldMutant>) {
         let me = storage.disk.raft_id;
         if self.is_leader() {
@@ -264,7 +263,7 @@ impl Raft {
         }
     }
 
-    /// `force`: whatever is new; else what is due.
+    /// Sends the heartbeats that are due. With `force`, also sends new entries and commit indexes at once.
     fn replicate(&mut self, force: bool, storage: &Storage, t: u64) {
         let Some((_, votes)) = self.votes_in_use(storage).filter(|_| self.is_leader()) else {
             return;
@@ -353,7 +352,7 @@ impl Raft {
         }
     }
 
-    /// Takes a message of a sender that may speak.
+    /// Handles a message. The caller has already authorised the sender.
     pub(crate) fn receive(
         &mut self,
         envelope: Envelope,
@@ -490,14 +489,14 @@ impl Raft {
         } else {
             let next = (matched + 1).max(progress.matched + 1).min(progress.next.max(1));
             progress.next = next;
-            // At once, but once for each message: else duplicates of answers multiply.
+            // Retry at once, but only once per message, or duplicated replies would multiply.
             if progress.sent_at == Some(sent_at) {
                 progress.sent_at = None;
             }
         }
     }
 
-    /// What the core has to know, if anything of it changed.
+    /// The facts for the core, if they have changed since the last call.
     pub(crate) fn changed_facts(&mut self, storage: &Storage, t: u64) -> Option<RaftFacts> {
         let now = (self.leads(storage, t), self.known_leader(storage, t));
         let changed = self.dirty || self.told != Some(now);
@@ -510,7 +509,7 @@ impl Raft {
             },
             ..self.facts(storage, t)
         });
-        // The rest comes with the next look.
+        // The newly applied state follows with the next call.
         self.dirty = !Arc::ptr_eq(&self.published, &self.state);
         self.published = Arc::clone(&self.state);
         facts

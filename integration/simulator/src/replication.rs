@@ -1,4 +1,4 @@
-//! The three servers of the first master, as far as a merge of clusters concerns them: roles, and who wrote where.
+//! Models the three servers of the first master for cluster merges: their roles, and under which cluster each accepted writes.
 //!
 //! A cluster that acts lets clients write to its master. It attaches every other server that it reaches and does not protect, as
 //! late as the real repairs do.
@@ -51,7 +51,7 @@ impl Replication {
         }
     }
 
-    /// What a sentinel at `place` sees.
+    /// The roles that a sentinel at `slot` sees.
     pub(crate) fn roles(&self, net: &Net, slot: usize) -> Roles {
         let reached = self
             .servers
@@ -68,7 +68,7 @@ impl Replication {
             .any(|server| server.address == *address && server.promoted_by == Some(cluster_id))
     }
 
-    /// A failover by a sentinel at `place`, which attaches the replicas that it reaches. Its cluster gives up the old master.
+    /// A failover by a sentinel at `slot`, which attaches the replicas that it reaches. Its cluster gives up the old master.
     pub(crate) fn promote(
         &mut self,
         net: &Net,
@@ -93,7 +93,7 @@ impl Replication {
         }
     }
 
-    /// One check interval of a cluster that acts from `place`. Returns the masters that it has overwritten.
+    /// Runs one check interval of a cluster that acts from `slot`. Returns the masters that it has overwritten.
     pub(crate) fn serve(&mut self, net: &Net, slot: usize, writer: u64, group: &Group) -> Vec<Server> {
         let has_master = self.roles(net, slot).get(&group.address) == Some(&None);
         let mut overwritten = Vec::new();

@@ -1,4 +1,4 @@
-//! The only source of chance: SplitMix64, so that a seed means the same on every machine and in every build.
+//! The simulator's only source of randomness. It uses SplitMix64, so a seed gives the same sequence on every machine and build.
 
 /// Random numbers that depend only on a seed.
 #[derive(Debug, Clone)]
@@ -21,7 +21,7 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// From `low` to below `high`; `low` if there is nothing between.
+    /// A number in `low..high`, or `low` if that range is empty.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         if high <= low {
             low
@@ -34,7 +34,7 @@ impl Rng {
         usize::try_from(self.range(0, below as u64)).unwrap_or(0)
     }
 
-    /// True in so many of ten thousand cases.
+    /// True with a probability of `of_ten_thousand` in 10,000.
     pub fn chance(&mut self, of_ten_thousand: u32) -> bool {
         self.next() % 10_000 < u64::from(of_ten_thousand)
     }
@@ -45,7 +45,7 @@ impl Rng {
         from[at].clone()
     }
 
-    /// Another source, which does not depend on how often this one is asked later.
+    /// A new generator that is unaffected by later draws from this one.
     pub(crate) fn fork(&mut self) -> Self {
         Self(self.next())
     }

@@ -1,4 +1,4 @@
-//! Runs histories: one, many, until a mutant is noticed, and a failed one with as few events as possible.
+//! Runs membership histories singly or in bulk, searches for one that detects a mutation, and shrinks failing ones.
 
 use super::coverage::Coverage;
 use super::mutants::AnyMutant;
@@ -6,33 +6,33 @@ use super::schedule::{Files, Schedule};
 use super::search::first;
 use super::world::World;
 
-/// A history that broke something.
+/// A failed history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
-    /// What broke.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// What a history came to.
+/// The result of one history.
 #[derive(Debug)]
 pub struct History {
-    /// What broke.
+    /// The first violation, if any.
     pub failure: Option<Failure>,
     /// A hash of all that happened.
     pub digest: u64,
-    /// What occurred.
+    /// Event counts.
     pub coverage: Coverage,
-    /// From the last start to acting, after a clean start: with complete peer lines (true), without lines (false).
+    /// For a clean start: whether the files had complete `peer` lines or none, and the time from the last start to convergence.
     pub clean_start: Option<(bool, u64)>,
-    /// From healing to acting, where that was reached.
+    /// The time from healing to convergence, if the history converged.
     pub healing: Option<u64>,
-    /// Virtual milliseconds.
+    /// The simulated duration.
     pub virtual_ms: u64,
 }
 
-/// Runs the history of a seed, without some of its events.
+/// Runs the history of a seed, omitting the events whose indexes are in `without`.
 #[must_use]
 pub fn run(seed: u64, without: &[usize], mutant: Option<AnyMutant>, trace: bool) -> History {
     let mut schedule = Schedule::of(seed);
@@ -66,12 +66,12 @@ pub fn run(seed: u64, without: &[usize], mutant: Option<AnyMutant>, trace: bool)
     }
 }
 
-/// Times of many histories, in milliseconds.
+/// Durations from many histories, in milliseconds.
 #[derive(Debug, Clone, Default)]
 pub struct Times(Vec<u64>);
 
 impl Times {
-    /// Median, 99th of a hundred, longest.
+    /// The median, the 99th percentile and the maximum.
     #[must_use]
     pub fn quantiles(&self) -> Option<(u64, u64, u64)> {
         let mut sorted = self.0.clone();
@@ -92,25 +92,25 @@ impl Times {
 /// Sums over many histories.
 #[derive(Debug, Clone, Default)]
 pub struct Many {
-    /// How many.
+    /// The number of histories.
     pub histories: u64,
-    /// What broke, the first of them.
+    /// The failures with the lowest seeds.
     pub failures: Vec<Failure>,
-    /// How many broke something.
+    /// The number of failed histories.
     pub failed: u64,
-    /// What occurred.
+    /// Event counts.
     pub coverage: Coverage,
-    /// From the last start to acting: complete peer lines.
+    /// The durations of clean starts with complete `peer` lines.
     pub complete: Times,
-    /// The same, without lines.
+    /// The durations of clean starts without `peer` lines.
     pub plain: Times,
-    /// From healing to acting.
+    /// The times from healing to convergence.
     pub healing: Times,
-    /// Virtual milliseconds.
+    /// The total simulated time.
     pub virtual_ms: u64,
 }
 
-/// Failures that are remembered with their text.
+/// How many failures are kept with their messages.
 const KEPT: usize = 200;
 
 impl Many {
@@ -146,7 +146,7 @@ impl Many {
     }
 }
 
-/// Runs the histories of all these seeds on so many threads.
+/// Runs the histories of these seeds in parallel.
 #[must_use]
 pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, mutant: Option<AnyMutant>) -> Many {
     let threads = threads.max(1);
@@ -172,13 +172,13 @@ pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, mutant: Option<AnyMut
     sum
 }
 
-/// The first of these seeds in which a mutant is noticed, and what was noticed.
+/// The failure of the lowest seed that detects the mutation.
 #[must_use]
 pub fn first_caught(seeds: std::ops::Range<u64>, mutant: AnyMutant) -> Option<Failure> {
     first(seeds, |seed| run(seed, &[], Some(mutant), false).failure)
 }
 
-/// Events of a failed history without which it fails in the same way: those that are left explain it.
+/// Shrinks a failed history. Returns the events that are not needed for the failure, and the number that remain.
 #[must_use]
 pub fn shrink(seed: u64, mutant: Option<AnyMutant>) -> Option<(Vec<usize>, usize)> {
     let failure = run(seed, &[], mutant, false).failure?;
@@ -197,7 +197,7 @@ pub fn shrink(seed: u64, mutant: Option<AnyMutant>) -> Option<(Vec<usize>, usize
     Some((without, left))
 }
 
-/// The text of a failure without what differs from history to history.
+/// Reduces a failure message to its first line without numbers, so that failures of one kind compare equal.
 #[must_use]
 pub fn kind_of(what: &str) -> String {
     let line = what.lines().next().unwrap_or_default();

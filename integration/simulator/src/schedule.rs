@@ -1,27 +1,27 @@
-//! A history as data: everything that is decided before it begins, drawn from its seed.
+//! Generates the schedule of a membership history from its seed: the nodes, their files, the network conditions and the faults.
 
 use super::rng::Rng;
 
-/// Hosts that a sentinel can be on.
+/// The number of slots, which are the hosts that a sentinel can run on.
 pub(crate) const SLOTS: usize = 12;
-/// Names of masters.
+/// The maximum number of masters.
 pub(crate) const NAMES: usize = 2;
 
-/// A set of names, or of places, as bits.
+/// A bit set of masters, slots or nodes.
 pub(crate) type Bits = u16;
 
-/// What the file of a node says.
+/// A node's configuration file.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct File {
-    /// Names.
+    /// The masters that it monitors.
     pub(crate) watch: Bits,
-    /// `sentinel peer`: places.
+    /// The slots in its `sentinel peer` lines.
     pub(crate) peers: Vec<usize>,
-    /// `sentinel known-sentinel`: name, number of the id, place.
+    /// Its `sentinel known-sentinel` lines, as master, ID number and slot.
     pub(crate) known: Vec<(usize, u64, usize)>,
-    /// For each name: which server is the master, and its config epoch.
+    /// For each master, its server number and config epoch.
     pub(crate) master: [(u8, u64); NAMES],
-    /// The replicas are in the file.
+    /// Whether the file lists the replicas.
     pub(crate) replicas: bool,
     /// `sentinel alone yes`.
     pub(crate) alone: bool,
@@ -29,7 +29,7 @@ pub(crate) struct File {
     pub(crate) domain: u8,
 }
 
-/// What files there are.
+/// How the files list the other sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Files {
     None,
@@ -40,32 +40,32 @@ pub(crate) enum Files {
     Mixed,
 }
 
-/// What kind of history it is.
+/// Which faults a history may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// Everything works.
+    /// No faults.
     Clean,
     /// Sentinels cannot always reach each other, but hear each other on the servers.
     Hearing,
-    /// Anything.
+    /// Any fault.
     Chaos,
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct NodePlan {
     pub(crate) starts_at: u64,
-    /// Thousandths of real time.
+    /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
-    /// Number that its `myid` is made of.
+    /// The number from which its `myid` is derived.
     pub(crate) id: u64,
     pub(crate) file: File,
 }
 
-/// Something that happens. Nodes are named by a number, to be taken modulo those that are there.
+/// A fault or an operator's action. `node` is taken modulo the number of nodes that still exist.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Chaos {
-    /// Places of different sides do not reach each other. `split`: each side has servers of its own, and hears nothing of the
-    /// other one. `cut_off`: places that reach no servers of each name.
+    /// Slots on different sides cannot reach each other. With `split`, each side also has its own servers, and hears no hellos
+    /// from the other. `cut_off` has, for each master, the slots that reach none of its servers.
     Partition {
         sides: Bits,
         split: bool,
@@ -79,7 +79,7 @@ pub(crate) enum Chaos {
     NetOk,
     /// Routine work on the sentinels.
     Upkeep(super::upkeep::Step),
-    /// Places that do not reach the servers of each name.
+    /// Sets, for each master, the slots that cannot reach its servers.
     Servers {
         cut_off: [Bits; NAMES],
     },
@@ -89,33 +89,33 @@ pub(crate) enum Chaos {
         node: u8,
         down_ms: u64,
     },
-    /// A node that never comes back.
+    /// Kills a node permanently.
     Die {
         node: u8,
     },
-    /// Its disk is new.
+    /// Restarts a node with an empty disk.
     Wipe {
         node: u8,
         same_id: bool,
         down_ms: u64,
     },
-    /// It moves to another address; perhaps another node starts at the old one.
+    /// Moves a node to another address. With `newcomer`, a new node starts at the old one.
     Move {
         node: u8,
         newcomer: bool,
         down_ms: u64,
     },
-    /// It does not run for a while.
+    /// Suspends a node's process.
     Pause {
         node: u8,
         ms: u64,
     },
-    /// Its disk is full for a while.
+    /// Fills a node's disk temporarily.
     DiskFull {
         node: u8,
         ms: u64,
     },
-    /// Classic sentinels that run.
+    /// Sets which Redis Sentinels are running.
     RedisSentinel {
         running: Bits,
     },
@@ -125,13 +125,13 @@ pub(crate) enum Chaos {
     Bootstrap {
         node: u8,
     },
-    /// Its group moves an address by a plan, if it may.
+    /// The node proposes a failover, if it is a Raft leader that may act.
     Failover {
         node: u8,
     },
 }
 
-/// See the module's documentation.
+/// Everything about a history that is decided before it begins.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
@@ -141,29 +141,29 @@ pub(crate) struct Schedule {
     pub(crate) secret: bool,
     pub(crate) domains: bool,
     pub(crate) files: Files,
-    /// Partial files name the nodes of one half only, and all of them.
+    /// With `Files::Partial`, each file lists exactly the nodes of its own half.
     pub(crate) halves: bool,
     pub(crate) nodes: Vec<NodePlan>,
-    /// Lost messages, of ten thousand.
+    /// Lost messages per 10,000.
     pub(crate) loss: u32,
     pub(crate) duplicates: u32,
     pub(crate) slow: u32,
-    /// Steps in which a node crashes, of ten thousand.
+    /// Crashes per 10,000 steps.
     pub(crate) crash: u32,
-    /// Names whose servers refuse PUBLISH.
+    /// The masters whose servers refuse PUBLISH.
     pub(crate) refused: Bits,
-    /// Classic sentinels by name.
+    /// The number of Redis Sentinels for each master.
     pub(crate) redis_sentinel: [u8; NAMES],
     pub(crate) redis_sentinel_stays: bool,
     pub(crate) forged: bool,
-    /// The servers are reached so long after a start, by everybody.
+    /// An extra delay between any node's start and its connection to the servers, in milliseconds.
     pub(crate) late_servers: u64,
     /// Proposals wait for seconds before Raft takes them.
     pub(crate) sluggish: bool,
     pub(crate) steady: crate::steady::Steady,
-    /// An operator says RESET where something waits for sentinels that do not exist.
+    /// Whether an operator sends RESET to nodes that wait for sentinels that do not exist.
     pub(crate) operator: bool,
-    /// Names of which a second server says that it is a master, too: a former one, or one that was promoted by hand.
+    /// The groups in which a second server claims to be master, such as a former master or a manually promoted replica.
     pub(crate) rivals: Bits,
     pub(crate) events: Vec<(u64, Chaos)>,
     pub(crate) heals_at: u64,
@@ -236,7 +236,7 @@ impl Schedule {
             rivals: 0,
             events: Vec::new(),
             heals_at: 0,
-            // Automatic recovery would hide most faults of R10, which is still needed without it.
+            // Automatic recovery would mask most bugs in rebuilding a two-voter cluster (R10), which must work without it.
             auto_recover: seed % 4 != 1,
             is_evicting: false,
         };
@@ -253,7 +253,7 @@ impl Schedule {
 
     fn draw_nodes(&mut self, count: usize, rng: &mut Rng) {
         let spread = match self.kind {
-            // Two groups are founded at once, or not at all.
+            // Nodes that hear each other bootstrap two clusters only if they do so simultaneously.
             Kind::Hearing => rng.pick(&[0_u64, 0, 500, 3_000]),
             _ => rng.pick(&[0, 0, 2_000, 20_000, 90_000]),
         };
@@ -279,7 +279,7 @@ impl Schedule {
                 });
             }
             if odd_one == Some(i) {
-                // Its master is another data set.
+                // This node monitors an unrelated server under the same name.
                 file.master = [(9, 0); NAMES];
                 file.replicas = false;
             }
@@ -398,7 +398,7 @@ impl Schedule {
                 deaths: false,
             };
         }
-        // Some histories are hurried, some have long partitions.
+        // Some histories have faults in quick succession, others have long partitions.
         let pace = match self.kind {
             Kind::Hearing => rng.pick(&[6_000, 15_000, 45_000]),
             _ => rng.pick(&[1_500, 6_000, 6_000, 15_000, 45_000]),
@@ -493,7 +493,7 @@ impl Schedule {
     }
 }
 
-/// What may still happen.
+/// The remaining budget of destructive faults.
 struct Left {
     wipes: u32,
     moves: u32,
@@ -513,7 +513,7 @@ fn bits(rng: &mut Rng, each: u32) -> Bits {
         .fold(0, |bits, slot| bits | 1 << slot)
 }
 
-/// With two names: the first two thirds watch the first, the last two thirds the second.
+/// With `overlap`, the first two thirds of the nodes monitor the first master, and the last two thirds the second.
 fn monitored_by(i: usize, count: usize, names: usize, overlap: bool) -> Bits {
     match (names, overlap) {
         (1, _) => 1,

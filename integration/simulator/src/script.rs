@@ -1,5 +1,5 @@
-//! Membership scenarios as text: `integration/scripts/members/`. Each is named after a mutation, passes with the real rules, and
-//! fails with that mutation.
+//! Parses and plays the membership scenarios in `integration/scripts/members/`. Each is named after a mutation, passes with the
+//! real rules, and fails with that mutation.
 //!
 //! ```text
 //! sentinel at 2s peers s2 master 1 epoch 2    one line for each of s1, s2, ...; see `sentinel`
@@ -153,7 +153,7 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
     Ok(())
 }
 
-/// Rates are of ten thousand messages or steps.
+/// Rates are per 10,000 messages or steps.
 fn setting(schedule: &mut Schedule, words: &[&str]) -> Result<(), String> {
     match words {
         ["quorum", count] => schedule.odown_quorum = [number(count)?; NAMES],

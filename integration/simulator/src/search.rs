@@ -1,10 +1,10 @@
-//! Looking for the first history that shows something, on all cores.
+//! Searches a range of seeds in parallel for the first one that produces a result.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-/// What the smallest of these seeds shows that shows anything: the same on any number of cores.
+/// The result of the lowest seed for which `shows` returns `Some`, regardless of the number of cores.
 pub(crate) fn first<T: Send>(seeds: Range<u64>, shows: impl Fn(u64) -> Option<T> + Sync) -> Option<T> {
     let next = AtomicU64::new(seeds.start);
     let end = AtomicU64::new(seeds.end);
@@ -15,7 +15,7 @@ pub(crate) fn first<T: Send>(seeds: Range<u64>, shows: impl Fn(u64) -> Option<T>
                 return None;
             }
             if let Some(found) = shows(seed) {
-                // Others go on with smaller seeds that they have begun.
+                // The other workers still finish the lower seeds that they have started.
                 end.fetch_min(seed, Ordering::SeqCst);
                 return Some((seed, found));
             }

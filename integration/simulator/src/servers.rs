@@ -1,4 +1,4 @@
-//! The Redis servers of each name, as far as the membership asks for them: a channel for hellos, addresses, and who is master.
+//! Defines the addresses, master names and server roles of the membership simulation, and the state that a node's file yields.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,10 +8,10 @@ use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
 
 use super::schedule::{File, NAMES, SLOTS};
 
-/// Servers of each name.
+/// The number of servers in each group.
 const SERVERS: u8 = 3;
 
-/// Addresses and names, made once: cores compare texts.
+/// The master names and sentinel addresses. The cores compare them as strings, so they are formatted once.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) names: Vec<MasterName>,
@@ -36,20 +36,20 @@ impl Directory {
         self.names.iter().position(|known| known == name)
     }
 
-    /// A server of a name; those from number 9 on belong to somebody else.
+    /// The address of one of a master's servers. Numbers from 9 on are unrelated servers.
     pub(crate) fn server(name: usize, number: u8) -> HostPort {
         HostPort::new(format!("10.1.{name}.{}", number + 1), 6379)
     }
 
-    /// Who says that it is a master, of those a node looks at: nobody promotes anything here, so it is the first server, and
-    /// the second one where there is a rival.
+    /// The servers that report the master role. Promotions are not modelled here, so this is each group's first server, and
+    /// also its second if the group is in `rivals`.
     pub(crate) fn masters(&self, rivals: u16) -> BTreeMap<MasterName, Vec<HostPort>> {
         let of = |n: usize| (0..=u8::from(rivals & (1 << n) != 0)).map(move |server| Self::server(n, server));
         let names = self.names.iter().enumerate();
         names.map(|(n, name)| (name.clone(), of(n).collect())).collect()
     }
 
-    /// The settings that a file makes.
+    /// The state that results from importing a file.
     pub(crate) fn settings(&self, file: &File, own_place: usize, odown_quorum: [u32; NAMES]) -> State {
         let mut state = State::default();
         let monitored: Vec<usize> = (0..NAMES).filter(|n| file.watch & (1 << n) != 0).collect();
@@ -85,7 +85,7 @@ impl Directory {
     }
 }
 
-/// The id that clients see.
+/// The sentinel ID that clients see.
 pub(crate) fn myid(number: u64) -> SentinelId {
     let mut bytes = [0; 20];
     bytes[..8].copy_from_slice(&number.to_be_bytes());

@@ -1,4 +1,4 @@
-//! The shell around the core of one node: what `sentinel-node` does with each effect, and what comes back.
+//! Stands in for `sentinel-node` around the membership core: it executes each effect, and feeds the result back as an input.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use super::node::{Changing, Context, Item, Memory, Node, Note, Out, Pending};
 use super::raft_log::{Entry, Envelope, Payload, Votes};
 use super::raft_model::Raft;
 
-/// The outcome of a proposal is unknown after this, by the node's clock.
+/// A proposal times out after this long, by the node's clock, and its outcome stays unknown.
 const PROPOSAL_MS: u64 = 3_000;
 
 impl Node {
@@ -151,7 +151,7 @@ impl Node {
         }
     }
 
-    /// Gives Raft a proposal that waits for that; not always the one that waits longest.
+    /// Passes a random waiting proposal to Raft, so that proposals can overtake each other.
     pub(crate) fn propose_waiting(&mut self, cx: &mut Context<'_>) {
         let Some(mut memory) = self.memory.take() else {
             return;
@@ -189,7 +189,7 @@ impl Node {
         memory.proposals[at].since = t;
         let leader = memory.raft.known_leader(&self.storage, t);
         if memory.exchange.is_some() {
-            // Answered by the exchange.
+            // `finish_exchange` discards the proposal.
         } else if memory.raft.is_leader() {
             let payload = Payload::Command(command);
             memory
@@ -221,7 +221,7 @@ impl Node {
         let votes = changed(votes, change);
         let joint = votes.old.is_some();
         let term = self.storage.disk.term;
-        // Known before it can be committed.
+        // Record the change first, because `append` may commit it at once.
         memory.change = Some(Changing {
             index: self.storage.disk.log.len() as u64 + 1,
             term,
@@ -233,7 +233,7 @@ impl Node {
         true
     }
 
-    /// Takes over what Raft did: messages, applied entries, answers, and the facts for the core.
+    /// Processes Raft's output: messages, applied entries, results of proposals, and facts for the core.
     pub(crate) fn after_raft(
         &mut self,
         memory: &mut Memory,
@@ -282,7 +282,7 @@ impl Node {
         }
     }
 
-    /// To whoever proved to be that member.
+    /// Sends a Raft message to the peer that has authenticated as its addressee.
     fn route(&self, envelope: Envelope, memory: &Memory, cx: &mut Context<'_>) {
         let now = self.mono(cx.now);
         let mut links = memory.links.iter().flatten();
@@ -298,7 +298,7 @@ impl Node {
         }
     }
 
-    /// In whose name a key may speak Raft here.
+    /// The Raft ID under which the holder of `key` may exchange Raft messages with this node.
     pub(crate) fn may_speak(
         &self,
         key: PublicKey,
@@ -342,7 +342,7 @@ impl Node {
         }
     }
 
-    /// Proposals whose outcome stays unknown.
+    /// Removes the proposals that have timed out, and returns their topics.
     pub(crate) fn give_up_proposals(&mut self, now: u64) -> Vec<Topic> {
         let t = self.mono(now).0;
         let Some(memory) = &mut self.memory else {
@@ -355,7 +355,7 @@ impl Node {
         old.into_iter().map(|p| p.topic).collect()
     }
 
-    /// The exchange of the generation that the core asked for has been prepared.
+    /// Completes the change of cluster that the core requested, unless the disk is full, and restarts Raft.
     pub(crate) fn finish_exchange(&mut self, cx: &mut Context<'_>) {
         let t = self.mono(cx.now).0;
         let Some(mut memory) = self.memory.take() else {
@@ -511,7 +511,7 @@ impl Node {
         }
     }
 
-    /// One rename: another raft id, group, rank and log.
+    /// Replaces the Raft ID, cluster ID, rank and log atomically, as the real store does with one rename.
     fn begin(
         &mut self,
         cluster_id: u64,

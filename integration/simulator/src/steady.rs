@@ -1,9 +1,9 @@
-//! Links and disks that are slow for a whole history, also after its faults have healed.
+//! Models links and disks that are slow for a whole history, even after its faults have healed.
 
 /// Histories from this seed on have slow links or disks.
 pub const SLOW_SEEDS: u64 = 1_000_000_000;
 
-/// In milliseconds.
+/// Constant latencies, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Steady {
     pub(crate) round_trip: u64,
@@ -24,7 +24,7 @@ impl Steady {
         self != Self::default()
     }
 
-    /// A new connection with TLS and a login.
+    /// The time to open a connection, including TLS and authentication.
     pub(crate) fn connecting(self) -> u64 {
         4 * self.round_trip
     }

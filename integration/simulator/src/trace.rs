@@ -1,4 +1,4 @@
-//! A line of text for what goes into a core and comes out of it.
+//! Formats the inputs and effects of the membership core for `--trace`.
 
 use sentinel_core::membership::{Effect, Input};
 

@@ -1,4 +1,4 @@
-//! Routine work on the sentinels, one operation at a time. Each must end with three voters in one cluster; nothing excuses less.
+//! Simulates routine maintenance of the sentinels, one operation at a time. Each must end with three voters in one cluster.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,11 +22,11 @@ pub(crate) enum Step {
     Wait,
     /// Sends a command to the nodes with these numbers.
     Order(crate::schedule::Bits, Order),
-    /// A node's Raft messages are lost for so many milliseconds, while its connections stay up.
+    /// A node's Raft messages are lost for this many milliseconds, while its connections stay up.
     MuteRaft(u8, u64),
     /// Cuts off the nodes with these numbers, and with `true` also their servers.
     Isolate(crate::schedule::Bits, bool),
-    /// The running nodes are the voters, and there are at most so many learners.
+    /// Checks that the running nodes are the voters, and that there are at most this many learners.
     Verify(usize),
 }
 

@@ -1,7 +1,7 @@
-//! The world of one history: nodes, network, servers, and the order in which things happen.
+//! The event loop of the membership simulation, which connects the nodes, the network and the servers.
 //!
-//! Virtual time in milliseconds; events of one instant in the order in which they were made. Whatever has an effect on
-//! another node goes through here, late, or never.
+//! Time is virtual, in milliseconds. Simultaneous events run in the order of their creation. Every message between nodes passes
+//! through this loop, which may delay or drop it.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -25,9 +25,9 @@ use super::rng::Rng;
 use super::schedule::{SLOTS, Schedule};
 use super::servers::Directory;
 
-/// Between two looks at who acts.
+/// The interval between checks of which clusters act.
 pub(crate) const CHECK_MS: u64 = 500;
-/// Events under way at once that nothing but a loop makes.
+/// More pending events than this can only come from a message loop.
 const STORM: usize = 100_000;
 const DIAL_MS: u64 = 1_000;
 const TICK_MS: u64 = sentinel_core::membership::TICK_MS;
@@ -67,7 +67,7 @@ pub(crate) enum Event {
     Forge,
 }
 
-/// See the module's documentation.
+/// The complete state of one membership history.
 pub(crate) struct World {
     pub(crate) now: u64,
     queue: BinaryHeap<Reverse<(u64, u64, usize)>>,
@@ -76,7 +76,7 @@ pub(crate) struct World {
     made: u64,
     pub(crate) schedule: Schedule,
     pub(crate) nodes: Vec<Node>,
-    /// By place: who is there.
+    /// The node at each slot.
     pub(crate) at: [Option<usize>; SLOTS],
     pub(crate) net: Net,
     pub(crate) directory: Directory,
@@ -84,7 +84,7 @@ pub(crate) struct World {
     pub(crate) rng: Rng,
     pub(crate) mutant: Option<AnyMutant>,
     pub(crate) trace: bool,
-    /// Between the start and healing.
+    /// Whether random faults are active. Healing clears it.
     pub(crate) chaotic: bool,
     pub(crate) healed_at: Option<u64>,
     pub(crate) redis_sentinel: u16,
@@ -165,7 +165,7 @@ impl World {
         self.broken.get_or_insert_with(|| format!("{what} @{now}"));
     }
 
-    /// Runs it to its end.
+    /// Runs the history until it ends or fails.
     pub(crate) fn run(&mut self) {
         while self.broken.is_none() && !self.ended {
             let Some(Reverse((at, made, slot))) = self.queue.pop() else {
@@ -237,7 +237,7 @@ impl World {
         }
     }
 
-    /// Until when whatever is for a node that does not run has to wait.
+    /// If the event is for a paused node, returns when that node resumes.
     fn paused(&self, event: &Event) -> Option<u64> {
         let node = match event {
             Event::Tick(node, _)
@@ -253,9 +253,9 @@ impl World {
         (until > self.now).then_some(until)
     }
 
-    /// Lets a node do something, and takes what leaves it; perhaps it crashes at one of its durable writes.
+    /// Runs `act` on a node and dispatches its output. The node may crash at one of its durable writes.
     pub(crate) fn with(&mut self, i: usize, act: impl FnOnce(&mut Node, &mut Context<'_>)) {
-        // Exchanges of the generation are rare, and what is around them matters most.
+        // Changes of cluster are rare and critical, so crashes are made more likely during them.
         let exchanging = self.nodes[i]
             .memory
             .as_ref()
@@ -315,7 +315,7 @@ impl World {
         enables.check(watching.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
     }
 
-    /// Only some of the writes of the step are durable, and only what was sent before the crash is sent.
+    /// Crashes a node partway through its step. Only the writes and messages before that point take effect.
     fn crash_in_step(&mut self, i: usize, before: Disk, out: &mut Vec<(usize, Out)>, notes: &mut Vec<Note>) {
         let journal = self.nodes[i].storage.take_journal();
         let writes = self.rng.index(journal.len() + 2);
@@ -419,7 +419,7 @@ impl World {
             Out::Wire { to, connection, item } => self.send(from, to, connection, item),
             Out::Hello(hello) => self.hello(from, hello),
             Out::Propose => {
-                // Behind other proposals, and a slow disk.
+                // The proposal may wait for other proposals, and for a slow disk.
                 let longest = match (self.chaotic, self.schedule.sluggish) {
                     (false, _) => 5,
                     (true, false) => self.rng.pick(&[5, 5, 50, 1_500]),
@@ -481,7 +481,7 @@ impl World {
         }
     }
 
-    /// To everybody who listens on a server of the name that the place is on.
+    /// Delivers a hello to the nodes that subscribe to this master's servers on the sender's side of any split.
     pub(crate) fn broadcast(&mut self, from: Option<usize>, name: usize, hello: Rc<ClusterHello>) {
         let mut listeners = self.listeners(name);
         listeners.retain(|to| from.is_none_or(|from| self.net.same_servers(from, self.nodes[*to].slot)));
@@ -567,7 +567,7 @@ impl World {
     ) {
         let links = self.nodes[to].memory.as_ref().map(|memory| &memory.links);
         let link = links.and_then(|links| links[from].as_ref());
-        // Nothing is taken before both sides have said who they are.
+        // Messages are ignored until the peer has identified itself with a statement.
         let key = link.filter(|link| link.said.is_some()).map(|link| link.key);
         if let Some(key) = key {
             let input = input(key);
@@ -603,7 +603,7 @@ impl World {
         self.with(to, |node, cx| node.step([input], cx));
     }
 
-    /// Connections that ended.
+    /// Detects closed and timed-out connections, and returns an input for each.
     fn look_after_links(&mut self, i: usize) -> Vec<Input> {
         let mut lost = Vec::new();
         for j in 0..self.nodes.len() {
@@ -704,7 +704,7 @@ impl World {
         }
     }
 
-    /// Both sides have proved their keys; what they say of themselves is on its way.
+    /// Connects two nodes as after a successful handshake, and sends each the other's statement.
     fn connect(&mut self, i: usize, j: usize) {
         self.connections += 1;
         let connection = self.connections;
@@ -713,7 +713,7 @@ impl World {
             let Some(said) = self.nodes[from].memory.as_ref().map(|m| m.said.clone()) else {
                 return;
             };
-            // Another process answers there: with that, the connection to the one before it ends.
+            // A new key at the other end means that the connection to the previous process has ended.
             let before = self.link(to, from).map(|link| link.key);
             if let Some(before) = before.filter(|before| *before != key) {
                 self.with(to, |node, cx| node.step([Input::Lost(before)], cx));

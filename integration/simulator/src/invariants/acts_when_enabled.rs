@@ -1,6 +1,6 @@
-//! Nobody acts on a name that its group has not settled.
+//! Invariant: no node acts on a master until its cluster has enabled failover for it.
 //!
-//! Source: MEMBERS R5. A lone node, or a group at its founding, could else re-point servers that belong to another group.
+//! Otherwise an unjoined node or a forming cluster could reconfigure another cluster's servers. Source: docs/dev/MEMBERSHIP.md, R5.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! Settle is never taken back, nothing is dissolved after it, and nothing happens after Dissolve.
+//! Invariant: `EnableFailover` is never undone, no cluster dissolves after it, and nothing changes after `Dissolve`.
 //!
-//! Source: MEMBERS R4 to R6.
+//! Source: docs/dev/MEMBERSHIP.md, R4 to R6.
 
 use crate::raft_log::Payload;
 use crate::raft_model::Applied;

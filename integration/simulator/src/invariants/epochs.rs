@@ -1,4 +1,4 @@
-//! Epochs never fall, and an address does not change within a config epoch once the name is settled.
+//! Invariant: epochs never decrease, and once failover is enabled, a master's address does not change within a config epoch.
 //!
 //! Source: sentinel.c `sentinelProcessHelloMessage` (a newer config epoch wins), `sentinelSetCurrentEpoch`.
 

@@ -1,6 +1,6 @@
-//! No group settles a name while the file of a member that is connected knows of a later master than the group does.
+//! Invariant: no cluster enables failover for a master while a connected member's file has a higher config epoch for it.
 //!
-//! Source: MEMBERS R4, R12: after Settle a file moves no address any more, and the former master would win.
+//! Files cannot move the address afterwards, so the former master would win. Source: docs/dev/MEMBERSHIP.md, R4 and R12.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,18 @@ use sentinel_core::membership::RaftFacts;
 use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{MasterName, NodeId};
 
-/// A raft_leader proposes to settle a name.
+/// A Raft leader's proposal to enable failover for a master.
 #[derive(Debug)]
 pub(crate) struct Enables {
     pub(crate) master: MasterName,
-    /// Of the group, as the raft_leader has it.
+    /// The master's config epoch in the leader's state.
     pub(crate) config_epoch: u64,
-    /// Members of the configuration that are connected with it.
+    /// The members that are connected to the leader.
     pub(crate) members: BTreeSet<NodeId>,
 }
 
 impl Enables {
-    /// `None`: something committed is not applied there yet. It comes before the Settle, and may be the very file.
+    /// Returns `None` if the leader has unapplied committed entries. They precede the proposal, and may import the newer file.
     pub(crate) fn new<'a>(
         raft: &RaftFacts,
         master: MasterName,
@@ -40,7 +40,7 @@ impl Enables {
         })
     }
 
-    /// `files`: raft ids of the nodes whose files name the master, with its config epoch there.
+    /// `files` gives the Raft ID of each node whose file names the master, and the config epoch in that file.
     pub(crate) fn check(&self, files: impl Iterator<Item = (NodeId, u64)>) -> Result<(), String> {
         let later = |(node, epoch): &(NodeId, u64)| self.members.contains(node) && *epoch > self.config_epoch;
         match { files }.find(later) {

@@ -1,6 +1,6 @@
-//! No file, and no newcomer, moves the address of a name that is settled.
+//! Invariant: once failover is enabled for a master, neither a file nor a joining node changes its address.
 //!
-//! Source: MEMBERS R12 ("it moves an address only while n is not settled").
+//! Source: docs/dev/MEMBERSHIP.md, R12.
 
 use sentinel_core::commit::Command;
 

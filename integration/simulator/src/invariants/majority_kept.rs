@@ -1,6 +1,6 @@
-//! A group that has settled does not lose its majority because members left it as half-made.
+//! Invariant: a cluster that has enabled failover never loses its majority because members took it for half-formed and left.
 //!
-//! Source: MEMBERS R7 ("nothing is settled in my log").
+//! Source: docs/dev/MEMBERSHIP.md, R7, which lets a member leave only if nothing in its log enables failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::raft_model::Applied;
 
 #[derive(Debug, Default)]
 pub(crate) struct MajorityKept {
-    /// By group: the last committed configuration.
+    /// The last committed configuration and its log index, by cluster ID.
     votes: BTreeMap<u64, (u64, Votes)>,
     left: BTreeMap<u64, BTreeSet<NodeId>>,
     enabled: BTreeSet<u64>,
@@ -39,12 +39,12 @@ impl MajorityKept {
         self.wiped.insert(raft_id);
     }
 
-    /// The last committed configuration of a group.
+    /// The last committed configuration of a cluster.
     pub(crate) fn votes(&self, cluster_id: u64) -> Option<&Votes> {
         self.votes.get(&cluster_id).map(|(_, votes)| votes)
     }
 
-    /// At the end of a history: `is_there` = the disk that has this raft id in this group still exists.
+    /// Runs at the end of a history. `is_there` says whether a disk with this cluster ID and Raft ID still exists.
     pub(crate) fn check(&self, is_there: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
         for cluster_id in &self.enabled {
             let (Some(votes), Some(left)) = (self.votes(*cluster_id), self.left.get(cluster_id)) else {

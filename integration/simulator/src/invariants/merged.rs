@@ -1,6 +1,6 @@
-//! Nothing newer is lost when a sentinel moves to another branch of its cluster.
+//! Invariant: no newer change is lost when a sentinel moves to another branch, that is, a cluster with the same origin.
 //!
-//! Source: R20.
+//! Source: docs/dev/MEMBERSHIP.md, R20.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use sentinel_proto::types::{HostPort, MasterName, PublicKey};
 /// Two clusters have met once they have been able to talk for this long, which covers a period of hellos.
 const MEETING_MS: u64 = 7_000;
 
-/// The first cluster can know that the second one has this master.
+/// Two cluster IDs and an address: the first cluster can know that the second one has its master there.
 pub(crate) type Claim = (u64, u64, HostPort);
 
 /// What one sentinel has told its clients.
 #[derive(Debug)]
 struct Published {
     state: Arc<State>,
-    /// All values that it has shown for the options that histories change. Each change has a value of its own.
+    /// Every value that it has published for the options that histories change. Each change uses a unique value.
     values: BTreeSet<u64>,
 }
 
@@ -37,8 +37,8 @@ fn values(group: &Group) -> [u64; 2] {
 }
 
 impl Merged {
-    /// A member shows `state`. `is_branch` says whether a cluster has the same origin. Returns what it showed before, if that was
-    /// another branch's state.
+    /// Checks and records the state that a member publishes. `is_branch` says whether a cluster has the same origin. Returns the
+    /// member's previous state, if that belonged to another branch.
     pub(crate) fn shows(
         &mut self,
         key: PublicKey,
@@ -93,7 +93,7 @@ impl Merged {
                     .entries()
                     .any(|entry| entry.what.ends_with(&format!(" {value}")))
             };
-            // Of two changes that were made apart, either may remain.
+            // Of two concurrent changes, either may win.
             let is_revert = before.values.contains(&new) && !has_lost(&before.state, new);
             if is_revert || !has_lost(state, old) {
                 return Err(format!(

@@ -1,4 +1,4 @@
-//! What must hold at every moment of every history. One file each, with its source.
+//! The safety invariants of the membership simulation. Each has its own file, which names its source.
 
 mod acts_when_enabled;
 mod enable_or_dissolve;
@@ -28,7 +28,7 @@ use super::schedule::Schedule;
 
 pub(crate) use one_acts::Actor;
 
-/// All of them.
+/// The state of all invariant checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     one_log: one_log::OneLog,
@@ -39,7 +39,7 @@ pub(crate) struct Invariants {
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
     pub(crate) merged: merged::Merged,
-    /// Names that each group has settled.
+    /// The masters with failover enabled, by cluster ID.
     enabled: BTreeMap<u64, Vec<MasterName>>,
     broken: Option<String>,
 }
@@ -55,7 +55,7 @@ impl Invariants {
         }
     }
 
-    /// Something that a node did.
+    /// Checks one action of a node.
     pub(crate) fn note(&mut self, node: usize, note: Note, schedule: &Schedule, coverage: &mut Coverage) {
         match note {
             Note::Applied(applied) => self.applied(&applied, schedule, coverage),
@@ -131,7 +131,7 @@ impl Invariants {
         self.check(enable_or_dissolve::applied(applied));
     }
 
-    /// Who acts at this moment.
+    /// Checks the Raft leaders that may act now. Returns whether two clusters act on the same master.
     pub(crate) fn acting(
         &mut self,
         now: u64,

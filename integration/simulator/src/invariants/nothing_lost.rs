@@ -1,6 +1,6 @@
-//! Nothing that was committed is lost when a group is made anew, and only one of its two voters makes it anew.
+//! Invariant: rebuilding a two-voter cluster loses no committed entry, and only one of the voters rebuilds it.
 //!
-//! Source: MEMBERS R10 ("state = all my entries, also those not known to be committed").
+//! Source: docs/dev/MEMBERSHIP.md, R10, under which the survivor keeps all its entries, committed or not.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +8,9 @@ use crate::raft_model::Applied;
 
 #[derive(Debug, Default)]
 pub(crate) struct NothingLost {
-    /// By group: entries in order of their index.
+    /// Entry IDs by cluster ID and log index.
     committed: BTreeMap<u64, BTreeMap<u64, u64>>,
-    /// Groups that were made anew.
+    /// The clusters that were rebuilt.
     anew: BTreeSet<u64>,
 }
 

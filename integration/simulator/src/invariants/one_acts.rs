@@ -1,13 +1,13 @@
-//! Two groups that can hear each other do not act side by side on one master for longer than a moment.
+//! Invariant: two clusters that can hear each other act on the same master only briefly.
 //!
-//! Source: MEMBERS R8; sentinel.c has one failover leader per epoch, and no group acts without one (`sentinelGetLeader`).
+//! Source: docs/dev/MEMBERSHIP.md, R8. In sentinel.c, a failover needs the one leader of its epoch (`sentinelGetLeader`).
 
 use std::collections::BTreeMap;
 
-/// Longest time, in which the other is heard (5 s), met, and the suspension committed.
+/// The time allowed to hear the other cluster's hello (5 s), connect to it, and commit the suspension.
 const LONGEST_MS: u64 = 15_000;
 
-/// A raft_leader that may act on a name.
+/// A Raft leader that may act on a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Actor {
     pub(crate) cluster_id: u64,
@@ -21,7 +21,7 @@ pub(crate) struct OneActs {
 }
 
 impl OneActs {
-    /// Whether two act on one name, connected or not; and whether that went on for too long.
+    /// Returns whether two clusters act on one master, and an error if two connected ones have done so for too long.
     pub(crate) fn acting(
         &mut self,
         now: u64,

@@ -1,6 +1,6 @@
-//! Where everybody hears everybody, no two groups settle one name.
+//! Invariant: if all nodes hear each other's hellos, no two clusters enable failover for the same master.
 //!
-//! Source: MEMBERS R4; split brain at the first start of unchanged files.
+//! This rules out a split brain at the first start with unchanged files. Source: docs/dev/MEMBERSHIP.md, R4.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
-//! No two entries for one index of one group, and no raft id with two logs.
+//! Invariant: a cluster never commits two entries at one index, and no Raft ID is used in two clusters.
 //!
-//! Source: Raft, section 5.4.3 (state machine safety); MEMBERS, "a raft id never has two logs".
+//! Source: Raft, section 5.4.3 (state machine safety); docs/dev/MEMBERSHIP.md, Terms.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(crate) struct OneLog {
 }
 
 impl OneLog {
-    /// Whether it is applied for the first time in this history.
+    /// Returns whether this is the first time that any node applies the entry.
     pub(crate) fn applied(&mut self, applied: &Applied) -> Result<bool, String> {
         let (cluster_id, index, id) = (applied.cluster_id, applied.index, applied.entry.id);
         match self.committed.insert((cluster_id, index), id) {

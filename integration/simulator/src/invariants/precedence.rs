@@ -1,6 +1,6 @@
-//! A group yields only to one that goes first: two never yield to each other.
+//! Invariant: a cluster yields only to one that has precedence, so two clusters never yield to each other.
 //!
-//! Source: MEMBERS R6 and R8 ("the one of larger rank (equal: of larger gid)").
+//! The smaller rank has precedence, and the smaller cluster ID breaks a tie. Source: docs/dev/MEMBERSHIP.md, R6 and R8.
 
 use std::collections::BTreeMap;
 

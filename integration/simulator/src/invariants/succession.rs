@@ -1,6 +1,6 @@
-//! Automatic recovery never runs under `durability sync`, and never takes members from a cluster that has a Raft leader.
+//! Invariant: automatic recovery never runs under `durability sync`, and never takes members from a cluster with a Raft leader.
 //!
-//! Source: R18.
+//! Source: docs/dev/MEMBERSHIP.md, R18.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +22,7 @@ pub(crate) struct Succeeds {
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
     parents: BTreeMap<u64, u64>,
-    /// The clusters that R10 or an operator has ended.
+    /// The clusters that were rebuilt by an operator, or by the survivor of two voters (R10).
     ended: BTreeSet<u64>,
     /// The clusters that have reported `durability sync` as safe from recovery.
     pub(crate) confirmed_sync: BTreeSet<u64>,
@@ -59,7 +59,7 @@ impl Succession {
         }
     }
 
-    /// The bootstrapped cluster that `gid` descends from.
+    /// The bootstrapped cluster that `cluster_id` descends from.
     pub(crate) fn origin(&self, cluster_id: u64) -> u64 {
         self.parents
             .get(&cluster_id)

@@ -1,5 +1,4 @@
-//! The data simulator's share of the tests: that no invariant is broken, that everything occurs, that rules out of force are
-//! noticed, and that a seed means the same each time.
+//! Runs the failover simulation, and checks its invariants, coverage, detection of mutations, and determinism.
 
 use simulator::data::{DataMutant, Durability, InvariantKind, Options, noticed_where_known, run, run_many};
 
@@ -60,7 +59,7 @@ fn an_override_remembers_strays_before_the_ledger_is_upgraded() {
 }
 
 #[test]
-fn rules_out_of_force_are_noticed() {
+fn every_mutation_is_detected() {
     let mut unnoticed = Vec::new();
     for (name, mutant) in DataMutant::all() {
         match noticed_where_known(mutant) {
@@ -72,7 +71,7 @@ fn rules_out_of_force_are_noticed() {
 }
 
 #[test]
-fn a_seed_is_one_history() {
+fn histories_are_deterministic() {
     let all = Options::default();
     for seed in 1..30 {
         let (one, other) = (run(seed, &[], &all), run(seed, &[], &all));
@@ -90,7 +89,7 @@ fn sync_keeps_the_confirmed_writes_that_async_loses() {
     assert_eq!(sync.failures, []);
     let control = run_many(1..101, threads(), &under(Durability::Control));
     assert!(control.broken.contains_key(&InvariantKind::Confirmed));
-    // The same histories as above. About one in 200 needs the strays.
+    // The same histories as above. About one in 200 needs the record of strays: replicas released without being fenced.
     let without_strays = run_many(1..501, threads(), &under(Durability::WithoutStrays));
     assert!(without_strays.broken.contains_key(&InvariantKind::Confirmed));
 }

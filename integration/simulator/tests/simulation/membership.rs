@@ -1,8 +1,8 @@
-//! The simulator's share of the tests: histories, coverage, mutants, and that a seed means the same each time.
+//! Runs the membership simulation, and checks its invariants, coverage, detection of mutations, and determinism.
 
 use simulator::{AnyMutant, run, run_many};
 
-/// As many as a debug build does in about a minute. More, and for longer: `make sim`, `make sim-long`.
+/// Takes about a minute in a debug build. `make sim` and `make sim-long` run more.
 const HISTORIES: u64 = 1_000;
 
 fn threads() -> u64 {
@@ -10,7 +10,7 @@ fn threads() -> u64 {
 }
 
 #[test]
-fn histories_break_nothing() {
+fn histories_break_no_invariant() {
     let sum = run_many(1..1 + HISTORIES, threads(), None);
     for failure in &sum.failures {
         println!(
@@ -49,7 +49,7 @@ fn every_mutation_fails_its_script() {
 }
 
 #[test]
-fn a_seed_is_one_history() {
+fn histories_are_deterministic() {
     for seed in 1..30 {
         assert_eq!(
             run(seed, &[], None, false).digest,

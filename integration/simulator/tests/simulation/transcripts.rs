@@ -1,13 +1,13 @@
-//! Scenarios, and what comes of them line by line: `integration/scripts`. They are documentation, so they are compared whole.
+//! Plays the scenarios in `integration/scripts`. Their transcripts serve as documentation, so they are compared in full.
 //!
-//! `UPDATE_TRANSCRIPTS=1 cargo test --workspace --test simulation transcripts` writes what comes of them now; read the difference.
+//! `UPDATE_TRANSCRIPTS=1 cargo test --workspace --test simulation transcripts` regenerates them. Review the diff afterwards.
 
 use std::path::PathBuf;
 
 use simulator::data::Scenario;
 
 #[test]
-fn scenarios_go_as_written() {
+fn scenarios_match_their_transcripts() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../scripts");
     let update = std::env::var_os("UPDATE_TRANSCRIPTS").is_some();
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder)

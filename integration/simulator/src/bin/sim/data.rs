@@ -1,5 +1,5 @@
-//! Histories of data and failovers (`--data`): `--seed N [--trace] [--without 1,2]`, `--histories N`, `--mutants LIMIT`, with
-//! `--invariants a,b` for some of what must hold.
+//! The `--data` mode of `sim`, which simulates failovers and data. It takes `--seed N [--trace] [--without 1,2]`,
+//! `--histories N` or `--mutants LIMIT`. `--invariants a,b` restricts what is checked.
 
 use simulator::data::{
     DataMutant, Durability, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
@@ -31,7 +31,7 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
     })
 }
 
-/// Plays a scenario, maybe with a rule out of force; `false` if it cannot be read or breaks an invariant.
+/// Plays a scenario, optionally with a mutation. Returns `false` if it cannot be read or violates an invariant.
 pub(super) fn script(file: &str, arguments: &Arguments) -> bool {
     let text = std::fs::read_to_string(file).map_err(|e| e.to_string());
     let scenario = match text.and_then(|text| Scenario::parse(&text)) {
@@ -59,7 +59,7 @@ pub(super) fn script(file: &str, arguments: &Arguments) -> bool {
     broken.is_empty()
 }
 
-/// Says which of so many variations of a history or a scenario break something.
+/// Runs `count` variations of a history or scenario, and prints those that fail.
 fn variations(count: u64, options: &Options, play: impl Fn(&Options) -> Vec<Failure>) -> bool {
     let mut broken = 0;
     for variation in 1..=count {
@@ -194,7 +194,7 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
     all
 }
 
-/// Each where it was noticed before, and in how many variations of that on the median.
+/// Runs each mutation on its known seed or scenario, and prints the median number of variations needed to detect it.
 fn known_mutants() -> bool {
     let mut all = true;
     for (name, mutant) in DataMutant::all() {

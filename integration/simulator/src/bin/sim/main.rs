@@ -1,4 +1,4 @@
-//! The simulator as a program. Ends with 1 if anything broke, or something that must occur did not; with 2 on a wrong argument.
+//! The simulator's command line. Exits with 1 if a history fails or required coverage is missing, and with 2 on a bad argument.
 
 use std::process::ExitCode;
 
@@ -36,12 +36,12 @@ struct Arguments {
     without: Vec<usize>,
     mutant: Option<AnyMutant>,
     mutants: Option<u64>,
-    /// A scenario in words.
+    /// The path of a failover scenario.
     script: Option<String>,
     members_script: Option<String>,
     known: bool,
     stale: bool,
-    /// The world of data and failovers.
+    /// Simulate failovers and data instead of membership.
     data: bool,
     invariants: Option<String>,
     data_mutant: Option<String>,
@@ -262,7 +262,7 @@ fn print_times(sum: &Many) {
     }
 }
 
-/// What leaves these events out, to be appended to a command line.
+/// The `--without` option that omits these events, with a leading space.
 fn without_option(events: &[usize]) -> String {
     let list: Vec<String> = events.iter().map(ToString::to_string).collect();
     match list.is_empty() {
