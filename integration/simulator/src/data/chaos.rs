@@ -1,4 +1,4 @@
-//! Faults, operators, and the end of both.
+//! Injects faults and operator commands into the failover simulation, and heals the faults.
 
 use sentinel_core::commit::{Command, OptionChange};
 use sentinel_core::decide::groups::GroupsInput;
@@ -14,9 +14,9 @@ use super::replies::Asked;
 use super::schedule::{At, Fault, Way};
 use super::world::{Event, World};
 
-/// After healing the last server is started within this.
+/// Every stopped server starts within this time after healing.
 const LAST_START_MS: u64 = 6_000;
-/// A client that asks for a failover waits so long for whether somebody could be promoted.
+/// How long `SENTINEL FAILOVER` waits to learn whether a replica can be promoted.
 const CHOICE_WITHIN_MS: u64 = 600;
 
 impl World {
@@ -252,7 +252,7 @@ impl World {
         for _ in 0..writes {
             self.servers.write(server, Kind::Write, 100);
         }
-        // Those of scenarios, and half of the others, loaded that from a snapshot.
+        // The unrelated server appears to have loaded a snapshot in all scenarios, and in half of the random histories.
         if writes % 2 == 0 || self.told.is_some() {
             self.servers.list[server].settings.persistence = Persistence::Rdb;
             if let Some(process) = self.servers.process_mut(server) {
@@ -301,7 +301,7 @@ impl World {
         }
     }
 
-    /// What was cut is whole again later; at the same server, whoever is master then.
+    /// Schedules the end of a cut. The server is resolved now, because the master may change in the meantime.
     fn uncut_later(&mut self, fault: Fault) {
         let (fault, lasts) = match fault {
             Fault::CutServer {
@@ -336,7 +336,7 @@ impl World {
             let (server, now) = (self.resolve(at), self.now);
             if let Some(process) = self.servers.process_mut(server) {
                 process.disk_full = false;
-                // When it ended still counts.
+                // The invariants need to know when the fault ended.
                 process.busy_until = process.busy_until.max(now);
             }
         }
@@ -357,7 +357,7 @@ impl World {
         }
     }
 
-    /// `SENTINEL FAILOVER` at a node: refused at once, or put to whoever would choose.
+    /// Sends `SENTINEL FAILOVER` to a node, which refuses it at once or asks its core for a candidate.
     pub(crate) fn ask_failover(&mut self, node: usize, requested: FailoverRequest) {
         let checked = request::check(&self.log.states[self.nodes[node].applied], &requested.master);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
@@ -377,9 +377,9 @@ impl World {
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
-    /// Some operators name the replica, and some of these say that loss does not matter.
+    /// Builds a random request. Some name the replica, and some of those also accept data loss.
     fn requested(&mut self, coordinated: bool) -> FailoverRequest {
-        // Scenarios say what they mean.
+        // A scenario's request is not randomised.
         let named = !coordinated && self.told.is_none() && self.rng.chance(2_500);
         let server = self.rng.index(self.servers.list.len());
         FailoverRequest {
@@ -390,7 +390,7 @@ impl World {
         }
     }
 
-    /// The core says whom it would promote, to a client that may not wait any more.
+    /// Handles the core's choice of candidate. The requesting client may have timed out.
     pub(crate) fn failover_answered(
         &mut self,
         node: usize,
@@ -425,7 +425,7 @@ impl World {
         }
     }
 
-    /// All faults end.
+    /// Ends all faults.
     pub(crate) fn heal(&mut self) {
         self.say(|| "== healed".to_owned());
         let now = self.now;
@@ -456,7 +456,7 @@ impl World {
                 self.servers.list[server].ends.extend(gone.ends);
             }
             if let Some(process) = self.servers.process_mut(server) {
-                // When it ended still counts.
+                // The invariants need to know when the fault ended.
                 process.hung_until = process.hung_until.min(now);
                 process.failed_commands = 0;
                 let was_full = std::mem::take(&mut process.disk_full);

@@ -1,4 +1,4 @@
-//! Clients: they write to whom a node names as master, one write after the other, and know what was acknowledged.
+//! Models clients that ask a sentinel for the master, send it one write at a time, and count the acknowledgements.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use sentinel_proto::info::ReportedRole;
 use super::history::Kind;
 use super::world::{Event, World};
 
-/// How long after an error a client asks again.
+/// The delay before a client retries after an error.
 const AGAIN_MS: u64 = 50;
 const LEAST_BYTES: u64 = 30;
 const MOST_BYTES: u64 = 200;
@@ -58,7 +58,7 @@ impl World {
         self.at(self.now + next, Event::Client(client));
     }
 
-    /// The write is held back, or not answered: the client waits.
+    /// Whether a client keeps waiting, because the server has paused writes or hangs.
     fn waits(&self, server: usize) -> bool {
         self.servers.process(server).is_some_and(|p| {
             let paused = p.is_master() && (self.now < p.paused_until || p.handing_over.is_some());
@@ -75,7 +75,7 @@ impl World {
         }
     }
 
-    /// Writes of a paused master that was let go for a moment are done.
+    /// Executes the pending writes of a master's clients, if its pause has lapsed for a moment.
     pub(crate) fn held_writes_go(&mut self, server: usize) {
         for client in 0..self.clients.len() {
             if self.clients[client].at == Some(server) && self.servers.is_writable(server) {
@@ -84,8 +84,8 @@ impl World {
         }
     }
 
-    /// `SENTINEL get-master-addr-by-name`, at some node that answers. Writers are let go to a former master more readily than
-    /// [`World::names_as_master`] would: real ones remember addresses.
+    /// Sends `SENTINEL get-master-addr-by-name` to a random node. This returns a former master more readily than
+    /// [`World::names_as_master`], because real clients cache addresses.
     fn ask_for_master(&mut self) -> Option<usize> {
         let node = self.rng.index(self.nodes.len());
         let of = &self.nodes[node];
@@ -97,7 +97,7 @@ impl World {
         let server = self.servers.number_of(address)?;
         let memory = self.nodes[node].memory.as_ref()?;
         let majority = memory.raft.is_some_and(|(_, majority)| majority);
-        // Without a majority it is named only while it is seen, and says that it is a master.
+        // Without a majority, the node returns the address only while it is connected and the server reports the master role.
         let seen = memory.monitors.get(&server).is_some_and(|w| {
             let facts = w.core.facts();
             facts.connected && facts.role() == Some(ReportedRole::Master)
@@ -105,7 +105,7 @@ impl World {
         (majority || seen).then_some(server)
     }
 
-    /// Clients that hear of a switch ask at once; some do not listen.
+    /// Makes some clients look up the master again after `+switch-master`. The others miss the event.
     pub(crate) fn clients_hear(&mut self) {
         for client in 0..self.clients.len() {
             if self.rng.chance(3_000) {
@@ -114,7 +114,7 @@ impl World {
         }
     }
 
-    /// The server closed their connections.
+    /// Disconnects the clients of a server.
     pub(crate) fn cut_clients(&mut self, server: usize) {
         for client in &mut self.clients {
             if client.at == Some(server) {
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// Keys expire on masters, whether anybody writes or not.
+    /// Expires keys on masters, independently of client writes.
     pub(crate) fn expire(&mut self) {
         let often = self.schedule.expiry;
         if often == 0 {

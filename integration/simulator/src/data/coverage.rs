@@ -1,4 +1,5 @@
-//! What occurred in the histories of a run. What must occur and did not makes the run fail: it proved less than it says.
+//! Counts the kinds of event in a run of failover histories. The run fails if a required kind never occurred, because it
+//! would have tested less than it claims.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +11,8 @@ use sentinel_core::operation::{Operation, OperationResult};
 use super::log::Entry;
 use super::schedule::Fault;
 
-/// Counts by kind. Something is noted in every step: it is found by where its text is, and the few texts that are in several
-/// places have several rows.
+/// Event counts by label. Every step counts something, so labels are compared by pointer for speed. A label that is stored
+/// at several addresses has several rows.
 #[derive(Debug, Clone, Default)]
 pub struct DataCoverage(Vec<(&'static str, u64)>);
 
@@ -27,7 +28,7 @@ impl DataCoverage {
         }
     }
 
-    /// Adds another run's.
+    /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
         for (what, count) in &other.0 {
             self.count(what, *count);
@@ -43,7 +44,7 @@ impl DataCoverage {
         sums.into_iter()
     }
 
-    /// What must occur in a run of so many histories and did not.
+    /// The required events that are missing from a run of this length.
     #[must_use]
     pub fn missing(&self, histories: u64) -> Vec<&'static str> {
         let rare = ["order: take back"].iter().filter(|_| histories >= 20_000);
@@ -70,7 +71,7 @@ impl DataCoverage {
 
     pub(crate) fn groups(&mut self, effect: &GroupsEffect) {
         self.note(match effect {
-            // Of many masters; this world has one.
+            // These matter only with many masters, and this simulation has one.
             GroupsEffect::Digest(_) | GroupsEffect::Confirmed(..) => return,
             GroupsEffect::Broadcast(_) => "groups: broadcast",
             GroupsEffect::ProbeLevel(..) => "groups: attention",
@@ -183,7 +184,7 @@ fn closed(outcome: &PlanOutcome) -> &'static str {
     }
 }
 
-/// What every run of some hundred histories must have in it.
+/// Required in every run of 500 histories or more.
 const MUST: [&str; 67] = [
     "monitor: connect",
     "monitor: disconnect",

@@ -1,4 +1,4 @@
-//! With `--trace`: how a node sees the servers at a moment that matters, as the tables of docs/DATA.md get it.
+//! Formats a node's observations of the servers for `--trace`. They are the inputs to the rules in docs/DATA.md.
 
 use std::fmt::Write as _;
 
@@ -46,7 +46,7 @@ fn heard(facts: &InstanceFacts, now: MonoTime) -> String {
 }
 
 impl World {
-    /// What this node knows, and what the tables say to it.
+    /// Describes what a node knows about each server, and why it delays a failover, if it does.
     pub(crate) fn explain(&self, node: usize) -> String {
         let state = &self.log.states[self.nodes[node].applied];
         let memory = self.nodes[node].memory.as_ref();

@@ -1,5 +1,5 @@
-//! Histories of data: a tree whose edges are what goes into a replication stream. A data set is a point of it, so which of two
-//! servers has what the other lacks is known exactly, whatever they say about themselves.
+//! Models data as a tree whose edges are the commands of a replication stream. A data set is a point in that tree, so the
+//! difference between two servers is known exactly, whatever they report.
 
 /// A data set: the first `depth` steps along a branch (and, before its fork, along the branches that it comes from).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -13,31 +13,31 @@ impl Point {
     pub const EMPTY: Self = Self { branch: 0, depth: 0 };
 }
 
-/// What a step of a history is.
+/// The kind of command in a replication stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Kind {
     /// A client's write of a new key.
     Write,
     /// A client's FLUSHALL.
     Flush,
-    /// A key that expired: no client asked for it, and no counter of changes moves.
+    /// The expiry of a key. It is not a client's write, and the master does not count it as a change.
     Expiry,
     /// A master's PING to its replicas.
     #[default]
     Ping,
 }
 
-/// What is known after a step, from the beginning of all histories on.
+/// One command, with running totals from the root of the tree.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Step {
-    /// When it was made.
+    /// When it was executed.
     pub(crate) at: u64,
     /// Its length in the stream.
     pub(crate) bytes: u64,
     pub(crate) keys: u64,
-    /// Writes of clients so far.
+    /// The number of client writes so far.
     pub(crate) writes: u64,
-    /// Bytes of those, and of expiries.
+    /// The bytes of client writes and expiries so far.
     pub(crate) written_bytes: u64,
     pub(crate) kind: Kind,
 }
@@ -81,8 +81,8 @@ impl History {
         }
     }
 
-    /// By how much `rdb_changes_since_last_save` grows where this step is taken. A master does not count what expires, a
-    /// replica, which is told to delete it, does.
+    /// How much a step adds to `rdb_changes_since_last_save`. A master does not count an expiry, but a replica does, because
+    /// it receives a deletion.
     pub(crate) fn changes(&self, from: Point, to: Point, replica: bool) -> u64 {
         match self.step(to).kind {
             Kind::Write => 1,
@@ -117,7 +117,7 @@ impl History {
         }
     }
 
-    /// Writes of clients that `of` has and `than` lacks, and their bytes.
+    /// The number of client writes that `of` has and `than` lacks, and the difference in written bytes.
     pub(crate) fn excess(&self, of: Point, than: Point) -> (u64, u64) {
         let (all, common) = (self.step(of), self.step(self.common(of, than)));
         (
@@ -126,7 +126,7 @@ impl History {
         )
     }
 
-    /// Makes a step from a data set.
+    /// Appends a command to a data set, and forks a branch if necessary.
     pub(crate) fn append(&mut self, from: Point, kind: Kind, bytes: u64, at: u64) -> Point {
         let before = self.step(from);
         let written = kind != Kind::Ping;
@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn two_branches_know_what_the_other_lacks() {
+    fn diverged_branches_have_an_exact_difference() {
         let mut history = History::default();
         let mut base = Point::EMPTY;
         for n in 0..3 {

@@ -1,4 +1,4 @@
-//! A monitor's `INFO`. It travels on the probe link, so it neither waits for an operation nor keeps its order with one.
+//! Delivers a monitor's `INFO` requests. They use the probe link, so they are not ordered with respect to operations.
 
 use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_proto::info::InstanceReport;

@@ -1,14 +1,13 @@
-//! What the sentinels watch are instances: servers under one of their addresses. Each server answers at two, as one with two
-//! interfaces does; it says only the first. The instance at the first has the number of its server.
+//! Maps instances to servers. An instance is a server as monitored at one address. Each server has two addresses, like a host
+//! with two interfaces, but announces only the first. The instance at the first address has the server's own number.
 
 use sentinel_proto::types::HostPort;
 
 use super::replication::Servers;
 
-/// The instance at a server's second address has a number that is so much higher. There are never so many servers.
+/// Added to a server's number to get the instance at its second address. It exceeds the number of servers.
 pub(crate) const SECOND: usize = 32;
 
-/// Who answers there.
 pub(crate) const fn server_of(instance: usize) -> usize {
     instance % SECOND
 }

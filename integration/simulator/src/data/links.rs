@@ -1,5 +1,5 @@
-//! The links of nodes to servers, as the shell keeps them: one that probes, and one that carries operations, one after the other.
-//! Requests arrive late, are answered late, twice or never; what was sent may be done although nobody waits.
+//! Models a node's two connections to each server: one for probes, and one that carries operations sequentially.
+//! Requests can arrive late, and replies late, twice or never. A request may be executed after its sender has given up.
 
 use sentinel_core::commit::disabled::disabled_reason;
 use sentinel_core::decide::groups::GroupsInput;
@@ -39,7 +39,7 @@ impl World {
         else {
             return;
         };
-        // What is on its way arrives, whatever became of who sent it; all else ends with the process, or waits for it.
+        // A request in flight arrives even if its sender died. Other events die with the process, or wait while it is frozen.
         let same = self.nodes[node].boot == boot && self.nodes[node].memory.is_some();
         if let Event::Arrives {
             instance, sending, ..
@@ -137,7 +137,7 @@ impl World {
         self.inbox.push_back((node, Inbound::Monitor(instance, input)));
     }
 
-    /// All nodes' probe links to a server end.
+    /// Closes all nodes' probe links to a server.
     pub(crate) fn close_links(&mut self, server: usize) {
         for node in 0..self.nodes.len() {
             if self.net.back(node, server) {
@@ -147,7 +147,7 @@ impl World {
         }
     }
 
-    /// All probe links of a node end.
+    /// Closes all probe links of a node.
     pub(crate) fn close_links_of(&mut self, node: usize) {
         for server in 0..self.servers.list.len() {
             self.close_link(node, server);
@@ -165,7 +165,7 @@ impl World {
         self.tell(node, after, Inbound::Monitor(instance, input));
     }
 
-    /// No server has a password: where the group has one, AUTH is answered with an error.
+    /// No model server has a password, so AUTH returns an error if the group has `auth-pass`.
     fn greet(&self, node: usize) -> Option<LinkFailure> {
         self.group_at(node)?.options.auth_pass.as_ref()?;
 
@@ -334,7 +334,7 @@ impl World {
             return self.at(self.now + 1, timeout);
         }
         if !self.net.there(node, server_of(instance)) && self.rng.chance(5_000) {
-            // A new connection is made in vain; an old one seems to work.
+            // Across a cut, a new connection times out, whereas an existing one appears to work.
             return self.at(self.now + CONNECT_LIMIT_MS, timeout);
         }
         let (mut wait, steady) = (self.rng.range(0, 4), self.net.steady());
@@ -362,7 +362,7 @@ impl World {
         );
     }
 
-    /// A majority stands behind this node, and it has applied what that has committed.
+    /// Whether the node can confirm a majority, and so catch up with the committed log.
     pub(crate) fn authority(&self, node: usize) -> bool {
         if self.is_out(DataMutant::NoLease) || self.is_out(DataMutant::NoMajority) {
             return true;
@@ -482,7 +482,7 @@ impl World {
         let Some(process) = self.servers.process(server_of(instance)) else {
             return;
         };
-        // It came on a connection to a former process, or one that was closed since.
+        // Drop a request that was sent to an earlier process, or on a connection that has since been closed.
         let cut = self.node_cut_at[server_of(instance)][node].max(self.clients_cut_at[server_of(instance)]);
         if process.started > sending.at || cut > sending.at {
             return self.coverage.note("operation lost with its connection");
@@ -519,7 +519,7 @@ impl World {
         }
     }
 
-    /// The answer leaves the server; some are delivered twice.
+    /// Sends the server's reply. Some replies are delivered twice.
     fn reply(&mut self, node: usize, boot: u64, instance: usize, number: u64, answer: OperationResult) {
         if !self.net.back(node, server_of(instance)) {
             return;
@@ -550,7 +550,7 @@ impl World {
         );
     }
 
-    /// An operation reaches its server. `None` = it is sent once more.
+    /// Executes an operation that has reached its server. Returns `None` if it must be resent.
     fn execute(&mut self, node: usize, server: usize, sent: &Sent) -> Option<OperationResult> {
         let Sent { what, guard, .. } = sent;
         let number = self.next_number();
@@ -576,7 +576,7 @@ impl World {
         self.order(node, server, what);
         match came {
             Came::Again => {
-                // Between the two, writes that were held back may go.
+                // Blocked writes may run between the two attempts.
                 self.held_writes_go(server);
                 None
             }
@@ -602,7 +602,7 @@ impl World {
             .as_ref()
             .is_some_and(|c| c.number == number);
         if !expected {
-            // Nobody waits for it on that connection any more.
+            // The request has already timed out or been answered.
             return self.unawaited_answer(node, answer);
         }
         let Some(current) = watch.commands.current.take() else {

@@ -1,15 +1,15 @@
-//! A model of the log: one agreed order, and every misbehaviour that is legal.
+//! Models the Raft log as one agreed sequence of entries, with every anomaly that Raft allows.
 //!
-//! `apply` is the real one and deterministic, so the states after each entry are made once and shared; a node is a number of
-//! entries that it has applied. A proposal may be lost, be committed after its proposer was told nothing, or be answered with
-//! nothing although it was committed. The raft_leader moves; a new one comes no earlier than the lease of the old one ends.
+//! The real `apply` is deterministic, so each state is computed once and shared, and a node only tracks how many entries it has
+//! applied. A proposal may be lost, be committed after it timed out, or be committed without a reply. The Raft leader can change,
+//! but an election waits until the old leader's lease has expired.
 
 use std::sync::Arc;
 
 use sentinel_core::commit::{Change, Command, Outcome, State, apply};
 use sentinel_proto::types::NodeId;
 
-/// For so long after it was in touch with a majority a raft_leader may act, and nobody else becomes one.
+/// For this long after its last contact with a majority, a Raft leader may act and no other is elected.
 pub(crate) const LEASE_MS: u64 = 300;
 
 #[derive(Debug)]
@@ -22,20 +22,19 @@ pub(crate) struct Entry {
 #[derive(Debug)]
 pub(crate) struct Log {
     pub(crate) entries: Vec<Entry>,
-    /// After so many entries.
+    /// `states[n]` is the state after `n` entries.
     pub(crate) states: Vec<Arc<State>>,
     pub(crate) leader: Option<usize>,
-    /// Each time that somebody becomes raft_leader.
+    /// Incremented at each election.
     pub(crate) term: u64,
     pub(crate) lease_until: u64,
     pub(crate) election_at: u64,
-    /// Entries are committed in the order in which the raft_leader took them.
+    /// Keeps commits in the order in which the Raft leader received the proposals.
     pub(crate) commit_not_before: u64,
     base: u64,
 }
 
 impl Log {
-    /// Begins with a state.
     pub(crate) fn new(state: State) -> Self {
         Self {
             base: state.last_applied,
@@ -54,16 +53,16 @@ impl Log {
     }
 
     pub(crate) fn last(&self) -> &Arc<State> {
-        // One more than there are entries.
+        // There is one more state than there are entries.
         &self.states[self.entries.len()]
     }
 
-    /// Log index of the state after so many entries.
+    /// The log index of `states[entries]`.
     pub(crate) fn index(&self, entries: usize) -> u64 {
         self.base + entries as u64
     }
 
-    /// Commits; whether it was done.
+    /// Commits a command, and returns whether `apply` accepted it.
     pub(crate) fn commit(&mut self, command: Command) -> bool {
         let mut state = State::clone(self.last());
         let index = self.index(self.entries.len() + 1);
@@ -79,7 +78,7 @@ impl Log {
     }
 }
 
-/// Raft identity of a node.
+/// The Raft ID of a node.
 pub(crate) fn node_id(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }

@@ -1,13 +1,13 @@
-//! The world of data and failovers: whole nodes beside model Redis servers with data.
+//! The failover simulation runs whole nodes against model Redis servers that hold data.
 //!
 //! ```text
 //! Schedule ──> World { nodes, log, network, servers, clients } ──> invariants at every step, convergence after healing
-//!                 │ each node: MonitorCore per server, Engine, events (the real ones), and a shell as small
-//!                 │ as can be;  the log: `apply` (the real one), one agreed order, told late
+//!                 │ each node: the real MonitorCore per server, Engine and events, in a minimal shell
+//!                 │ the log: the real `apply` on one agreed sequence, which the nodes receive late
 //! ```
 //!
-//! Membership is settled here, and never changes: the other world is about that. docs/dev/SIMULATION.md describes the model,
-//! and figures.
+//! Failover is enabled from the start, and membership never changes; the crate's top-level modules simulate that.
+//! docs/dev/SIMULATION.md describes the model.
 
 mod chaos;
 mod client;

@@ -1,4 +1,4 @@
-//! Whether a rule out of force is noticed, and how soon.
+//! Measures whether the failover simulation detects a mutation, and how many seeds or variations that takes.
 
 use std::ops::Range;
 
@@ -8,12 +8,12 @@ use super::run::{Failure, Options, run};
 use super::transcript::Scenario;
 use crate::search::first;
 
-/// Searches of which the median is taken.
+/// The number of searches over which the median is taken.
 const SEARCHES: usize = 5;
-/// Each rule out of force is noticed within so many variations, on the median.
+/// The limit on the median number of variations needed to detect a mutation.
 const SOON: u64 = 50;
 
-/// What is broken with a rule out of force, and is not with all rules in force.
+/// A violation that occurs with the mutation, but not without it.
 fn noticed(
     mutant: DataMutant,
     kinds: &[Kind],
@@ -33,7 +33,7 @@ fn noticed(
     failures.into_iter().find(is_new)
 }
 
-/// What a rule out of force breaks in a variation of the place where it is known to be noticed.
+/// The violation that a mutation causes in one variation of its known seed or scenario.
 fn noticed_in(variation: u64, mutant: DataMutant) -> Option<String> {
     let known = mutant.known()?;
     let broken = |options: &Options| match known {
@@ -46,7 +46,7 @@ fn noticed_in(variation: u64, mutant: DataMutant) -> Option<String> {
     noticed(mutant, mutant.noticed_by(), variation, broken).map(|failure| failure.what)
 }
 
-/// The first of these seeds in which a rule out of force is noticed.
+/// The failure of the lowest seed that detects the mutation.
 #[must_use]
 pub fn first_noticed(seeds: Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> Option<Failure> {
     first(seeds, |seed| {
@@ -54,7 +54,7 @@ pub fn first_noticed(seeds: Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> O
     })
 }
 
-/// How many seeds it takes on the median to notice a rule out of force. `None` = more than `limit`.
+/// The median number of seeds needed to detect a mutation, or `None` if it exceeds `limit`.
 #[must_use]
 pub fn median_seeds(from: u64, limit: u64, mutant: DataMutant, kinds: &[Kind]) -> Option<u64> {
     median(from, limit, |seeds| {
@@ -62,7 +62,7 @@ pub fn median_seeds(from: u64, limit: u64, mutant: DataMutant, kinds: &[Kind]) -
     })
 }
 
-/// How many variations of the place where it is known it takes on the median, and what it breaks. `None` = more than 50.
+/// The median number of variations of its known case needed to detect a mutation, and the violation. `None` if it exceeds 50.
 ///
 /// # Panics
 ///

@@ -1,57 +1,54 @@
-//! Rules put out of force, one at a time: each must be noticed, else the simulator proves nothing. All of them are put out of
-//! force in the shell, by what the cores are told and by what becomes of what they want (`out_of_force.rs`): the cores have no
-//! switch for it.
+//! Lists the mutations of the failover simulation. Each disables one safeguard, and detecting it shows that the simulator tests
+//! that safeguard. The cores have no switches for them, so the shell alters their inputs and effects (`mutations.rs`).
 
 use self::DataMutant as M;
 use super::invariants::Kind;
 use super::invariants::Kind as K;
 
-/// Any of them.
+/// A disabled safeguard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DataMutant {
-    /// Operations are sent without asking whether a majority stands behind this node, and whether the plan is still the
-    /// applied one.
+    /// Operations are sent without confirming a majority, or checking that the failover plan is still current.
     NoLease,
-    /// ... without asking for a majority, by what this node has applied.
+    /// Operations are checked only against this node's applied state, without confirming a majority.
     NoMajority,
-    /// ... if the plan is still the one that this node has applied, whatever is committed.
+    /// A majority is confirmed, but operations are checked against the applied state instead of the committed one.
     StaleLease,
-    /// A restarted node tells again what it had told.
+    /// A restarted node publishes the events of replayed entries again.
     ReplayTells,
-    /// Writes are paused for ten times as long as was asked for, and never let go.
+    /// Writes are paused for ten times as long as requested, and `ResumeWrites` is ignored.
     PausesStay,
     /// A promotion goes to another replica than the chosen one.
     PromotesAnother,
-    /// A replica that is asked how far it is says more than it has.
+    /// Replicas report a higher offset than they have.
     OffsetsAhead,
-    /// ... once another replica of the plan has failed: the second choice is promoted without a comparison.
+    /// Like `OffsetsAhead`, but only after a candidate has failed, so the second choice is promoted without a comparison.
     SecondUncompared,
-    /// A server that is told to follow says that it does, and does not.
+    /// A server acknowledges the command to replicate from the master, but ignores it.
     FollowsNobody,
-    /// The old master of a failover that somebody asked for is not made a replica before the switch: its writes are let go, and
-    /// the plan goes on.
+    /// A planned failover does not demote the old master before the switch, and its writes resume.
     NotDemoted,
-    /// A pause of writes is over before what rests on it is sent, and the old master is not asked where its stream ended.
+    /// A write pause expires before the commands that rely on it are sent, and the old master's final offset is not read.
     PauseTrusted,
     /// A master is replaced although its replicas receive from it.
     NoWitness,
-    /// A choice rests on the last report: nobody is asked afresh, nor looked at for its priority before the order.
+    /// The choice relies on old reports: replicas are not queried again, and the priority is not rechecked before the promotion.
     OldReports,
-    /// What an executor of an earlier generation concludes is applied.
+    /// A former failover leader's `Conclude` is applied.
     GenerationUnread,
-    /// An order without an answer counts as refused.
+    /// An unanswered promotion counts as refused.
     SilenceIsRefusal,
     /// The late answer to a promotion counts for whatever replica is being promoted by then.
     LateAnswerCounts,
-    /// A node that hears the raft_leader answers clients, however far behind its log is.
+    /// A node that hears the Raft leader answers clients, however far behind its log is.
     HeartbeatIsFresh,
-    /// A node that was fresh once stays so: nothing compares a deadline at a read.
+    /// A node's read lease never expires.
     FreshWithoutTime,
-    /// The log takes values of any size.
+    /// The log accepts values of any size.
     NoLimits,
-    /// That a node has no descriptor for a connection counts as the server's silence.
+    /// Running out of file descriptors counts as the server being unreachable.
     EmfileIsSilence,
-    /// One server under two addresses is two.
+    /// A server with two addresses is treated as two servers.
     TwoNames,
     /// A PING without an answer is forgotten with its connection.
     PingForgotten,
@@ -59,12 +56,12 @@ pub enum DataMutant {
     NoReasons,
 }
 
-/// Where a rule out of force is noticed: it breaks an invariant there, or in variations of that, which holds with all rules in force.
+/// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Known {
-    /// A history. To be found anew, with `--mutants`, when the drawing of schedules or the rules change.
+    /// A random history. Find a new seed with `--mutants` when the schedule generator or the rules change.
     Seed(u64),
-    /// A scenario of `integration/scripts/rules`: what it takes is too rare to be drawn.
+    /// A scenario in `integration/scripts/rules`, for conditions that are too rare in random histories.
     Scenario(&'static str),
 }
 
@@ -77,7 +74,7 @@ impl std::fmt::Display for Known {
     }
 }
 
-/// Name, rule, the invariants that it breaks, and where; `None` = nowhere in this world, see docs/dev/SIMULATION.md.
+/// The name, the mutation, the invariants that it violates, and the case that detects it, if any. See docs/dev/SIMULATION.md.
 type Row = (&'static str, DataMutant, &'static [Kind], Option<Known>);
 
 const fn seed(seed: u64) -> Option<Known> {
@@ -181,12 +178,12 @@ const ROWS: &[Row] = &[
 ];
 
 impl DataMutant {
-    /// All, with their names.
+    /// All mutations, with their names.
     pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
         ROWS.iter().map(|(name, mutant, ..)| (*name, *mutant))
     }
 
-    /// By its name.
+    /// Looks up a mutation by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::all()
@@ -200,7 +197,7 @@ impl DataMutant {
         self.row().map_or(&[], |(.., kinds, _)| *kinds)
     }
 
-    /// Where it breaks one of them, and does not with all rules in force.
+    /// The seed or scenario that is known to detect it.
     #[must_use]
     pub fn known(self) -> Option<Known> {
         self.row().and_then(|(.., known)| *known)

@@ -1,4 +1,4 @@
-//! What the shell does with a rule out of force: see [`DataMutant`].
+//! Implements the mutations of [`DataMutant`] that alter observations, operations, replies or log entries.
 
 use std::sync::Arc;
 
@@ -14,7 +14,6 @@ use super::operations::{Came, Sending};
 use super::world::World;
 
 impl DataMutant {
-    /// The group's options.
     pub(crate) fn change_options(self, options: &mut GroupOptions) {
         options.replica_witness &= self != Self::NoWitness;
     }
@@ -25,14 +24,14 @@ impl World {
         self.mutant == Some(mutant)
     }
 
-    /// What a node makes of its observations.
+    /// Applies the mutation to a node's observations of a server.
     pub(crate) fn as_seen(&self, server: usize, facts: &mut InstanceFacts) {
         if self.is_out(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
             facts.run_id = "".into();
         }
     }
 
-    /// What becomes of an operation that arrives.
+    /// Executes an operation on a server, as altered by the mutation.
     pub(crate) fn operate(
         &mut self,
         server: usize,
@@ -93,7 +92,7 @@ impl World {
             .is_some_and(|plan| !plan.failed.is_empty())
     }
 
-    /// Says that it follows, and where its stream is, and goes on as a master that takes writes.
+    /// Fakes a demotion: the server reports the replica role and its offset, but remains a writable master.
     fn demoted_in_name(&mut self, server: usize, master: &HostPort) -> Came {
         self.servers.resume_writes(server);
         let report = match self.servers.read_replication(server) {
@@ -108,7 +107,7 @@ impl World {
         Came::done(OperationResult::Done { role, report })
     }
 
-    /// What is committed instead.
+    /// The command to commit, as altered by the mutation.
     pub(crate) fn as_committed(&self, command: Command) -> Option<Command> {
         let plan = self.log.last().groups.get(&self.master);
         let plan = plan.and_then(|g| g.plan.as_deref());
@@ -152,7 +151,7 @@ impl World {
         }
     }
 
-    /// What becomes of an answer that nobody waits for any more.
+    /// Drops a late reply, unless the mutation credits it to the promotion in progress.
     pub(crate) fn unawaited_answer(&mut self, node: usize, answer: OperationResult) {
         if !self.is_out(DataMutant::LateAnswerCounts) {
             return;
@@ -175,7 +174,7 @@ impl World {
         }
     }
 
-    /// What a core is told of an order.
+    /// The result that the core receives, as altered by the mutation.
     pub(crate) fn as_answered(&self, what: &Operation, result: OperationResult) -> OperationResult {
         match (self.mutant, what, result) {
             (

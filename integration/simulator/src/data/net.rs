@@ -1,13 +1,13 @@
-//! Who reaches whom: nodes among each other, nodes and servers, in each direction.
+//! Models the network of the failover simulation: delays, and one-way cuts among nodes and between nodes and servers.
 
 use super::super::rng::Rng;
 use super::schedule::{NODES, Travel};
 
 #[derive(Debug)]
 pub(crate) struct Net {
-    /// By sender: nodes that are not reached.
+    /// For each sender, a bit set of the nodes that it cannot reach.
     nodes: [u32; NODES],
-    /// By node: servers that do not hear it, and servers that it does not hear.
+    /// For each node, a bit set of the servers that it cannot reach. `back` is the opposite direction.
     there: [u32; NODES],
     back: [u32; NODES],
     travel: Travel,
@@ -39,12 +39,12 @@ impl Net {
         self.node_reaches(one, other) && self.node_reaches(other, one)
     }
 
-    /// What a node sends arrives at a server.
+    /// Whether the node's requests reach the server.
     pub(crate) fn there(&self, node: usize, server: usize) -> bool {
         self.there[node] & (1 << server) == 0
     }
 
-    /// What a server answers arrives at a node.
+    /// Whether the server's replies reach the node.
     pub(crate) fn back(&self, node: usize, server: usize) -> bool {
         self.back[node] & (1 << server) == 0
     }

@@ -1,4 +1,4 @@
-//! One node: the real cores, and the ends of its links.
+//! The state of one sentinel in the failover simulation: the real cores, its clock and its connections.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -18,14 +18,14 @@ pub(crate) enum Which {
     Groups,
 }
 
-/// What goes into a core of a node.
+/// An input for one of a node's cores.
 #[derive(Debug)]
 pub(crate) enum Inbound {
     Monitor(usize, MonitorInput),
     Groups(GroupsInput),
 }
 
-/// What waits for the command connection to a server.
+/// An operation that is queued for a server's command connection.
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) operation: u64,
@@ -33,23 +33,23 @@ pub(crate) struct Request {
     pub(crate) guard: Box<Guard>,
 }
 
-/// The request under way.
+/// The request in progress.
 #[derive(Debug)]
 pub(crate) struct Current {
     pub(crate) number: u64,
     pub(crate) request: Request,
-    /// It left: it may be done though nobody answers.
+    /// Whether it was sent, and so may be executed even if no reply arrives.
     pub(crate) sent: bool,
 }
 
-/// The command connection: one request after the other.
+/// The command connection, which carries one request at a time.
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
     pub(crate) waiting: VecDeque<Request>,
     pub(crate) current: Option<Current>,
 }
 
-/// One monitored server, at a node.
+/// A node's monitor of one server, with its connections.
 #[derive(Debug)]
 pub(crate) struct Watch {
     pub(crate) core: MonitorCore,
@@ -64,7 +64,7 @@ pub(crate) struct Watch {
     pub(crate) wake: Option<u64>,
 }
 
-/// What is gone when the process ends.
+/// The state that is lost when the process ends.
 #[derive(Debug)]
 pub(crate) struct Memory {
     /// By instance.
@@ -74,17 +74,17 @@ pub(crate) struct Memory {
     pub(crate) probe_level: ProbeLevel,
     pub(crate) in_tilt: bool,
     pub(crate) raft: Option<(Option<NodeId>, bool)>,
-    /// Until when what it has applied may be taken for what is committed.
+    /// The end of its read lease, during which its applied state counts as current.
     pub(crate) fresh_until: Option<MonoTime>,
     pub(crate) peers: BTreeSet<usize>,
     pub(crate) told_peers: bool,
-    /// Clients that asked for a failover, and wait for whether somebody could be promoted.
+    /// The failover requests that are waiting for the core to find a candidate.
     pub(crate) asked: BTreeMap<u64, Asking>,
     /// It has asked the proxies to hold, and not resumed them.
     pub(crate) is_holding: bool,
 }
 
-/// `SENTINEL FAILOVER` under way.
+/// A pending `SENTINEL FAILOVER`.
 #[derive(Debug)]
 pub(crate) struct Asking {
     pub(crate) requested: FailoverRequest,
@@ -94,19 +94,19 @@ pub(crate) struct Asking {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) boot: u64,
-    /// Thousandths of real time.
+    /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
     pub(crate) offset: u64,
-    /// Milliseconds by which its wall clock was set.
+    /// The total adjustment of its wall clock, in milliseconds.
     pub(crate) set_by: i64,
     pub(crate) stands_until: u64,
-    /// It applies no entry before.
+    /// It applies no entries until this time.
     pub(crate) stalls_until: u64,
-    /// When it has no descriptors for connections to servers.
+    /// The period in which it has no file descriptors for connections to servers.
     pub(crate) starved: Range<u64>,
-    /// Entries that its cores were told of.
+    /// The number of entries that its cores have received.
     pub(crate) applied: usize,
-    /// Entries from here on are news; those before were applied by this process or an earlier one.
+    /// The number of entries whose events this process or an earlier one has published.
     pub(crate) published: usize,
     pub(crate) back_at: u64,
     pub(crate) memory: Option<Box<Memory>>,
@@ -119,7 +119,7 @@ impl Node {
         MonoTime(self.offset + now * self.rate / 1_000)
     }
 
-    /// When its clock will show that.
+    /// Converts a time on this node's clock to simulation time.
     pub(crate) fn real(&self, at: MonoTime) -> u64 {
         (at.0.saturating_sub(self.offset) * 1_000).div_ceil(self.rate)
     }
@@ -133,7 +133,7 @@ impl Node {
     }
 }
 
-/// An operation that was not answered, or not even sent.
+/// The result of an operation that timed out, before or after it was sent.
 pub(crate) fn unanswered(sent: bool) -> OperationResult {
     match sent {
         true => OperationResult::Unanswered("no answer in time".to_owned()),

@@ -1,4 +1,4 @@
-//! What an operation does to a server when it arrives: what `sentinel-node` sends for it, and what it makes of the answers.
+//! Executes an operation's Redis commands on a model server, and interprets the replies as `sentinel-node` does.
 
 use sentinel_core::operation::{Operation, OperationResult, Recheck, RedisCommand};
 use sentinel_proto::info::InstanceReport;
@@ -9,7 +9,7 @@ use super::redis::{By, HandingOver};
 use super::replication::Servers;
 use super::replies::Asked;
 
-/// What came of it.
+/// The outcome of one attempt at an operation.
 #[derive(Debug)]
 pub(crate) enum Came {
     Answer {
@@ -17,22 +17,22 @@ pub(crate) enum Came {
         /// The server closed the connections of its clients.
         clients_cut: bool,
     },
-    /// The transaction was refused for one of its courtesies; it is sent once more, without that.
+    /// An optional command was refused, so the transaction must be resent without it.
     Again,
 }
 
 impl Came {
-    /// Answered, and nothing done.
+    /// A success without a role or report.
     pub(crate) fn nothing() -> Self {
         answer(NOTHING)
     }
 
-    /// That.
+    /// A result that leaves the server's clients connected.
     pub(crate) fn done(result: OperationResult) -> Self {
         answer(result)
     }
 
-    /// The same, with a stream that ends there.
+    /// Replaces the reported `master_repl_offset`, for a mutation.
     pub(crate) fn ended_at(mut self, offset: Option<u64>) -> Self {
         if let Self::Answer {
             result: OperationResult::Done {
@@ -46,7 +46,7 @@ impl Came {
         self
     }
 
-    /// The server says that it is a master.
+    /// Whether the server reported the master role.
     pub(crate) fn is_master(&self) -> bool {
         let Self::Answer { result, .. } = self else {
             return false;
@@ -57,7 +57,7 @@ impl Came {
         matches!(role, Some(RoleReport::Master { .. }))
     }
 
-    /// The same from a replica that has everything, whatever it has.
+    /// Makes a replica report the highest possible offset, for a mutation.
     pub(crate) fn ahead(self) -> Self {
         match self {
             Self::Answer {
@@ -78,12 +78,12 @@ impl Came {
     }
 }
 
-/// How it is sent.
+/// One attempt at an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Sending {
-    /// Tells orders apart.
+    /// A unique ID.
     pub(crate) number: u64,
-    /// The courtesies that were refused are left out.
+    /// Whether this is the second attempt, which omits the refused optional commands.
     pub(crate) again: bool,
 }
 
@@ -104,7 +104,6 @@ const NOTHING: OperationResult = OperationResult::Done {
 };
 
 impl Servers {
-    /// Does it.
     pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> Came {
         let recheck = what.recheck().filter(|_| !sending.again);
         if let Some(came) = recheck.and_then(|recheck| self.looks_other(server, recheck)) {
@@ -200,7 +199,7 @@ impl Servers {
             }
             ReplicaOf(None) => self.no_one(server),
             ReplicaOf(Some(master)) => {
-                // The model shows a parked server as a replica of itself.
+                // The model represents a parked (fenced) server as a replica of itself.
                 let master = self.number_of(master).unwrap_or(server);
                 self.follow(server, master, By::Order(sending.number));
             }
@@ -235,7 +234,7 @@ impl Servers {
         OperationResult::Done { role, report }
     }
 
-    /// INFO, before a server is told to follow. `None` = it is what was recheck.
+    /// Rechecks the server's INFO before a role change. Returns `None` if the operation may proceed.
     fn looks_other(&self, server: usize, recheck: &Recheck) -> Option<Came> {
         match self.read_all(server) {
             OperationResult::Done {

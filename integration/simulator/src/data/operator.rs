@@ -1,5 +1,5 @@
-//! An operator who comes after all faults are over, reads what the sentinels say, and does what docs/DATA.md says to do about it.
-//! What is left alone by design is not left for ever.
+//! Models an operator who arrives after healing, reads the sentinels' advice, and acts as docs/DATA.md describes. This resolves
+//! the protected and unrelated servers, which the sentinels leave alone by design.
 
 use sentinel_core::commit::Command;
 use sentinel_core::model::history::ChosenData;
@@ -9,9 +9,9 @@ use sentinel_proto::info::InstanceReport;
 use super::redis::By;
 use super::world::{Event, World};
 
-/// He comes that long after healing: what comes right by itself has done so.
+/// The operator waits this long after healing, so that automatic repairs finish first.
 pub(crate) const COMES_AFTER_MS: u64 = 30_000;
-/// ... and looks again.
+/// The interval between the operator's later checks.
 const LOOKS_EVERY_MS: u64 = 5_000;
 
 impl World {

@@ -1,4 +1,4 @@
-//! What a history cost its users, measured from the model's ground truth. Nothing is exempt, and no product code is asked.
+//! Measures a history's data loss and downtime from the model's ground truth, without exemptions and without using product code.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The proxies, as far as a failover leader sees them: they drain at once, late or never.
+//! Models the proxies as a failover leader sees them: when asked to hold their traffic, they drain at once, late or never.
 
 use sentinel_core::decide::groups::GroupsInput;
 

@@ -1,24 +1,24 @@
-//! What is due, in order: by time, and of the same time in the order in which it was put in.
+//! The event queue, ordered by time and then by insertion.
 //!
-//! Nearly everything is due within two seconds, and goes on a wheel with one list for each millisecond. The rest waits in a map.
+//! Nearly all events are due within two seconds, and go on a timing wheel with one list per millisecond. The rest wait in a map.
 
 use std::collections::BTreeMap;
 
-/// Milliseconds that the wheel holds.
+/// The time span of the wheel.
 const WHEEL_MS: u64 = 2_048;
 /// The end of a list.
 const END: usize = usize::MAX;
 
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Nothing is due before.
+    /// No event is due before this time.
     now: u64,
-    /// First and last place of each millisecond.
+    /// The head and tail of each millisecond's list, as indexes into `places`.
     wheel: Vec<(usize, usize)>,
-    /// Events, each with the place of the next one of its millisecond.
+    /// The list nodes: an event and the index of the next node.
     places: Vec<(Option<T>, usize)>,
     free: Vec<usize>,
-    /// By time and order. They were put in before any on the wheel that are due at the same time.
+    /// Events beyond the wheel, by time and sequence number. They precede any pushed directly onto the wheel for the same time.
     later: BTreeMap<(u64, u64), T>,
     sequence: u64,
 }
@@ -35,7 +35,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// `at` is not before what was taken out last.
+    /// `at` must not be earlier than the last popped event.
     pub(crate) fn push(&mut self, at: u64, event: T) {
         if at - self.now >= WHEEL_MS {
             self.sequence += 1;
@@ -59,7 +59,7 @@ impl<T> Queue<T> {
         *last = place;
     }
 
-    /// What is due first, and when.
+    /// Removes the earliest event, and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
         loop {
             let (first, _) = &mut self.wheel[(self.now % WHEEL_MS) as usize];
@@ -74,7 +74,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// The millisecond that is over becomes the last one of the wheel.
+    /// Advances by one millisecond, and reuses the emptied list for the far end of the wheel.
     fn turn(&mut self) {
         let last = self.now + WHEEL_MS;
         self.now += 1;
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_time_keeps_the_order() {
+    fn simultaneous_events_keep_insertion_order() {
         let mut queue = Queue::new();
         for (at, what) in [(5, "c"), (1, "a"), (5, "d"), (2, "b")] {
             queue.push(at, what);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waited_beside_the_wheel_comes_before_what_was_put_in_later() {
+    fn events_beyond_the_wheel_keep_insertion_order() {
         let mut queue = Queue::new();
         for (at, what) in [(3 * WHEEL_MS, "d"), (WHEEL_MS, "b"), (1, "a")] {
             queue.push(at, what);

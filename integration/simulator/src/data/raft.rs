@@ -1,4 +1,4 @@
-//! Raft as the nodes see it: who leads, who is connected, what is committed, and when each of them is told.
+//! Models Raft as the nodes see it: elections, peer connections and commits, and the delay with which each node learns of them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,13 +16,13 @@ use super::mutants::DataMutant;
 use super::node::Inbound;
 use super::world::{Event, World};
 
-/// A connection between nodes without a sign of life is given up after this.
+/// A peer connection that is silent for this long is closed.
 const BREAKS_MS: u64 = 2_000;
-/// A proposal ends within this, answered or not.
+/// The timeout of a proposal.
 const PROPOSE_WITHIN_MS: u64 = 1_600;
-/// The longest that trouble of the log lasts.
+/// The longest injected delay in committing or applying an entry.
 const TROUBLE_MS: u64 = 3_000;
-/// Who is so many entries behind may get a snapshot.
+/// A node that is this many entries behind may receive a snapshot.
 const SNAPSHOT_FROM: usize = 2;
 
 /// A command on its way into the log.
@@ -30,13 +30,13 @@ const SNAPSHOT_FROM: usize = 2;
 pub(crate) struct Proposal {
     node: usize,
     boot: u64,
-    /// Whose proposal it is; `None` = a client's.
+    /// The part of the core that awaits the result. `None` if none does, as for a client's command.
     by: Option<Proposer>,
     command: Command,
     answered: bool,
 }
 
-/// The kind of a command.
+/// The name of the command's variant.
 fn first_word(command: &Command) -> String {
     let text = format!("{command:?}");
     text.split(' ').next().unwrap_or_default().to_owned()
@@ -115,7 +115,7 @@ impl World {
     fn commit(&mut self, proposal: u64, term: u64) {
         let leads = self.log.leader.is_some_and(|leader| self.has_contact(leader));
         if self.log.term != term {
-            // The next raft_leader has it, or not.
+            // The new Raft leader may or may not have the entry.
             if self.rng.chance(5_000) {
                 return self.coverage.note("log: entry lost with its raft_leader");
             }
@@ -181,7 +181,7 @@ impl World {
         }
     }
 
-    /// A node that is behind and in touch with the raft_leader is told, soon or late.
+    /// Schedules the delivery of missing entries to a node that can reach the Raft leader.
     pub(crate) fn catch_up(&mut self, node: usize) {
         let behind = self.nodes[node].applied < self.log.len() && self.now >= self.nodes[node].stalls_until;
         if !behind || self.nodes[node].memory.is_none() || !self.leads_or_hears(node) {
@@ -219,7 +219,7 @@ impl World {
                 .iter()
                 .map(|entry| &entry.command);
             if commands.any(|command| matches!(command, Command::SetOptions { .. })) {
-                // To log in with the new password.
+                // Reconnect, to authenticate with the new password.
                 self.close_links_of(node);
             }
             self.reassign(node);
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// The events of an entry that this node had not applied before, or of a snapshot in the place of several.
+    /// Publishes the events of a newly applied entry, or of a snapshot that replaces several.
     fn publish(&mut self, node: usize, entries: Range<usize>) {
         let replayed = entries.start < self.nodes[node].published;
         self.nodes[node].published = self.nodes[node].published.max(entries.end);
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// This node is up, and in touch with a majority.
+    /// Whether the node is running and can reach a majority.
     pub(crate) fn has_contact(&self, node: usize) -> bool {
         let all = self.nodes.len();
         let reached = (0..all)

@@ -1,4 +1,4 @@
-//! What a node answers to clients, as `sentinel-node/src/views` has it.
+//! Models a node's replies to clients, mirroring `sentinel-node/src/views`.
 
 use sentinel_core::clients::stale_reads::{ServerObservation, StaleReads};
 use sentinel_core::observe::monitor::MonitorCore;
@@ -10,7 +10,7 @@ use super::mutants::DataMutant;
 use super::world::World;
 
 impl World {
-    /// A node asks the raft_leader how far the log is; it is fresh for a lease if it has applied that.
+    /// Renews a node's read lease if it has applied everything that the Raft leader has committed.
     pub(crate) fn confirm_reads(&mut self, node: usize) {
         let is_level =
             self.nodes[node].applied == self.log.len() || self.is_out(DataMutant::HeartbeatIsFresh);

@@ -1,8 +1,8 @@
-//! A model of one Redis server (7.0) with data: its process, its disk, its file, and what it says about itself.
+//! Models one Redis 7.0 server: its process, disk, configuration file and INFO output.
 //!
-//! A data set is a [`Point`] of a history. What a server *shows* (ids, offsets, keys) and what it *has* are kept apart, as in
-//! Redis: a promotion changes the id and not the data, an append-only file keeps the data and not the id, a replica whose load
-//! was broken off has neither and shows an old id. Each behaviour is compared with a real server.
+//! A data set is a [`Point`] in the tree of writes. As in Redis, what a server reports (IDs, offsets, keys) can differ from what it
+//! has: a promotion changes the ID but not the data, an append-only file keeps the data but not the ID, and a replica whose load
+//! was interrupted has no data but reports its old ID. Tests compare each behaviour with a real server.
 //!
 //! References: Redis 7.0 replication.c (`replicationSetMaster`, `replicationUnsetMaster`, `masterTryPartialResynchronization`,
 //! `replicationAttachToNewMaster`, `replicationCron`), server.c (`loadDataFromDisk`, `genRedisInfoString`), rdb.c
@@ -14,18 +14,18 @@ use sentinel_proto::types::HostPort;
 
 use super::history::{History, Point};
 
-/// What of the data outlives the process.
+/// How a server persists its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Persistence {
-    /// Snapshots, some time after the last write, and at an orderly end.
+    /// Snapshots, taken periodically after writes and at a clean shutdown.
     Rdb,
     /// An append-only file, synced each second.
     Aof,
-    /// Nothing, but for what a replica once received whole.
+    /// No persistence, except for the snapshot that a replica receives in a full sync.
     Nothing,
 }
 
-/// What a server's user may not do, or what was renamed on it.
+/// The commands that are denied to the sentinels' user, or renamed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Denied {
     pub(crate) config: bool,
@@ -34,28 +34,28 @@ pub(crate) struct Denied {
     pub(crate) role: bool,
 }
 
-/// How a server is set up; does not change by itself.
+/// A server's configuration and timing. Durations are in milliseconds.
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) persistence: Persistence,
-    /// A snapshot this long after the last one, if anything changed.
+    /// The interval between snapshots, if the data has changed.
     pub(crate) save_every: u64,
     pub(crate) priority: u64,
     pub(crate) min_replicas: usize,
     pub(crate) denied: Denied,
     /// As a replica, it applies the stream this much later.
     pub(crate) lag: u64,
-    /// As a master, it waits this long before it makes a copy for replicas.
+    /// As a master, it waits this long before it starts a full sync.
     pub(crate) sync_delay: u64,
-    /// Sending a copy to it.
+    /// The time to receive a full sync.
     pub(crate) transfer: u64,
-    /// Loading a copy, or its own file.
+    /// The time to load a full sync or its own data file.
     pub(crate) load: u64,
-    /// Loads a copy while it arrives, after emptying itself.
+    /// Whether it flushes its data and loads a full sync directly from the socket.
     pub(crate) load_in_place: bool,
     pub(crate) backlog_ttl: u64,
     pub(crate) ping_every: u64,
-    /// Name of its file.
+    /// The number in the name of its configuration file.
     pub(crate) file: u8,
 }
 
@@ -90,41 +90,41 @@ impl Settings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     pub(crate) data: Point,
-    /// Id and offset; `None` where there was no replication to speak of.
+    /// The replication ID and offset, or `None` if the server had no replication history.
     pub(crate) position: Option<(u64, u64)>,
 }
 
-/// What outlives a process.
+/// The state that survives a restart.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Disk {
     pub(crate) snapshot: Option<Snapshot>,
-    /// What the append-only file holds, and what of it is synced.
+    /// The content of the append-only file. Only `aof_synced` survives a power loss.
     pub(crate) aof: Point,
     pub(crate) aof_synced: Point,
     /// `replicaof` in its file.
     pub(crate) follows: Option<usize>,
 }
 
-/// Who told a server to follow another one.
+/// The origin of a server's `replicaof` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum By {
-    /// Its file, at its start.
+    /// Its configuration file.
     File,
     /// An operator.
     Hand,
-    /// The order of that number.
+    /// The sentinel command with this number.
     Order(u64),
 }
 
-/// A full copy on its way to a replica.
+/// A full sync in progress.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Copying {
-    /// Process of the master that sends it.
+    /// The run ID of the sending master.
     pub(crate) run: u64,
     pub(crate) taken_at: u64,
     pub(crate) load_at: u64,
     pub(crate) done_at: u64,
-    /// What it holds, once it is taken.
+    /// The snapshot, once the master has taken it.
     pub(crate) content: Option<Snapshot>,
     pub(crate) loading: bool,
 }
@@ -137,29 +137,29 @@ pub(crate) enum Link {
     Up,
 }
 
-/// Whom a process follows.
+/// A replica's master, and the state of its replication.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Upstream {
     pub(crate) master: usize,
     pub(crate) link: Link,
-    /// It has a position from which it could go on.
+    /// Whether it has an ID and offset with which to request a partial resync.
     pub(crate) has_position: bool,
-    /// Since when the link is down; `None` = it never was up.
+    /// When the link went down, or `None` if it has never been up.
     pub(crate) down_since: Option<u64>,
     pub(crate) last_io: u64,
     pub(crate) by: By,
-    /// Process of the master when it was told to follow it; 0 = it was not up.
+    /// The master's run ID at the time of `REPLICAOF`, or 0 if it was not running.
     pub(crate) master_run: u64,
 }
 
-/// FAILOVER TO under way.
+/// A `FAILOVER TO` in progress.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HandingOver {
     pub(crate) to: usize,
     pub(crate) until: u64,
 }
 
-/// A process.
+/// The volatile state of a running server.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
     pub(crate) run: u64,
@@ -170,18 +170,18 @@ pub(crate) struct Process {
     pub(crate) data: Point,
     pub(crate) id: u64,
     pub(crate) offset: u64,
-    /// The id before, and the offset from which on it is not valid any more.
+    /// `master_replid2` and `second_repl_offset`.
     pub(crate) former: Option<(u64, u64)>,
     /// First byte of the backlog.
     pub(crate) backlog: Option<u64>,
     pub(crate) upstream: Option<Upstream>,
-    /// Since when no replica is attached.
+    /// The time since which it has had no replica.
     pub(crate) unjoined_since: u64,
-    /// Changes since the last snapshot. Of this process: a copy that replaces the data does not touch it.
+    /// This process's changes since its last snapshot. A full sync does not reset the count.
     pub(crate) changes: u64,
     pub(crate) saved_at: u64,
     pub(crate) keys_loaded: u64,
-    /// Writes wait until then.
+    /// The end of `CLIENT PAUSE WRITE`.
     pub(crate) paused_until: u64,
     pub(crate) paused_since: u64,
     /// The generation of the failover leader that is responsible for the pause.
@@ -189,7 +189,7 @@ pub(crate) struct Process {
     pub(crate) handing_over: Option<HandingOver>,
     /// When a delayed `CONFIG REWRITE` arrives.
     pub(crate) rewrite_at: Option<u64>,
-    /// Snapshots fail: it refuses writes, and PING says so.
+    /// Snapshots fail, so it refuses writes and answers PING with MISCONF.
     pub(crate) disk_full: bool,
     /// Replicated commands that it acknowledged, but could not apply.
     pub(crate) failed_commands: u64,
@@ -222,22 +222,22 @@ impl Process {
     }
 }
 
-/// A server: its address, and what is there.
+/// The server at one address, running or not.
 #[derive(Debug, Clone)]
 pub(crate) struct Server {
     pub(crate) address: HostPort,
     pub(crate) settings: Settings,
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
-    /// What it had when its last process ended.
+    /// Its data when its last process ended.
     pub(crate) last: Point,
-    /// That process was a master.
+    /// Whether that process was a master.
     pub(crate) was_master: bool,
-    /// Which one it was; 0 = there was none.
+    /// The run ID of that process, or 0 if there was none.
     pub(crate) last_run: u64,
-    /// ... and those before.
+    /// Its data at the end of each process so far.
     pub(crate) ends: Vec<Point>,
-    /// It is somebody else's, at an address of ours; what was there before.
+    /// If this is an unrelated server, the group's own server whose address it has taken.
     pub(crate) replaced: Option<Box<Server>>,
     /// Until then, it needs a full copy from any master, and cannot load it.
     pub(crate) fails_loads_until: u64,
@@ -268,7 +268,7 @@ impl Server {
         self.replaced.is_some()
     }
 
-    /// What comes with the file at a start: data, id, offset, former id.
+    /// The data and replication state that a new process loads from disk. `id` is a fresh replication ID.
     pub(crate) fn loaded(&self, id: u64) -> Loaded {
         let blank = Loaded {
             data: Point::EMPTY,
@@ -317,7 +317,7 @@ pub(crate) struct Loaded {
     pub(crate) id: u64,
     pub(crate) offset: u64,
     pub(crate) former: Option<(u64, u64)>,
-    /// With a backlog, and, as a replica, a position to go on from.
+    /// Whether the ID and offset were restored. A master then has a backlog, and a replica can request a partial resync.
     pub(crate) has_position: bool,
     pub(crate) from_snapshot: bool,
 }
@@ -326,23 +326,23 @@ pub(crate) struct Loaded {
 pub(crate) struct Surroundings<'a> {
     pub(crate) now: u64,
     pub(crate) history: &'a History,
-    /// Whom it follows.
+    /// The address of its master.
     pub(crate) master: Option<&'a HostPort>,
     /// Its replicas, with what they acknowledged and how many seconds ago.
     pub(crate) attached: &'a [(HostPort, u64, u64)],
 }
 
-/// An id as it is shown.
+/// Formats a run ID or replication ID as 40 hexadecimal digits.
 pub(crate) fn snapshot(id: u64) -> String {
-    // Padding by `format!` takes a call for each zero.
+    // The literal zeros are faster, because `format!` pads with one call per character.
     format!("000000000000000000000000{id:016x}")
 }
 
 impl Server {
-    /// The text of INFO; `full` = with all sections.
+    /// The INFO reply: all sections if `full`, otherwise only the replication section.
     pub(crate) fn info(&self, process: &Process, around: &Surroundings<'_>, full: bool) -> String {
         let mut text = String::with_capacity(1_200);
-        // Writing to a text does not fail.
+        // Writing to a `String` cannot fail.
         let _ = self.sections(&mut text, process, around, full);
         text
     }

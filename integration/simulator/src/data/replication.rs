@@ -1,7 +1,7 @@
-//! The servers together: who follows whom, how data goes from one to the other, and when it is replaced.
+//! Models replication among the servers: streaming, partial resyncs, and full syncs that replace data.
 //!
-//! Time passes in [`Servers::tick`]. What an order of a sentinel, an operator or a fault does to a server at once is here, too;
-//! who may give it, and how late it arrives, is not.
+//! [`Servers::tick`] advances time. This module also applies the immediate effects of commands and faults. Authorising and
+//! delaying commands is left to `links.rs`.
 
 use std::collections::BTreeSet;
 
@@ -9,25 +9,25 @@ use super::super::rng::Rng;
 use super::history::{History, Kind, Point};
 use super::redis::{By, Copying, Link, Loaded, Persistence, Process, Server, Settings, Snapshot, Upstream};
 
-/// A connection to a master that does not answer is tried again after this.
+/// The delay before a replica retries a master that does not answer.
 const RETRY_MS: u64 = 1_000;
-/// A PING in the stream.
+/// The size of a PING in the replication stream.
 const PING_BYTES: u64 = 14;
 /// An append-only file is synced this often.
 const SYNC_EVERY_MS: u64 = 1_000;
-/// A link over which nothing comes is given up after this (`repl-timeout`).
+/// A link that is silent for this long is closed (`repl-timeout`).
 const SILENT_LINK_MS: u64 = 60_000;
-/// A replica still receives this many steps of what was in the air when its master was killed, at most.
+/// Bounds the number of in-flight commands that a replica still receives after its master is killed.
 const IN_THE_AIR: u64 = 4;
 
-/// A server's data is replaced by a copy of another one's.
+/// Records that a full sync replaced a server's data.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Replaced {
     pub(crate) server: usize,
     pub(crate) old: Point,
     pub(crate) new: Point,
     pub(crate) by: By,
-    /// The master is another process than when the server was told to follow it.
+    /// Whether the master's process has changed since the server was told to replicate from it.
     pub(crate) other_process: bool,
 }
 
@@ -37,11 +37,11 @@ pub(crate) struct Servers {
     pub(crate) history: History,
     pub(crate) list: Vec<Server>,
     pub(crate) now: u64,
-    /// What the invariants have not looked at yet.
+    /// The full syncs that the invariants have not checked yet.
     pub(crate) news: Vec<Replaced>,
-    /// Servers that do not reach each other: bits of the others.
+    /// For each server, a bit set of the servers that it cannot reach.
     pub(crate) cut: Vec<u32>,
-    /// At any time, however short.
+    /// The servers that have ever been a master, however briefly.
     pub(crate) have_been_masters: BTreeSet<usize>,
     /// The furthest data sets that a replica has acknowledged to a master.
     pub(crate) confirmed: Vec<Point>,
@@ -52,7 +52,7 @@ pub(crate) struct Servers {
 }
 
 impl Servers {
-    /// Servers that do not run, at the addresses of a group.
+    /// Creates the servers without starting them.
     pub(crate) fn with(settings: Vec<Settings>, rng: Rng) -> Self {
         let servers = settings.into_iter().enumerate();
         let list: Vec<Server> = servers.map(|(n, settings)| Server::new(n, settings)).collect();
@@ -92,7 +92,7 @@ impl Servers {
             .map(|(n, _)| n)
     }
 
-    /// A client's write is taken by this server now.
+    /// Whether the server would accept a client's write now.
     pub(crate) fn is_writable(&self, server: usize) -> bool {
         let now = self.now;
         self.process(server).is_some_and(|p| {
@@ -102,7 +102,7 @@ impl Servers {
         })
     }
 
-    /// Something enters the stream of a master.
+    /// Appends a command to a master's data and replication stream.
     pub(crate) fn write(&mut self, server: usize, kind: Kind, bytes: u64) -> Option<Point> {
         let at = self.now;
         let process = self.list[server].process.as_mut()?;
@@ -118,7 +118,7 @@ impl Servers {
         self.process(server).map(|p| p.data)
     }
 
-    /// Replicas of a server lose their links; some of what is in the air still arrives.
+    /// Disconnects a server's replicas. Each still receives up to `arriving` in-flight commands.
     pub(crate) fn drop_replicas(&mut self, master: usize, arriving: u64) {
         for replica in 0..self.list.len() {
             let Some(upstream) = self.process(replica).and_then(|p| p.upstream) else {
@@ -146,7 +146,7 @@ impl Servers {
         }
     }
 
-    /// A file that was received whole is loaded to its end; a copy that is loaded while it comes leaves nothing behind.
+    /// Interrupts a full sync. A fully received file is still loaded, but an interrupted diskless load leaves the replica empty.
     fn copy_broken(&mut self, replica: usize, copying: Copying) {
         let now = self.now;
         let in_place = self.list[replica].settings.load_in_place;
@@ -154,7 +154,7 @@ impl Servers {
             return;
         };
         if copying.loading && !in_place {
-            // ... and then finds its link closed.
+            // Run ID 0 makes the replica find its link closed after the load.
             let last = Copying { run: 0, ..copying };
             if let Some(upstream) = process.upstream.as_mut() {
                 upstream.link = Link::Copying(last);
@@ -173,7 +173,7 @@ impl Servers {
         }
     }
 
-    /// A replica takes the next steps of its master's stream, those that are old enough.
+    /// Applies up to `most` commands of the master's stream. Unless `at_once`, only those older than the replica's lag qualify.
     fn receive(&mut self, replica: usize, most: u64, at_once: bool) {
         let Some(process) = self.list[replica].process.as_ref() else {
             return;
@@ -223,7 +223,7 @@ impl Servers {
         of.ends.push(of.last);
     }
 
-    /// Power loss (what was not synced is gone), or `kill -9`.
+    /// `kill -9`, or with `power` a power loss, which also discards unsynced writes.
     pub(crate) fn kill(&mut self, server: usize, power: bool) {
         if self.process(server).is_none() {
             return;
@@ -240,7 +240,7 @@ impl Servers {
         of.process = None;
     }
 
-    /// SIGTERM: replicas get everything, and what is to be saved is.
+    /// SIGTERM: the replicas receive the whole stream, and the data is persisted as configured.
     pub(crate) fn stop(&mut self, server: usize) {
         if self.process(server).is_none() {
             return;
@@ -318,7 +318,7 @@ impl Servers {
             backlog: (has_position && former.is_some()).then_some(offset + 1),
             upstream,
             unjoined_since: now,
-            // An append-only file is executed.
+            // Replaying an append-only file counts each write as a change.
             changes: if appended {
                 self.history.step(data).writes
             } else {
@@ -356,7 +356,7 @@ impl Servers {
         }
     }
 
-    /// `REPLICAOF`. The same again changes nothing.
+    /// `REPLICAOF`. Naming the current master leaves the link unchanged.
     pub(crate) fn follow(&mut self, server: usize, master: usize, by: By) {
         let now = self.now;
         let soon = self.rng.range(1, 5);
@@ -369,7 +369,7 @@ impl Servers {
             upstream.master_run = master_run;
             return;
         }
-        // A master goes on from its own position; a replica from that of its former master, if it has one.
+        // A master resumes from its own offset. A replica resumes from its offset in the former master's stream, if it has one.
         let (has_position, down_since) = match process.upstream {
             None => (true, None),
             Some(upstream) => {
@@ -392,7 +392,7 @@ impl Servers {
         });
     }
 
-    /// The order that a server has just obeyed left at that time: a master that was started since is not the one that it meant.
+    /// Records that the command just executed was sent at `at`. A master process that started later is not the intended one.
     pub(crate) fn ordered_at(&mut self, server: usize, order: u64, at: u64) {
         let upstream = self
             .process(server)
@@ -420,7 +420,7 @@ impl Servers {
         self.cut[one] & (1 << other) == 0 && self.cut[other] & (1 << one) == 0
     }
 
-    /// Time has passed.
+    /// Advances all servers to `now`.
     pub(crate) fn tick(&mut self, now: u64) {
         self.now = now;
         for server in 0..self.list.len() {
@@ -474,7 +474,7 @@ impl Servers {
         self.list.iter().any(|s| s.process.as_ref().is_some_and(copies))
     }
 
-    /// FAILOVER TO goes on: once the target has everything, the roles are exchanged.
+    /// Advances `FAILOVER TO`, which swaps the roles once the target has caught up.
     fn hand_over(&mut self, server: usize) {
         let now = self.now;
         let Some(process) = self.process(server) else {
@@ -526,7 +526,7 @@ impl Servers {
         }
     }
 
-    /// The master is there, and can be reached by its replica.
+    /// Whether the master is responsive and reachable from the replica.
     fn serves(&self, replica: usize, master: usize) -> bool {
         let now = self.now;
         let answers = |p: &Process| !p.is_hung(now) && !p.is_busy(now) && !p.is_loading(now);
@@ -545,7 +545,7 @@ impl Servers {
         self.acknowledge(replica, upstream.master);
     }
 
-    /// Any byte that the master has written since its promotion could be a barrier.
+    /// Records the replica's data as confirmed. Any byte written since the master's promotion could be a client's write barrier.
     fn acknowledge(&mut self, replica: usize, master: usize) -> Option<()> {
         self.process_mut(replica)?.acknowledged_at = self.now;
         (self.given_up >> master & 1 == 0).then_some(())?;
@@ -610,7 +610,7 @@ impl Servers {
         }
     }
 
-    /// It has flushed its data, but still shows its ID and offset.
+    /// After a failed load the replica is empty, but still reports its ID and offset.
     fn fail_load(&mut self, replica: usize) {
         self.drop_replicas(replica, 0);
         let retry_at = self.now + RETRY_MS;
@@ -628,7 +628,7 @@ impl Servers {
         }
     }
 
-    /// From here on there is no way back to what it had.
+    /// Starts loading a full sync, which irreversibly discards the replica's data.
     fn load_copy(&mut self, replica: usize, upstream: Upstream, content: Snapshot) {
         self.drop_replicas(replica, 0);
         let run = self.process(upstream.master).map_or(0, |p| p.run);
@@ -682,7 +682,7 @@ impl Servers {
         }
     }
 
-    /// The first replica of a master without a backlog begins a new id.
+    /// Creates the backlog if there is none. On a master, this also generates a new replication ID.
     fn open_backlog(&mut self, master: usize) {
         let id = self.new_id();
         let Some(process) = self.process_mut(master).filter(|p| p.backlog.is_none()) else {

@@ -1,4 +1,4 @@
-//! What a server answers: to whom it says that it is busy, what INFO and ROLE show.
+//! Builds a model server's replies: errors such as BUSY and LOADING, and the output of INFO and ROLE.
 
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
@@ -6,7 +6,7 @@ use sentinel_proto::types::HostPort;
 use super::redis::{Link, Surroundings};
 use super::replication::Servers;
 
-/// Commands, as far as servers treat them differently.
+/// The classes of command that differ in which errors they can get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asked {
     Ping,
@@ -19,7 +19,7 @@ pub(crate) enum Asked {
 }
 
 impl Servers {
-    /// The error that a running server answers with, if it does not do what it is asked.
+    /// The error with which a running server rejects the command, if it does.
     pub(crate) fn error_to(&self, server: usize, asked: Asked) -> Option<&'static str> {
         let process = self.process(server)?;
         let denied = self.list[server].settings.denied;
@@ -28,7 +28,7 @@ impl Servers {
             Asked::Role => denied.role,
             _ => false,
         };
-        // Whoever loads still tells what it is.
+        // A loading server still reports its role.
         let told_while_loading = matches!(asked, Asked::Info | Asked::Role | Asked::Pause);
         if may_not {
             Some("NOPERM this user has no permissions to run this command")

@@ -1,4 +1,4 @@
-//! Runs histories: one, many, and a failed one with as few events as possible.
+//! Runs failover histories singly or in bulk, and shrinks failing ones.
 
 use std::collections::BTreeMap;
 
@@ -11,22 +11,22 @@ use super::world::World;
 /// How histories are run.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// Which invariants count; none named: all.
+    /// The invariants to report. Empty means all.
     pub kinds: Vec<Kind>,
-    /// A rule out of force.
+    /// The mutation to apply.
     pub mutant: Option<DataMutant>,
     /// Print what happens.
     pub trace: bool,
-    /// Which variation of the history; 0 = itself.
+    /// The timing variation to run. 0 is the original history.
     pub variation: u64,
     /// `data-grace` in milliseconds, if not the default.
     pub data_grace: Option<u64>,
-    /// The rules in force.
+    /// The durability mode.
     pub durability: super::Durability,
 }
 
 impl Options {
-    /// Those of the broken invariants that count.
+    /// Keeps the violations of the selected invariants.
     pub(super) fn failures(&self, seed: u64, broken: BTreeMap<Kind, String>) -> Vec<Failure> {
         let counts = |kind: &Kind| self.kinds.is_empty() || self.kinds.contains(kind);
         let broken = broken.into_iter().filter(|(kind, _)| counts(kind));
@@ -34,29 +34,29 @@ impl Options {
     }
 }
 
-/// A history that broke something.
+/// An invariant violation in one history.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
     /// Its seed.
     pub seed: u64,
-    /// Which invariant.
+    /// The violated invariant.
     pub kind: Kind,
-    /// What broke.
+    /// A description of the violation.
     pub what: String,
 }
 
-/// What a history came to.
+/// The result of one history.
 #[derive(Debug)]
 pub struct History {
-    /// What broke, one of each kind that counts.
+    /// The first violation of each selected invariant.
     pub failures: Vec<Failure>,
     /// A hash of all that happened.
     pub digest: u64,
-    /// What occurred.
+    /// Event counts.
     pub coverage: DataCoverage,
-    /// Virtual milliseconds.
+    /// The simulated duration.
     pub virtual_ms: u64,
-    /// What it cost the users.
+    /// Data loss and downtime.
     pub outcomes: super::Outcomes,
 }
 
@@ -70,7 +70,7 @@ fn schedule(seed: u64, options: &Options) -> Schedule {
     schedule
 }
 
-/// Runs the history of a seed, without some of its events.
+/// Runs the history of a seed, omitting the events whose indexes are in `without`.
 #[must_use]
 pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
     let mut schedule = schedule(seed, options);
@@ -97,23 +97,23 @@ pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
 /// Sums over many histories.
 #[derive(Debug, Clone, Default)]
 pub struct Many {
-    /// How many.
+    /// The number of histories.
     pub histories: u64,
-    /// How many broke each invariant.
+    /// The number of histories that violated each invariant.
     pub broken: BTreeMap<Kind, u64>,
-    /// What broke, the first of each kind.
+    /// For each invariant, the failures with the lowest seeds.
     pub failures: Vec<Failure>,
-    /// What occurred.
+    /// Event counts.
     pub coverage: DataCoverage,
-    /// Virtual milliseconds.
+    /// The total simulated time.
     pub virtual_ms: u64,
-    /// What it cost the users.
+    /// Total data loss and downtime.
     pub outcomes: super::Outcomes,
-    /// Of all digests: whatever happened in any of the histories changes it.
+    /// The XOR of all digests, which changes if any history does.
     pub digest: u64,
 }
 
-/// Failures of each kind that are remembered with their text.
+/// How many failures of each invariant are kept with their messages.
 const KEPT: usize = 40;
 
 impl Many {
@@ -170,7 +170,7 @@ impl Many {
     }
 }
 
-/// Runs the histories of all these seeds on so many threads.
+/// Runs the histories of these seeds in parallel.
 #[must_use]
 pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, options: &Options) -> Many {
     let threads = threads.max(1);
@@ -196,7 +196,7 @@ pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, options: &Options) ->
     sum
 }
 
-/// Events of a failed history without which it breaks the same invariant: those that are left explain it.
+/// Shrinks a failed history. Returns the events that are not needed to violate `kind`, and the number that remain.
 #[must_use]
 pub fn shrink(seed: u64, kind: Kind, options: &Options) -> (Vec<usize>, usize) {
     let quiet = Options {

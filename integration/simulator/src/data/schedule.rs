@@ -1,20 +1,20 @@
-//! What happens in a history: drawn from its seed, and nothing else.
+//! Generates the schedule of a failover history from its seed alone: the deployment, the network conditions and the faults.
 
 use super::super::rng::Rng;
 use super::redis::{Denied, Persistence, Settings};
 
-/// Sentinels, at most.
+/// The maximum number of sentinels.
 pub(crate) const NODES: usize = 7;
 
 /// A server of the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum At {
     Server(usize),
-    /// Whoever is the committed master at that time.
+    /// The committed master at the time of the fault.
     Master,
 }
 
-/// Something that happens. Durations in milliseconds; `back`: it is started again after so long, 0 = after healing.
+/// A fault or an operator's action. Durations are in milliseconds. `back` is the delay until a restart; 0 means after healing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     Kill {
@@ -29,7 +29,7 @@ pub(crate) enum Fault {
     Start {
         at: At,
     },
-    /// Power loss of those hosts; each comes back after its own time.
+    /// These servers lose power, and restart at different times.
     Power {
         servers: u32,
         back: u64,
@@ -55,11 +55,11 @@ pub(crate) enum Fault {
     FailCommand {
         at: At,
     },
-    /// `SENTINEL ACCEPT-LOSS` under `durability sync`; in scenarios.
+    /// `SENTINEL ACCEPT-LOSS` under `durability sync`. Scenarios only.
     Override {
         node: usize,
     },
-    /// Those nodes do not reach a server (or it does not reach them, in one direction).
+    /// These nodes are cut off from a server, in one direction or both.
     CutServer {
         at: At,
         nodes: u32,
@@ -81,7 +81,7 @@ pub(crate) enum Fault {
         nodes: u32,
         lasts: u64,
     },
-    /// The node that executes the open plan.
+    /// The leader of the failover in progress crashes.
     CrashFailoverLeader {
         lasts: u64,
     },
@@ -90,7 +90,7 @@ pub(crate) enum Fault {
         node: usize,
         lasts: u64,
     },
-    /// Somebody sets the wall clock of a node, forwards or back.
+    /// A node's wall clock jumps forwards or backwards.
     SetClock {
         node: usize,
         by: i64,
@@ -101,16 +101,16 @@ pub(crate) enum Fault {
         nodes: u32,
         lasts: u64,
     },
-    /// A node hears the raft_leader, and applies nothing: a slow disk.
+    /// A node hears the Raft leader but applies no entries, as with a slow disk.
     Stall {
         node: usize,
         lasts: u64,
     },
-    /// `SENTINEL SET <name> auth-pass`, with one of that length.
+    /// `SENTINEL SET <name> auth-pass`, with a password of this length.
     Password {
         bytes: usize,
     },
-    /// The monitor line names that server from now on.
+    /// The `sentinel monitor` line is changed to this server.
     Monitor {
         at: At,
     },
@@ -123,7 +123,7 @@ pub(crate) enum Fault {
         of: At,
     },
     Flush,
-    /// Somebody else's server at an address, until healing.
+    /// An unrelated server takes over an address until healing.
     UnrelatedServer {
         at: At,
         same_file: bool,
@@ -150,30 +150,30 @@ pub(crate) enum Way {
 /// Kinds of histories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Profile {
-    /// Anything.
+    /// Any combination of faults.
     Mixed,
     /// All servers die, and come back in any order.
     Outage,
-    /// One failover with trouble in the middle of it.
+    /// One failover, with further faults while it runs.
     Trouble,
-    /// What happens all the time; nothing may be lost or held.
+    /// A single everyday fault, which must not cause a loss or delay the failover.
     Ordinary,
     /// Failovers that an operator asks for.
     Planned,
-    /// Networks that fall apart.
+    /// Network partitions.
     Partition,
 }
 
-/// How messages travel.
+/// The rates of message delays and duplicates.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Travel {
-    /// Of ten thousand: this one takes long.
+    /// Slow messages per 10,000.
     pub(crate) slow: u32,
-    /// ... at most so long.
+    /// The longest delay of a slow message.
     pub(crate) slow_ms: u64,
-    /// Of ten thousand entries: committed late, answered never or with nothing, told late.
+    /// The rate per 10,000 at which entries are committed late, go unanswered, or are applied late.
     pub(crate) log_trouble: u32,
-    /// Of ten thousand operations: answered twice.
+    /// Duplicated replies per 10,000 operations.
     pub(crate) twice: u32,
     pub(crate) steady: crate::steady::Steady,
 }
@@ -198,18 +198,18 @@ impl Travel {
     }
 }
 
-/// See the module's description.
+/// Everything about a history that is decided before it begins.
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     pub(crate) profile: Profile,
     pub(crate) nodes: usize,
     pub(crate) odown_quorum: u32,
     pub(crate) servers: Vec<Settings>,
-    /// Servers that follow nobody, and are not of the group until a monitor line names them; in scenarios.
+    /// Standalone masters that are outside the group until a `monitor` line names them. Scenarios only.
     pub(crate) apart: Vec<usize>,
-    /// Replicas that the log does not begin with; in scenarios.
+    /// Replicas that are missing from the initial state. Scenarios only.
     pub(crate) unknown: Vec<usize>,
-    /// Servers whose second address the log begins with, too; in scenarios.
+    /// Servers that the initial state also lists under their second address. Scenarios only.
     pub(crate) known_twice: Vec<usize>,
     pub(crate) down_after: u64,
     pub(crate) crash_down_after: u64,
@@ -226,22 +226,22 @@ pub(crate) struct Schedule {
     pub(crate) overrides: bool,
     /// How long the proxies take to drain, if there are any.
     pub(crate) proxy_ms: Option<u64>,
-    /// From then on, a group that is called healthy loses a server.
+    /// From this time on, a server is killed once the group is reported healthy (`invariants/heals.rs`).
     pub(crate) probe_from: Option<u64>,
     /// A node that is several entries behind gets a snapshot in their place.
     pub(crate) snapshots: bool,
     /// Milliseconds between writes of each client.
     pub(crate) clients: Vec<u64>,
-    /// Expiries in ten thousand looks of a master without writes.
+    /// The chance per 10,000 ticks that a key expires on a master.
     pub(crate) expiry: u32,
     pub(crate) travel: Travel,
-    /// Thousandths of real time, and what each clock shows at the beginning.
+    /// Each node's clock speed, in thousandths of real time, and its initial reading.
     pub(crate) clocks: Vec<(u64, u64)>,
     pub(crate) events: Vec<(u64, Fault)>,
-    /// What happens when a node says that event for the first time, or so long after that; in scenarios.
+    /// Faults triggered by the first publication of an event, as event name, delay and fault. Scenarios only.
     pub(crate) on: Vec<(String, u64, Fault)>,
     pub(crate) heal_at: u64,
-    /// A scenario ends then, with no healing.
+    /// When a scenario ends, if it does so without healing.
     pub(crate) ends_at: Option<u64>,
 }
 
@@ -259,7 +259,7 @@ impl Schedule {
             Profile::Partition,
         ]);
         let ordinary = profile == Profile::Ordinary;
-        // What few histories have is drawn apart: the others stay as they are when more of that is added.
+        // Rare features use a separate generator, so that adding one leaves the other histories unchanged.
         let rare = &mut Rng::new(seed ^ 0x7a7e_0000);
         let nodes = match (!ordinary).then(|| rng.pick(&[1, 2, 3, 3, 3, 3, 5])) {
             Some(5) if rare.chance(2_000) => rare.pick(&[4, 6, 7]),
@@ -684,7 +684,7 @@ impl Schedule {
     }
 }
 
-/// After healing, at once, soon, or late.
+/// A random restart delay. 0 means after healing.
 fn back(rng: &mut Rng) -> u64 {
     match rng.range(0, 6) {
         0 => 100,
@@ -695,7 +695,7 @@ fn back(rng: &mut Rng) -> u64 {
     }
 }
 
-/// Where to aim a fault at a planned failover that is ordered at a random time: mostly at the pause, otherwise at the choice.
+/// When to inject a fault into a planned failover requested at a random time: usually at the pause, otherwise at the choice.
 pub(super) fn busy_stage(ordered: u64) -> u64 {
     match ordered % 4 {
         0 => ordered,

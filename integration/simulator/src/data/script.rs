@@ -1,14 +1,14 @@
-//! A scenario in words: what a newcomer reads, and a [`Schedule`] is made of.
+//! Parses the text of a failover scenario into a [`Schedule`].
 //!
 //! ```text
 //! # The master dies, and comes back as a replica.
 //! sentinels 3 quorum 2 down-after 1s failover-timeout 10s
-//! servers rdb rdb rdb          r1 is the master, r2 and r3 follow it
+//! servers rdb rdb rdb          r1 is the master, r2 and r3 are its replicas
 //! r2 priority 10
 //! clients 100ms
 //!
 //! 10s kill r1
-//! on +switch-master start r1   once, when it is said for the first time
+//! on +switch-master start r1   once, when the event is first published
 //! 20s end
 //! ```
 //!
@@ -18,7 +18,7 @@
 use super::redis::{Denied, Persistence, Settings};
 use super::schedule::{At, Fault, Profile, Schedule, Travel, Way};
 
-/// Longer than any scenario: what has no end of its own lasts.
+/// A time beyond the end of any scenario, which stands for "never".
 const FOR_EVER_MS: u64 = 10_000_000;
 
 /// Reads a scenario; an error names the line.
@@ -275,7 +275,7 @@ fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
     })
 }
 
-/// What operators, and strangers, do.
+/// Parses operator actions, and the appearance of unrelated servers.
 fn manually(words: &[&str]) -> Result<Fault, String> {
     Ok(match *words {
         ["make", at, "master"] => Fault::ManualMaster {
@@ -323,7 +323,7 @@ fn manually(words: &[&str]) -> Result<Fault, String> {
 }
 
 impl Fault {
-    /// The words that it is written with in a scenario.
+    /// Formats the fault in scenario syntax.
     pub(crate) fn in_words(&self) -> String {
         match *self {
             Self::Kill { at, back: 0 } => format!("kill {}", at.word()),
@@ -467,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_printed_can_be_read() {
+    fn faults_round_trip_through_text() {
         for words in [
             "kill r1",
             "kill r1 for 5ms",
@@ -500,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_is_read_and_what_is_wrong_is_named() {
+    fn valid_scenarios_parse_and_invalid_ones_are_rejected() {
         let text = "# A title\nsentinels 2 quorum 1 down-after 1.5s\nservers rdb aof\nr2 priority 0 lag 20ms\n\
                     10s kill r1 # now\non +odown crash executor for 2s\n12s cut r2 from s1 s2 for 1s\n20s end\n";
         let schedule = parse(text).unwrap();

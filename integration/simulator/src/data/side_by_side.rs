@@ -1,4 +1,4 @@
-//! The model servers as a test uses them that runs real ones beside them.
+//! Exposes the model servers to the tests that compare them with real Redis servers.
 
 use sentinel_proto::role::RoleReport;
 
@@ -13,14 +13,14 @@ const TICK_MS: u64 = 5;
 /// Length of a write in the stream.
 const WRITE_BYTES: u64 = 40;
 
-/// Model servers without a world around them.
+/// Model servers without sentinels or clients.
 #[derive(Debug)]
 pub struct ModelServers {
     servers: Servers,
 }
 
 impl ModelServers {
-    /// So many servers; none runs.
+    /// Creates `count` stopped servers.
     #[must_use]
     pub fn new(count: usize) -> Self {
         let settings = (0..count).map(|_| Settings {
@@ -34,7 +34,7 @@ impl ModelServers {
         }
     }
 
-    /// What outlives its process.
+    /// Sets how a server persists its data.
     pub fn persist(&mut self, server: usize, persistence: Persistence) {
         self.servers.list[server].settings.persistence = persistence;
     }
@@ -49,13 +49,13 @@ impl ModelServers {
         self.servers.list[server].settings.backlog_ttl = ms;
     }
 
-    /// It empties itself before it loads a copy, and needs so long for that.
+    /// Makes a server flush its data before it loads a full sync, which takes `ms`.
     pub fn load_in_place(&mut self, server: usize, ms: u64) {
         self.servers.list[server].settings.load_in_place = true;
         self.servers.list[server].settings.load = ms;
     }
 
-    /// It needs so long to load.
+    /// Sets how long a server takes to load data.
     pub fn load_for(&mut self, server: usize, ms: u64) {
         self.servers.list[server].settings.load = ms;
     }
@@ -80,14 +80,14 @@ impl ModelServers {
         self.servers.stop(server);
     }
 
-    /// New keys.
+    /// Writes `count` new keys.
     pub fn write(&mut self, server: usize, count: u64) {
         for _ in 0..count {
             self.servers.write(server, Kind::Write, WRITE_BYTES);
         }
     }
 
-    /// Keys expire.
+    /// Expires `count` keys.
     pub fn expire(&mut self, server: usize, count: u64) {
         for _ in 0..count {
             self.servers.write(server, Kind::Expiry, WRITE_BYTES);
@@ -114,7 +114,7 @@ impl ModelServers {
         self.servers.follow(server, master, By::Hand);
     }
 
-    /// A script runs for so long.
+    /// Blocks a server with a script for `ms`.
     pub fn busy(&mut self, server: usize, ms: u64) {
         let until = self.servers.now + ms;
         if let Some(process) = self.servers.process_mut(server) {
@@ -122,7 +122,7 @@ impl ModelServers {
         }
     }
 
-    /// Time passes.
+    /// Advances time.
     pub fn pass(&mut self, ms: u64) {
         let end = self.servers.now + ms;
         while self.servers.now < end {
@@ -130,7 +130,7 @@ impl ModelServers {
         }
     }
 
-    /// INFO; `Err` = its error, `None` = no process.
+    /// The reply to INFO, which may be an error, or `None` if the server is not running.
     #[must_use]
     pub fn info(&self, server: usize) -> Option<Result<String, String>> {
         let text = self.servers.info(server, true)?;
@@ -146,7 +146,7 @@ impl ModelServers {
         self.servers.role(server)
     }
 
-    /// The error that a command is answered with, of `PING`, `INFO`, `ROLE` and `REPLICAOF`.
+    /// The error, if any, that the server returns for `PING`, `INFO`, `ROLE` or `REPLICAOF`.
     #[must_use]
     pub fn error_to(&self, server: usize, command: &str) -> Option<&'static str> {
         let asked = match command {
@@ -158,7 +158,7 @@ impl ModelServers {
         self.servers.error_to(server, asked)
     }
 
-    /// What a server really has.
+    /// The data that a server actually has, whatever it reports.
     #[must_use]
     pub fn data(&self, server: usize) -> Option<Point> {
         self.servers.process(server).map(|p| p.data)

@@ -1,4 +1,7 @@
-//! Histories under `durability sync`: enabling it, the surveys, the operator's override, and how a history may end.
+//! Drives histories under `durability sync`: enabling it, the periodic surveys of the servers, overrides, and the allowed endings.
+//!
+//! The ledger is the log's record of the replicas that may confirm writes. A group is held, without a master, while no candidate
+//! provably has every confirmed write. An operator overrides a hold with `ACCEPT-LOSS`. See docs/DURABILITY.md.
 
 use sentinel_core::commit::{Command, LedgerChange};
 use sentinel_core::decide::groups::GroupsInput;
@@ -30,7 +33,7 @@ pub enum Durability {
     Sync,
     /// The faults and checks of `Sync` under the default rules, which must lose writes.
     Control,
-    /// `Sync` while a voter does not understand strays, which must lose writes after an override.
+    /// `Sync` with a voter too old to record strays (replicas released without being fenced). Must lose writes after an override.
     WithoutStrays,
 }
 

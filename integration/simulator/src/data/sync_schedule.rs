@@ -1,4 +1,4 @@
-//! Adapts a schedule to `durability sync`: without the faults that break its assumptions, and with some of its own.
+//! Adapts a schedule to `durability sync`, by replacing the faults that break its assumptions and adding ones that target it.
 
 use super::super::rng::Rng;
 use super::redis::Denied;
@@ -58,7 +58,7 @@ impl Schedule {
         }
     }
 
-    /// Faults that leave offsets and connections looking well, shortly before the others.
+    /// Adds faults that leave offsets and connections looking healthy, shortly before the other faults.
     fn add_hidden_faults(&mut self, rng: &mut Rng) {
         let first = self.events.first().map_or(10_000, |(at, _)| *at);
         for _ in 0..rng.range(1, 3) {

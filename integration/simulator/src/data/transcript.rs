@@ -1,5 +1,5 @@
-//! What a scenario looks like from outside: every line that a node logs and publishes, every order that a server gets, in order;
-//! and what is left in the end.
+//! Plays a scenario and records its transcript: the events that the nodes publish and the commands that the servers receive, in
+//! order, followed by the final state.
 
 use std::fmt::Write as _;
 
@@ -14,7 +14,7 @@ use super::world::World;
 /// Separates a scenario from its transcript.
 const RULE: &str = "----";
 
-/// A file with a scenario, and below a line of dashes what came of it.
+/// A scenario file: the script and, below a line of dashes, its expected transcript.
 #[derive(Debug)]
 pub struct Scenario {
     words: String,
@@ -27,7 +27,7 @@ impl Scenario {
     ///
     /// # Errors
     ///
-    /// What is wrong, with the line.
+    /// A description of the syntax error, with the offending line.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (words, expected) = text.split_once(&format!("{RULE}\n")).unwrap_or((text, ""));
         Ok(Self {
@@ -37,19 +37,19 @@ impl Scenario {
         })
     }
 
-    /// What is in the file.
+    /// The transcript stored in the file.
     #[must_use]
     pub fn expected(&self) -> &str {
         &self.expected
     }
 
-    /// What comes of it, and which invariants it breaks.
+    /// Plays the scenario, and returns its transcript and any invariant violations.
     #[must_use]
     pub fn run(&self) -> (String, Vec<Failure>) {
         self.play(&Options::default())
     }
 
-    /// The same with a rule out of force, or in a variation.
+    /// Like `run`, with options such as a mutation or a variation.
     #[must_use]
     pub fn play(&self, options: &Options) -> (String, Vec<Failure>) {
         let (schedule, seed) = self.schedule.clone().varied(1, options.variation);
@@ -60,7 +60,7 @@ impl Scenario {
         (world.told.unwrap_or_default(), options.failures(1, broken))
     }
 
-    /// The file with this transcript.
+    /// The text of the file with its transcript replaced.
     #[must_use]
     pub fn with(&self, transcript: &str) -> String {
         format!("{}\n{RULE}\n{transcript}", self.words)
@@ -75,12 +75,12 @@ impl World {
         }
     }
 
-    /// Something happens to the deployment.
+    /// Records a fault or another external event.
     pub(crate) fn happens(&mut self, what: &str) {
         self.line("--", what);
     }
 
-    /// A node logs and publishes an event.
+    /// Records an event that a node publishes, and schedules the faults that it triggers.
     pub(crate) fn event(&mut self, node: usize, event: &Event) {
         let name = event.name.as_str();
         self.say(|| format!("n{node} says {name} {}", event.payload));
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// A server gets an order; questions are not told.
+    /// Records a command that a server receives. Reads are omitted.
     pub(crate) fn order(&mut self, node: usize, server: usize, what: &Operation) {
         if self.told.is_some()
             && let Some(command) = command(what)
@@ -102,7 +102,7 @@ impl World {
         }
     }
 
-    /// Who is what in the end, and what of the acknowledged writes is there.
+    /// Records each server's final role, and how many acknowledged writes were lost.
     fn tell_the_end(&mut self) {
         let master = self.committed_master();
         for server in 0..self.servers.list.len() {

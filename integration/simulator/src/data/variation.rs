@@ -1,18 +1,18 @@
-//! The same faults at slightly other times, with other delays on the way.
+//! Derives variations of a history, which have the same faults at slightly different times and with different message delays.
 //!
-//! What breaks one history in a hundred thousand breaks many of its variations. So they show whether a repair holds for the kind, or
-//! has only moved that one history out of the way.
+//! A bug that fails one history in 100,000 fails many of its variations. They therefore show whether a fix covers the whole class
+//! of failure, or only changes the timing of that one history.
 
 use super::super::rng::Rng;
 use super::schedule::Schedule;
 
-/// All faults come later by up to the time between two probes ...
+/// All faults are delayed by up to one probe interval.
 const SHIFT_MS: u64 = 1_000;
-/// ... and in every other variation the gaps between them differ by up to a tenth.
+/// In half of the variations, the gaps between faults also change by up to a tenth.
 const GAP_PARTS: u64 = 10;
 
 impl Schedule {
-    /// With the seed of the world that it is played in. Variation 0 is the original.
+    /// Returns the varied schedule and the seed for its world. Variation 0 is the original.
     pub(crate) fn varied(mut self, seed: u64, variation: u64) -> (Self, u64) {
         if variation == 0 {
             return (self, seed);

@@ -1,4 +1,4 @@
-//! The world: time, what happens in it, and the cores of the nodes.
+//! The event loop of the failover simulation. It advances virtual time, steps the nodes' cores and executes their effects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,10 +31,10 @@ use super::redis::Process;
 use super::replication::Servers;
 use super::schedule::{NODES, Schedule};
 
-/// Servers move on, and nodes notice each other, this often.
+/// The interval of the tick that advances the servers and drives the periodic work.
 const TICK_MS: u64 = 10;
 
-/// Something that is due.
+/// A scheduled event. `boot` identifies the process of the node that it belongs to.
 #[derive(Debug)]
 pub(crate) enum Event {
     Tick,
@@ -153,14 +153,14 @@ pub(crate) struct World {
     pub(crate) stable_since: Option<u64>,
     pub(crate) number: u64,
     pub(crate) master: MasterName,
-    /// From when on each server closed the connections of its clients.
+    /// When each server last closed its client connections.
     pub(crate) clients_cut_at: Vec<u64>,
-    /// From when on each server was not cut off from the others.
+    /// When each server's cut from the other servers last began or ended.
     pub(crate) whole_since: Vec<u64>,
-    /// By server: since when commands of a node that were sent before are not taken.
+    /// For each server, when it last closed each node's connections. Commands sent earlier are dropped.
     pub(crate) node_cut_at: Vec<[u64; NODES]>,
     pub(crate) done: bool,
-    /// Where the stream of the master ended when its writes were last paused; with [`DataMutant::PauseTrusted`].
+    /// The master's offset when its writes were last paused, for [`DataMutant::PauseTrusted`].
     pub(crate) paused_at: Option<u64>,
 }
 
@@ -253,7 +253,7 @@ impl World {
         }
     }
 
-    /// Runs to the end; what broke.
+    /// Runs the history to its end, and returns the invariant violations.
     pub(crate) fn run(&mut self) -> BTreeMap<Kind, String> {
         let end = self.schedule.ends_at.unwrap_or(self.schedule.heal_at + 75_000);
         while let Some((at, event)) = self.queue.pop() {
@@ -334,12 +334,12 @@ impl World {
         }
     }
 
-    /// Whether this node runs as that process, and stands still now.
+    /// Whether the node is still the process `boot`, and is currently frozen.
     fn postponed(&self, node: usize, boot: u64) -> bool {
         self.nodes[node].boot == boot && self.now < self.nodes[node].stands_until
     }
 
-    /// An input for a node, after a while; a node that stands still gets it later.
+    /// Delivers an input after a delay. A frozen node receives it when it resumes.
     pub(crate) fn tell(&mut self, node: usize, after: u64, input: Inbound) {
         let boot = self.nodes[node].boot;
         let at = (self.now + after).max(self.nodes[node].stands_until);
@@ -524,7 +524,7 @@ impl World {
     }
 
     fn report_progress(&mut self, node: usize, instance: usize) {
-        // What a rule out of force makes of facts may change with time alone.
+        // Under a mutation, send the full facts, because their altered form may change with time alone.
         if self.mutant.is_some() {
             return self.report(node, instance);
         }
@@ -605,7 +605,7 @@ impl World {
         }
     }
 
-    /// As the supervisor does: a monitor for each server of the group in the state that this node shows.
+    /// Like the real supervisor, keeps one monitor for each server of the group in the node's applied state.
     pub(crate) fn reassign(&mut self, node: usize) {
         let state = Arc::clone(&self.log.states[self.nodes[node].applied]);
         let Some(group) = state.groups.get(&self.master).cloned() else {
@@ -673,7 +673,7 @@ impl World {
         }
     }
 
-    /// Starts a node from what it had applied, or a little less.
+    /// Starts a node from its applied state, or from up to two entries earlier.
     pub(crate) fn start_node(&mut self, node: usize) {
         let again = self.rng.range(0, 3) as usize;
         let of = &mut self.nodes[node];
@@ -698,7 +698,7 @@ impl World {
         }));
         self.reassign(node);
         self.inbox.push_back((node, Inbound::Groups(GroupsInput::Timer)));
-        // What was committed meanwhile comes when it is in touch again.
+        // Entries committed in the meantime arrive once it reaches the Raft leader.
         self.catch_up(node);
     }
 
@@ -707,7 +707,7 @@ impl World {
         self.log.states[self.nodes[node].applied].groups.get(&self.master)
     }
 
-    /// Whether a server has nothing to do with the committed master, by the operator's will.
+    /// Whether the scenario deliberately keeps this server outside the committed master's group.
     pub(crate) fn is_apart(&self, server: usize) -> bool {
         let apart = &self.schedule.apart;
         !apart.is_empty() && apart.contains(&server) != apart.contains(&self.committed_master())

@@ -1,4 +1,4 @@
-//! At most one address for each config epoch, and epochs never fall.
+//! Invariant: each config epoch has at most one master address, and epochs never decrease.
 //!
 //! Source: docs/dev/ARCHITECTURE.md; sentinel.c `sentinelProcessHelloMessage` (a later config epoch wins).
 

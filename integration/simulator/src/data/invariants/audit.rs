@@ -1,5 +1,5 @@
-//! What is done has its reason on record: a plan the evidence of those who agreed, a choice why each other replica was refused, and
-//! an order to follow an event that names the server.
+//! Invariant: every action has a recorded reason. A failover plan has the evidence of the sentinels that agreed, a choice says why
+//! each other replica was rejected, and attaching a replica publishes an event that names it.
 //!
 //! Source: docs/MONITORING.md, `why` and the timeline of a failover.
 
@@ -34,7 +34,7 @@ fn has_reasons(group: &Group) -> Result<(), String> {
 }
 
 impl World {
-    /// An entry was committed just now.
+    /// Checks the entry that was just committed.
     pub(super) fn judge_reasons(&mut self) {
         let command = self.log.entries.last().filter(|e| e.done).map(|e| &e.command);
         if matches!(
@@ -46,7 +46,7 @@ impl World {
         }
     }
 
-    /// What one step of a node wants.
+    /// Checks that each `Follow` among the effects of one step comes with an event.
     pub(crate) fn judge_announcements(&mut self, node: usize, effects: &[GroupsEffect]) {
         for effect in effects {
             let GroupsEffect::Execute {

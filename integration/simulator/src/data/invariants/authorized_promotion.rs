@@ -1,6 +1,6 @@
-//! `SLAVEOF NO ONE` is sent by the executor of the open plan only, and to the replica that is chosen in it. Nor does it arrive after a
-//! failover that somebody asked for has gone back to the old master: then there would be two. And the address is
-//! switched to no server that never was a master.
+//! Invariant: only the failover leader sends `REPLICAOF NO ONE`, and only to the replica chosen in the committed plan. The command
+//! never arrives after a planned failover was rolled back, which would leave two masters. The address never switches to a server
+//! that has not been a master.
 //!
 //! Source: docs/dev/ARCHITECTURE.md (intent is committed before the act); `sentinel-core/src/reconcile/steps/revoke.rs`.
 
@@ -13,7 +13,7 @@ use super::super::world::World;
 use super::Kind;
 
 impl World {
-    /// An order reaches a server: one of the group's, and not the master that it is to follow under another name.
+    /// Checks that a command's recipient belongs to the group, and is not told to replicate from itself under another address.
     pub(super) fn judge_addressee(&mut self, server: usize, what: &Operation) {
         if self.is_apart(server) {
             self.invariants.fail(
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    /// A node proposes the switch.
+    /// Checks a proposed switch.
     pub(super) fn judge_switch(&mut self, node: usize, to: &HostPort) {
         if self
             .servers
@@ -43,7 +43,7 @@ impl World {
     }
 }
 
-/// `committed`: the state at the moment of the permit.
+/// Checks an operation when it is sent. `committed` is the state at the time when its lease was granted.
 pub(crate) fn sent(
     node: usize,
     what: &Operation,
@@ -70,7 +70,7 @@ pub(crate) fn sent(
     }
 }
 
-/// An operation reaches its server.
+/// Checks an operation when it reaches its server.
 pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Result<(), String> {
     let Some(plan) = guard
         .plan
@@ -90,7 +90,7 @@ pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Res
     }
     let mut history = group.into_iter().flat_map(|group| &group.history);
     let closed = history.find(|closed| closed.plan.failover_epoch == plan.failover_epoch);
-    // One that it had given up for another follows at once when it has obeyed.
+    // A candidate that was abandoned for another is exempt, because it is reattached as soon as its promotion takes effect.
     let is_last = |plan: &Plan| {
         guard
             .plan

@@ -1,5 +1,5 @@
-//! The committed master has every write that a barrier could have confirmed, on any master at any time.
-//! An override gives up the writes of earlier masters, but none of those that follow.
+//! Invariant: under `durability sync`, the committed master has every write that a replica has acknowledged to any master, since a
+//! barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no later ones.
 //!
 //! Source: docs/DURABILITY.md.
 
@@ -10,7 +10,7 @@ use super::super::world::World;
 use super::Kind;
 
 impl World {
-    /// An entry was committed just now: perhaps it chooses the server to promote.
+    /// Checks the entry that was just committed, if it chooses the server to promote.
     pub(super) fn judge_choice(&mut self) -> Option<()> {
         let entry = self.log.entries.last().filter(|entry| entry.done)?;
         let (Command::Ledger(_, change) | Command::LedgerWithStrays(_, change, _)) = &entry.command else {

@@ -1,15 +1,15 @@
-//! After healing: one master, all servers attached to it, all sentinels agree, nothing under way.
+//! Invariant: after healing there is one master, all servers replicate from it, all sentinels agree, and no failover is open.
 //!
 //! An operator comes 30 s after healing, and decides about protected and unrelated servers.
 
 use super::super::world::World;
 use super::Kind;
 
-/// Everything stays like that for so long.
+/// How long the converged state must last.
 const STABLE_MS: u64 = 3_000;
 
 impl World {
-    /// What is not as it should be in the end.
+    /// Describes the first obstacle to convergence. Empty if there is none.
     pub(crate) fn why_not_converged(&self) -> String {
         let master = self.committed_master();
         if !self.has_master() {
@@ -68,7 +68,7 @@ impl World {
         }
     }
 
-    /// Time is over.
+    /// Fails a history that has reached its time limit.
     pub(crate) fn not_converged(&mut self) {
         let why = Some(self.why_not_converged())
             .filter(|why| !why.is_empty())

@@ -1,5 +1,5 @@
-//! Each entry is news once on each node, in the order of the log, and a switch is told with it: also after a restart, which
-//! applies again what was applied before.
+//! Invariant: each node publishes the events of each entry exactly once and in log order, with one `+switch-master` per switch.
+//! This also holds across a restart, which reapplies entries.
 //!
 //! Source: docs/COMPATIBILITY.md, events: subscribers act on each, so none may come twice or in another order.
 
@@ -10,7 +10,7 @@ use std::ops::Range;
 pub(crate) struct Events(BTreeMap<usize, usize>);
 
 impl Events {
-    /// `counts`: switches in the entry, or between the two ends of a snapshot, and how many `+switch-master` were said.
+    /// `counts` has the number of switches in the entry or across the snapshot, and the number of `+switch-master` events.
     pub(crate) fn published(
         &mut self,
         node: usize,

@@ -1,4 +1,4 @@
-//! Who has priority 0 is not promoted, unless an operator named it.
+//! Invariant: a replica with priority 0 is not promoted, unless an operator named it.
 //!
 //! Source: docs/reference/CONFIGURATION.md on priorities; sentinel.c `sentinelSelectReplica`.
 
@@ -6,7 +6,7 @@ use super::super::world::World;
 use super::Kind;
 
 impl World {
-    /// A replica obeyed the order to become a master.
+    /// Checks a replica that has just been promoted.
     pub(crate) fn judge_priority(&mut self, server: usize) {
         if self.servers.list[server].settings.priority > 0 {
             return;

@@ -1,5 +1,5 @@
-//! One executor for each generation of a plan: no two nodes give orders under the same one, and what a former one concluded changes
-//! nothing, however late it is committed.
+//! Invariant: a failover plan has one leader per generation, and each reassignment starts a new generation. No two nodes send
+//! commands under the same generation, and a former leader's `Conclude` has no effect, however late it is committed.
 //!
 //! Source: docs/dev/ARCHITECTURE.md; sentinel.c has one failover leader per epoch (`sentinelGetLeader`).
 
@@ -33,7 +33,7 @@ impl FailoverLeaders {
 }
 
 impl World {
-    /// What a node proposed was committed just now, and is in force.
+    /// Checks a node's proposal that has just been committed and accepted.
     pub(crate) fn judge_conclusion(&mut self, node: usize, proposed: &Command) {
         let Command::Conclude {
             failover_epoch,

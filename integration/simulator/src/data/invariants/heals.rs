@@ -1,5 +1,5 @@
-//! Under `durability sync`, once the state has been `healthy` for longer than it takes to detect a fault, the crash of any one server
-//! heals unattended.
+//! Invariant: under `durability sync`, once the state has been `healthy` for longer than it takes to detect a fault, the group
+//! recovers unattended from the crash of any one server.
 //!
 //! A probe kills a server for good, and keeps every other fault as it is. Source: docs/DURABILITY.md.
 
@@ -20,7 +20,7 @@ pub(crate) struct Probe {
 }
 
 impl World {
-    /// Whether faults neither begin nor end any more.
+    /// Whether the probe has killed its server. From then on, faults neither begin nor end.
     pub(crate) fn is_probing(&self) -> bool {
         self.invariants.probe.crashed_at.is_some()
     }

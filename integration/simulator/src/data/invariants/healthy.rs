@@ -1,9 +1,8 @@
-//! A master that serves, and whose replicas receive from it, is not replaced because some sentinels do not hear it.
+//! Invariant: a working master that still feeds its replicas is not replaced merely because some sentinels cannot reach it.
 //!
 //! This is rule 6 of docs/DATA.md. For `data-grace` after a restart, rule 1 may replace a master that serves.
 //!
-//! Source: integration/scripts/28-cut-from-the-majority.txt. Where the group's
-//! `replica-witness` is off, nobody asks the replicas.
+//! Source: integration/scripts/28-cut-from-the-majority.txt. The rule does not apply if `replica-witness` is off.
 
 use sentinel_core::commit::{Command, PlanCause};
 use sentinel_proto::evidence::EvidenceClass;
@@ -12,16 +11,16 @@ use super::super::redis::{Process, snapshot};
 use super::super::world::World;
 use super::Kind;
 
-/// A fault that ended this long ago, and down-after more, may still be what the plan is about.
+/// A fault that ended within this time plus down-after may still justify a failover.
 const SETTLED_MS: u64 = 3_000;
 
-/// Who receives again may do so after the decision, which is committed late at times.
+/// A link that was restored within this time may postdate the decision, because the commit can be late.
 const NOTICED_MS: u64 = 2_000;
 
-/// Redis tells in whole seconds when a replica last received something: nobody can know that of the first second.
+/// Redis reports a replica's last I/O in whole seconds, so traffic in the first second of silence cannot be detected.
 const TOLD_IN_MS: u64 = 1_000;
 
-/// When each replica last received something, as of the last two looks: sentinels ask ten times a second, too.
+/// When each replica last received data, in the last two samples. Sentinels also poll ten times a second.
 #[derive(Debug, Default)]
 pub(crate) struct Receipts(Vec<[u64; 2]>);
 
@@ -32,7 +31,7 @@ impl Receipts {
 }
 
 impl World {
-    /// Ten times a second.
+    /// Takes a sample. Runs ten times a second.
     pub(super) fn watch_receipts(&mut self) {
         let receipts = &mut self.invariants.receipts.0;
         receipts.resize(self.servers.list.len(), [0; 2]);
@@ -42,7 +41,7 @@ impl World {
         }
     }
 
-    /// Who cannot ask for want of descriptors learns nothing, and calls no server down.
+    /// Checks that a node without file descriptors marks no server as down, because it has no evidence.
     pub(super) fn watch_starved(&mut self) {
         let starved = self
             .nodes
@@ -61,7 +60,7 @@ impl World {
         }
     }
 
-    /// Since when a node has not heard the master; 0 = it hears it.
+    /// When the master fell silent for a node, or 0 if it has not.
     fn silent_since(&self, node: Option<usize>, master: usize) -> u64 {
         let heard = || {
             let of = &self.nodes[node?];
@@ -78,7 +77,7 @@ impl World {
         record.is_none_or(|record| record.run_id == snapshot(process.run))
     }
 
-    /// An entry was committed just now: perhaps it opens a plan.
+    /// If the entry that was just committed opens a failover of a healthy master, records that for `judge_going_on`.
     pub(crate) fn judge_opening(&mut self) {
         let Some(entry) = self.log.entries.last().filter(|e| e.done) else {
             return;
@@ -117,14 +116,14 @@ impl World {
                 self.servers.cut[server] == 0 && self.now >= self.whole_since[server] + NOTICED_MS
             };
             let whole = is_whole(*replica) && is_whole(master);
-            // The end of a load is nothing that it received.
+            // Finishing a load does not count as receiving data.
             let has_loaded = |node| {
                 self.facts(node, *replica)
                     .is_none_or(|f| f.class != EvidenceClass::Loading)
             };
             let heard = node.is_some_and(|node| self.answering(node, *replica).is_some() && has_loaded(node));
             let told = since.max(self.silent_since(node, master) + TOLD_IN_MS);
-            // One that runs a script says nothing but BUSY.
+            // A replica that runs a script replies only with BUSY.
             let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
             whole && heard && process.is_some() && self.invariants.receipts.known(*replica) > told
         });
@@ -136,7 +135,7 @@ impl World {
         }
     }
 
-    /// The entry may have been committed when all was well again: then the plan is to be closed, and nobody promoted.
+    /// Fails only at the promotion. A plan may be committed after the master has recovered, but must then close without one.
     pub(super) fn judge_going_on(&mut self) {
         let group = self.log.last().groups.get(&self.master);
         let open = group.and_then(|g| g.plan.as_deref()).map(|p| p.failover_epoch);

@@ -1,4 +1,6 @@
-//! What must hold in every history. One file each, with its source; each has a name by which it is switched on.
+//! The invariants of the failover simulation. Each is described in its own file, and has a name for `--invariants`.
+//!
+//! A plan is the log's record of a failover in progress. A failover is held when the sentinels delay it to protect data.
 
 mod addresses;
 mod audit;
@@ -30,38 +32,38 @@ use super::links::Sent;
 use super::operations::Came;
 use super::world::World;
 
-/// Names of the invariants.
+/// Identifies an invariant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// One executor for each generation of a plan.
+    /// Each generation of a plan has one failover leader.
     FailoverLeaders,
     /// At most one address for each config epoch; epochs never fall.
     Addresses,
-    /// Only the chosen replica is promoted, by the executor, under an applied plan.
+    /// Only the chosen replica is promoted, by the failover leader, under an applied plan.
     Permit,
-    /// The same for failovers that somebody asked for.
+    /// A planned failover never records a smaller loss than it caused.
     PlannedLoss,
-    /// ... and lose nothing of a master that can be asked.
+    /// A planned failover loses no write of a reachable master.
     Revoked,
-    /// Nobody is promoted who has priority 0.
+    /// A replica with priority 0 is not promoted.
     Excluded,
-    /// Each switch is told once, in order, on every node.
+    /// Every node publishes each switch once, in order.
     Events,
     /// Writes are never left paused.
     Paused,
     /// A master whose replicas receive from it is not replaced because some sentinels do not hear it.
     Healthy,
-    /// Everything comes to rest after healing.
+    /// The group converges after healing.
     Convergence,
     /// An ordinary crash is never held.
     NeverHeld,
     /// Clients are told the committed master, or nothing.
     Reads,
-    /// A dead server is shown with a PING that has no answer.
+    /// A dead server is reported with an unanswered PING.
     Unanswered,
-    /// Nothing grows without end.
+    /// Resource use is bounded.
     Resources,
-    /// What is done has its reason on record.
+    /// Every action has a recorded reason.
     Audit,
     /// Under `durability sync`, no confirmed write is lost.
     Confirmed,
@@ -70,7 +72,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All, with their names.
+    /// All invariants, with their names.
     pub const ALL: [(&'static str, Self); 17] = [
         ("executors", Self::FailoverLeaders),
         ("addresses", Self::Addresses),
@@ -91,7 +93,7 @@ impl Kind {
         ("heals", Self::Heals),
     ];
 
-    /// By its name.
+    /// Looks up an invariant by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL
@@ -110,7 +112,7 @@ impl Kind {
     }
 }
 
-/// What they remember.
+/// The state of all invariant checkers.
 #[derive(Debug, Default)]
 pub(crate) struct Invariants {
     pub(crate) broken: BTreeMap<Kind, String>,
@@ -124,15 +126,15 @@ pub(crate) struct Invariants {
     receipts: healthy::Receipts,
     probe: heals::Probe,
     reach: BTreeMap<(usize, usize), u64>,
-    /// Failovers that somebody asked for, and whose executor could talk to the old master whenever it proposed the switch.
+    /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,
     /// When the last plan was opened.
     plan_opened_at: u64,
-    /// What was last counted as the loss of a failover, in bytes: the receipt of an order is on its way to the log.
+    /// The latest proposed loss in bytes, by failover epoch. It may not be committed yet.
     counts: BTreeMap<u64, u64>,
-    /// The failover epoch of a plan against a healthy master, and how it was.
+    /// The failover epoch of a plan against a healthy master, and the message to report if it promotes a replica.
     unhealthy: Option<(u64, String)>,
-    /// Orders that were carried out, by number.
+    /// The numbers of the state-changing commands that reached a server.
     pub(crate) orders: BTreeSet<u64>,
 }
 
@@ -154,7 +156,7 @@ impl Invariants {
         self.now = now;
     }
 
-    /// An operation is sent with a permit.
+    /// Checks an operation that is sent under a lease.
     pub(crate) fn sent(
         &mut self,
         node: usize,
@@ -181,7 +183,7 @@ fn changes_state(what: &Operation) -> bool {
 }
 
 impl World {
-    /// An operation reaches its server, and is about to be done.
+    /// Checks an operation that has reached its server, before it is executed.
     pub(crate) fn before_command(
         &mut self,
         (node, server): (usize, usize),
@@ -202,7 +204,7 @@ impl World {
         self.invariants.orders.insert(number);
     }
 
-    /// It was done.
+    /// Checks an operation after it was executed.
     pub(crate) fn after_command(
         &mut self,
         (server, was_replica): (usize, bool),
@@ -212,7 +214,7 @@ impl World {
     ) {
         if let (Operation::Promote { recheck, .. }, true) = (what, came.is_master()) {
             self.judge_going_on();
-            // A master does not tell its priority; and what is sent once more rests on what INFO said just before.
+            // A master does not report its priority, and a resent command relies on the INFO of the first attempt.
             if was_replica
                 && matches!(recheck.condition, Condition::Promotable { is_named: false, .. })
                 && !sent.again
@@ -222,7 +224,7 @@ impl World {
         }
     }
 
-    /// An entry was committed.
+    /// Runs the checks that follow each commit.
     pub(crate) fn committed(&mut self) {
         let result = self.invariants.addresses.committed(self.log.last());
         self.invariants.check(Kind::Addresses, result);
@@ -234,7 +236,7 @@ impl World {
         self.judge_confirmed();
     }
 
-    /// What became of data since the last look.
+    /// Checks the full syncs that have replaced data since the last call.
     pub(crate) fn judge_news(&mut self) {
         if self.servers.news.is_empty() {
             return;
@@ -246,7 +248,7 @@ impl World {
         }
     }
 
-    /// Ten times a second.
+    /// Runs the periodic checks, ten times a second.
     pub(crate) fn watch(&mut self) {
         self.invariants.at(self.now);
         self.watch_deposed();

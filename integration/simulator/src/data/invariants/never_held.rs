@@ -1,4 +1,5 @@
-//! An ordinary crash, restart, hang or reboot is never held: no sentinel waits for a server that is away, and no master is parked.
+//! Invariant: after an ordinary crash, restart, hang or reboot, no sentinel delays the failover for an unreachable server, and no
+//! master is parked (made read-only).
 //!
 //! Source: docs/DATA.md, rule 2.
 

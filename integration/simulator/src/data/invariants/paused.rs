@@ -1,4 +1,4 @@
-//! No failover leader leaves writes paused for longer than 5 s.
+//! Invariant: no failover leader leaves writes paused for longer than 5 s.
 //!
 //! Source: docs/dev/ARCHITECTURE.md: a client that waits sees a delay, not an outage.
 

@@ -1,4 +1,4 @@
-//! A planned failover loses no write of a master that can be reached, and never records less than it lost.
+//! Invariant: a planned failover loses no write of a reachable master, and never records less than it lost.
 
 use sentinel_core::commit::{Command, Conclusion};
 
@@ -113,7 +113,7 @@ impl World {
         });
     }
 
-    /// A node proposes something: a count, which the log gets when it can, or a switch.
+    /// Records a proposed loss count, which may be committed late, or checks a proposed switch.
     pub(crate) fn note_proposal(&mut self, node: usize, command: &Command) {
         if let Command::RecordLoss {
             failover_epoch,
@@ -143,7 +143,7 @@ impl World {
         }
     }
 
-    /// A deposed master lost so many bytes of what clients wrote to it.
+    /// Checks the loss of `bytes` of client writes on a deposed master.
     pub(crate) fn judge_count(&mut self, deposed: &Deposed, bytes: u64) {
         if deposed.was_to_be_revoked && bytes > 0 {
             let what = format!(

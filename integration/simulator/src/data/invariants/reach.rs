@@ -1,11 +1,11 @@
-//! Which sentinel can talk to which server, and since when.
+//! Tracks which sentinel can reach which server, and since when, for use by the invariants.
 
 use super::super::redis::Process;
 use super::super::world::World;
 use sentinel_core::decide::groups::GroupObservations;
 use sentinel_core::model::instance::InstanceFacts;
 
-/// Who has been in reach for longer is known.
+/// A sentinel is expected to know the state of a server that has been reachable for longer than this.
 const KNOWN_MS: u64 = 1_000;
 
 impl World {
@@ -24,7 +24,7 @@ impl World {
         since.is_some_and(|since| self.now - since > KNOWN_MS) && !self.is_held_up(node, server)
     }
 
-    /// The answers of a server may be late, or have been until a moment ago.
+    /// Whether the server's replies may be overdue, or were until recently.
     fn is_held_up(&self, node: usize, server: usize) -> bool {
         let now = self.nodes[node].mono(self.now);
         let is_late = |facts: &InstanceFacts| {

@@ -1,5 +1,5 @@
-//! A node names the committed master, or nobody. Another server only if that was the committed master a lease ago, or was a master
-//! when the node could last verify it.
+//! Invariant: an address query returns the committed master or nothing. It may return another server only if that was the committed
+//! master within the last lease period, or was a master when the node could last verify it.
 //!
 //! Source: docs/reference/CONFIGURATION.md, `stale-reads`; Raft, section 8 (reads by a lease).
 
@@ -10,22 +10,22 @@ use super::super::redis::Process;
 use super::super::world::World;
 use super::Kind;
 
-/// Clocks run slow by a tenth, and this is looked at ten times a second.
+/// Allows for clocks that run 10 % slow, and for the 100 ms between checks.
 const SLACK_MS: u64 = 150;
 /// A healthy server is asked for its role this often.
 const ROLE_EVERY_MS: u64 = 1_000;
-/// A probe verifies for half of down-after, and for so long at most.
+/// A probe is valid for half of down-after, up to this limit.
 const VERIFIED_MS: u64 = 2_000;
 
-/// By server: until when it may be named.
+/// For each server, the time until which queries may return it.
 #[derive(Debug, Default)]
 pub(crate) struct Reads(BTreeMap<usize, u64>);
 
 impl World {
-    /// At each look, entry, order and fault: a server may be the master for less than a look.
+    /// Also runs at each entry, command and fault, because a server may be a master for less than one check interval.
     pub(crate) fn note_masters(&mut self) {
         let committed = self.committed_master();
-        // Not every probe asks for the role: one that was made a replica, and takes no writes, is named for so much longer.
+        // Not every probe asks for the role, so a demoted server, which accepts no writes, may be returned for one more period.
         let verified = (self.schedule.down_after / 2).min(VERIFIED_MS) + ROLE_EVERY_MS;
         for server in 0..self.servers.list.len() {
             let is_master = self.servers.process(server).is_some_and(Process::is_master);

@@ -1,4 +1,4 @@
-//! Nothing grows without end, and nothing is tried again without a pause: the state, the log, orders, what waits for a connection.
+//! Invariant: the state and the request queues are bounded, and so are the rates of log entries and commands, so no retry spins.
 //!
 //! Source: `sentinel-core/src/commit/limits.rs`; docs/dev/ARCHITECTURE.md.
 
@@ -9,13 +9,13 @@ use super::super::world::World;
 use super::Kind;
 
 const WINDOW_MS: u64 = 10_000;
-/// In one window, for one group: a failover takes some ten of each, and the shortest pause between two tries is 100 ms.
+/// The limits per window and group. A failover needs about ten entries and commands, and retries are at least 100 ms apart.
 const MOST_ENTRIES: usize = 100;
 const MAX_COMMANDS: usize = 200;
 /// One INFO and one operation, and one that was given up.
 const MOST_WAITING: usize = 3;
 
-/// Entries and orders when the window began.
+/// The numbers of entries and commands at the start of the window.
 #[derive(Debug, Default)]
 pub(crate) struct Resources {
     entries: usize,

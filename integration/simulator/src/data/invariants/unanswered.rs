@@ -1,4 +1,4 @@
-//! Of a server that refuses connections, clients are shown a PING without an answer: exporters alert on that.
+//! Invariant: a server that refuses connections is reported to clients with an unanswered PING, because exporters alert on that.
 //!
 //! Source: sentinel.c `addReplySentinelRedisInstance` (`last-ping-sent`, `link-pending-commands`).
 
@@ -6,7 +6,7 @@ use super::super::world::World;
 use super::Kind;
 
 impl World {
-    /// A monitor was told just now that its connection was refused.
+    /// Checks a monitor whose connection has just been refused.
     pub(crate) fn judge_unanswered(&mut self, node: usize, instance: usize) {
         let watch = self.nodes[node]
             .memory
