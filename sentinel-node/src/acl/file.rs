@@ -1,4 +1,4 @@
-//! The ACL file on disk. Blocking.
+//! Reads and writes the `aclfile`. The IO is blocking.
 
 use std::path::Path;
 
@@ -7,13 +7,13 @@ use sentinel_core::clients::acl::{Policy, Users, load};
 use crate::config::atomic_replace::{self, Step};
 use crate::config::os_text;
 
-/// Of a file that does not exist yet: it holds hashes of passwords. One that exists keeps its mode.
+/// A new file is private, because it holds password hashes. An existing file keeps its mode.
 const MODE: u32 = 0o600;
 
-/// Reads the file whole.
+/// Loads all users from the file.
 ///
 /// # Errors
-/// Redis's text: the file cannot be read, or everything that is wrong in it.
+/// Returns the read error, or every error in the file, in Redis's wording.
 pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
     let shown = path.display().to_string();
     let text = crate::config::read_file(path, crate::config::MAX_FILE_BYTES)
@@ -25,10 +25,10 @@ pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
     )
 }
 
-/// Replaces the file in one step.
+/// Replaces the file atomically.
 ///
 /// # Errors
-/// Redis's text for the log.
+/// Returns a message for the log, in Redis's wording.
 pub(super) fn write(path: &Path, lines: &[Vec<u8>]) -> Result<(), String> {
     let mut text = lines.join(&b'\n');
     text.push(b'\n');
@@ -52,7 +52,7 @@ mod tests {
     use crate::config::policy;
 
     #[test]
-    fn what_is_written_is_read_and_nothing_else_is_left_behind() {
+    fn acl_file_round_trips_and_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("users.acl");
         let mut users = Users::default();

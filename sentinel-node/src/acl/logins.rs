@@ -1,4 +1,4 @@
-//! The logins of other sentinels, whose connections have left the client table.
+//! Tracks the logins of other sentinels, so that ACL changes can revoke them. Their connections are not in the client table.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(crate) fn credentials(auth: &[Bytes]) -> (&[u8], &[u8]) {
 
 /// The users that ACL commands have changed or deleted, and whether each ever had `+sentinel|peer`.
 ///
-/// A sentinel accepts its own `sentinel-pass` and `requirepass` even without such a user, until a command takes them away.
+/// A sentinel accepts its own `sentinel-pass` and `requirepass` even without such a user, until an ACL command revokes them.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Changed(BTreeMap<Vec<u8>, bool>);
 

@@ -1,14 +1,13 @@
-//! The users of this node (rules and decisions: `sentinel_core::clients::acl`).
+//! Manages this node's ACL users. The rules and permission checks are in `sentinel_core::clients::acl`.
 //!
 //! ```text
 //! file --start--> Users (an immutable snapshot) <--read-- connections, peers
 //!                   ^ one writer: the task <-- ACL SETUSER, DELUSER, LOAD, SAVE, LOG
 //! ```
 //!
-//! - A connection holds its user. It asks for a newer one only when the generation has changed, so an unrestricted user
-//!   costs one comparison of numbers a request.
-//! - A change closes the connections of users that are gone, and makes subscribers look at their channels again.
-//! - Changes survive a restart (`write::credentials`). With an `aclfile`, they need ACL SAVE, as in Redis.
+//! - A connection caches its user until the generation counter changes, so an unrestricted user costs one comparison per request.
+//! - A change closes the connections of deleted users, and makes subscribers recheck their channel permissions.
+//! - Changes survive a restart (`changes::credentials`). With an `aclfile`, they need `ACL SAVE`, as in Redis.
 
 mod file;
 mod logins;
@@ -32,13 +31,13 @@ pub(crate) use logins::credentials;
 use logins::{Changed, may_peer};
 use task::{Message, Task};
 
-/// Requests to the task under way. A client waits for its own; refusals to be noted beyond it are dropped.
+/// The capacity of the task's queue. When it is full, commands wait and `ACL LOG` entries are dropped.
 const QUEUE: usize = 1024;
 
-/// What a node starts with.
+/// The ACL users and settings at startup.
 #[derive(Debug, Clone)]
 pub struct AclSettings {
-    /// The users.
+    /// The configured users.
     pub users: Users,
     /// The users after an earlier run's changes, if it made any.
     pub restored: Option<Users>,
@@ -51,12 +50,12 @@ pub struct AclSettings {
 }
 
 impl AclSettings {
-    /// Taken from the configuration, without the ACL file.
+    /// Extracts the settings from the configuration, without reading the ACL file.
     #[must_use]
     pub fn from_config(config: &Config) -> Self {
         let acl = &config.acl;
         let mut users = acl.users.clone();
-        // A `user default` line wins over `requirepass`, wherever they stand.
+        // A `user default` line overrides `requirepass`, in either order.
         if !acl.declares_default {
             let password = config.requirepass.as_ref().map(String::as_bytes);
             users.set_default_password(password, &policy(acl.all_channels));
@@ -70,10 +69,10 @@ impl AclSettings {
         }
     }
 
-    /// Reads the ACL file, if there is one: its users are all there are, and `requirepass` does not count.
+    /// Loads the ACL file, if one is configured. Its users replace all others, and `requirepass` is ignored.
     ///
     /// # Errors
-    /// Text for the log; the node must not start.
+    /// The file is unreadable or invalid, or the configuration also has `user` lines. The node must not start.
     pub fn read_file(&mut self, config: &Config) -> Result<(), String> {
         let Some(path) = &self.file else {
             for user in self.users.all() {
@@ -101,7 +100,7 @@ impl AclSettings {
     }
 }
 
-/// The handle: cheap to clone.
+/// A cheaply cloneable handle to the users and to the task that changes them.
 #[derive(Debug, Clone)]
 pub struct Acl {
     shared: Arc<Shared>,
@@ -112,7 +111,7 @@ pub struct Acl {
 struct Shared {
     users: ArcSwap<Users>,
     changed: ArcSwap<Changed>,
-    /// Raised after each change of the users.
+    /// Incremented after each change of the users.
     generation: AtomicU64,
     file: Option<PathBuf>,
 }
@@ -144,19 +143,19 @@ impl Acl {
         Self { shared, sender }
     }
 
-    /// The users as they are now.
+    /// A snapshot of the current users.
     #[must_use]
     pub fn users(&self) -> Guard<Arc<Users>> {
         self.shared.users.load()
     }
 
-    /// Changes with the users.
+    /// A counter that increases whenever the users change.
     #[must_use]
     pub fn generation(&self) -> u64 {
         self.shared.generation.load(Ordering::Acquire)
     }
 
-    /// The users as `user` lines of sentinel.conf; `None` = they live in an ACL file.
+    /// The users as `user` lines for `sentinel.conf`, or `None` if they are stored in an ACL file.
     #[must_use]
     pub fn config_lines(&self) -> Option<Vec<String>> {
         match self.shared.file {
@@ -165,7 +164,7 @@ impl Acl {
         }
     }
 
-    /// AUTH: the user, if the password is right.
+    /// Returns the user if it accepts the password.
     #[must_use]
     pub fn authenticate(&self, name: &[u8], password: &[u8]) -> Option<Arc<User>> {
         let users = self.users();
@@ -173,9 +172,9 @@ impl Acl {
         user.accepts(password, sha256).then(|| Arc::clone(user))
     }
 
-    /// Whether the arguments of SENTINEL PEER prove that somebody may act as a sentinel: password, or user and
-    /// password, of a user that may run SENTINEL PEER itself. The right to ask what sentinels ask each other is not enough:
-    /// monitoring has it, and a peer may propose anything. A user that takes any password proves nothing.
+    /// Whether the credentials in `SENTINEL PEER` (a password, or a user and password) belong to a user that may run that
+    /// command. Permission for the queries that Redis Sentinels send each other is not enough: monitoring tools have it, and a
+    /// peer may propose any log entry. A `nopass` user never qualifies.
     #[must_use]
     pub fn proves_peer(&self, auth: &[Bytes]) -> bool {
         let (name, password) = credentials(auth);
@@ -184,7 +183,7 @@ impl Acl {
         matches!(auth.len(), 1 | 2) && users.get(name).is_some_and(is_proven)
     }
 
-    /// Whether an ACL command has taken these credentials away.
+    /// Whether an ACL command has revoked these credentials.
     pub(crate) fn has_revoked(&self, auth: &[Bytes]) -> bool {
         let users = self.users();
         self.shared.changed.load().revokes(&users, credentials(auth))
@@ -198,12 +197,12 @@ impl Acl {
         closed
     }
 
-    /// CLIENT KILL USER, for the connections of other sentinels: how many there were.
+    /// Applies `CLIENT KILL USER` to the connections of other sentinels, and returns how many it closed.
     pub(crate) async fn kill_logins(&self, user: Bytes) -> usize {
         self.ask(|reply| Message::Kill { user, reply }).await.unwrap_or(0)
     }
 
-    /// ACL SETUSER by connection `me`.
+    /// Runs `ACL SETUSER` for the client with ID `me`.
     pub(crate) async fn set(&self, me: u64, name: Bytes, rules: Vec<Bytes>) -> Result<(), ErrorReply> {
         self.ask(|reply| Message::Set {
             me,
@@ -214,7 +213,7 @@ impl Acl {
         .await
     }
 
-    /// ACL DELUSER: how many there were.
+    /// Runs `ACL DELUSER`, and returns the number of deleted users.
     pub(crate) async fn delete(&self, me: u64, names: Vec<Bytes>) -> Result<usize, ErrorReply> {
         self.ask(|reply| Message::Delete { me, names, reply }).await
     }
@@ -239,9 +238,9 @@ impl Acl {
         self.ask(|reply| Message::ResetLog { reply }).await
     }
 
-    /// Notes a refusal for ACL LOG; `client` is its line of CLIENT LIST.
+    /// Records a denial in `ACL LOG`. `client` is the client's line in `CLIENT LIST`.
     pub(crate) fn note(&self, denial: Denial, client: String) {
-        // Beyond the queue nobody could read them all anyway.
+        // Denials that overflow the queue are too many to be read anyway.
         let _ = self.sender.try_send(Message::Denied { denial, client });
     }
 

@@ -1,4 +1,4 @@
-//! The one writer of the users, and owner of ACL LOG.
+//! Runs the task that serialises all changes to the ACL users and owns `ACL LOG`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,7 @@ use super::{Shared, file};
 
 type Reply<T> = oneshot::Sender<Result<T, ErrorReply>>;
 
-/// What the task is asked for; `me` is the connection that asks, which looks after itself.
+/// A request to the task. `me` is the requesting client's ID; that connection rechecks its own user after replying.
 #[derive(Debug)]
 pub(super) enum Message {
     Set {
@@ -92,7 +92,7 @@ impl Task {
         }
     }
 
-    /// A reply that nobody waits for any more is dropped: the change stands, as after any lost connection.
+    /// Send errors are ignored: a change stays in effect even if its client has disconnected.
     async fn handle(&mut self, message: Message) {
         match message {
             Message::Set {
@@ -177,7 +177,7 @@ impl Task {
         self.shared.file.clone().ok_or_else(ErrorReply::acl_no_file)
     }
 
-    /// Makes a table the present one; everybody else it concerns is told.
+    /// Installs `users`, closes revoked connections, and has subscribers recheck their channels. Skips the client `me`.
     async fn publish(&mut self, me: u64, users: Users) {
         let before = self.shared.users.load_full();
         let mut changed = Changed::clone(&self.shared.changed.load());

@@ -1,4 +1,4 @@
-//! ACL, and the check of every request of a restricted user.
+//! Implements the `ACL` command, and checks each request against its user's permissions.
 
 use std::sync::atomic::Ordering;
 
@@ -14,7 +14,7 @@ use super::context::Context;
 use super::dispatch::Action;
 use super::session::Session;
 
-/// What must wait for the task that owns the users.
+/// An `ACL` subcommand that must go through the task that owns the users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum AclOperation {
     Set(Bytes, Vec<Bytes>),
@@ -25,7 +25,7 @@ pub(super) enum AclOperation {
     ResetLog,
 }
 
-/// A request that is answered with an error, and noted in ACL LOG.
+/// A denied request: its error reply and its `ACL LOG` entry.
 #[derive(Debug)]
 pub(super) struct Refusal {
     pub(super) reply: ErrorReply,
@@ -68,7 +68,7 @@ pub(super) fn count(context: &Context, reason: Reason) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Answers ACL, or says what to wait for.
+/// Answers an `ACL` subcommand from the snapshot of the users, or defers it to the ACL task.
 pub(super) fn perform(context: &Context, session: &Session, request: AclRequest) -> Action {
     let users = context.acl.users();
     let frame = match request {
@@ -100,7 +100,7 @@ pub(super) fn perform(context: &Context, session: &Session, request: AclRequest)
     Action::Reply(frame)
 }
 
-/// Runs what had to wait, for connection `me`.
+/// Runs a deferred subcommand for the client with ID `me`.
 pub(super) async fn run(context: &Context, me: u64, operation: AclOperation) -> Frame {
     let acl = &context.acl;
     let done = |()| Frame::OK;
@@ -133,7 +133,7 @@ fn bulk(text: Vec<u8>) -> Frame {
     Frame::Bulk(Bytes::from(text))
 }
 
-/// Finds the request in the table, then asks the rules; nothing is run.
+/// Implements `ACL DRYRUN`.
 fn dry_run(context: &Context, user: &User, words: &[Bytes]) -> Frame {
     let name = words.first().map_or(&b""[..], |word| word);
     let renames = context.settings.renames.as_deref();
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn passwords_have_four_bits_a_digit() {
+    fn generated_passwords_have_four_bits_per_digit() {
         for (bits, digits) in [(1, 1), (4, 1), (5, 2), (256, 64), (4096, 1024)] {
             let frame = password(bits);
             assert_eq!(frame.as_str().map(str::len), Some(digits));

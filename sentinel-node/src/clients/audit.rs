@@ -1,14 +1,14 @@
-//! From the audit of the log to what RAFT AUDIT answers.
+//! Builds the reply to `SENTINEL RAFT AUDIT` from the replicated audit log.
 
 use sentinel_core::commit::State;
 use sentinel_core::commit::audit::Entry;
 use sentinel_proto::reply::sentinel::text_map;
 use sentinel_proto::resp::Frame;
 
-/// Entries answered without a count.
+/// The default count.
 const DEFAULT_ENTRIES: usize = 10;
 
-/// The latest changes, newest first, as ACL LOG has its entries.
+/// The latest changes, newest first as in `ACL LOG`.
 pub(super) fn latest(state: &State, count: Option<usize>) -> Frame {
     let entries = state.audit.entries().rev().take(count.unwrap_or(DEFAULT_ENTRIES));
     Frame::Array(entries.map(|entry| fields(entry)).collect())

@@ -1,7 +1,7 @@
-//! One client connection: bytes in, batches of replies out.
+//! Serves one client connection: decodes requests, dispatches them, and writes the replies in batches.
 //!
-//! While replies wait for the client nothing more is read from it, so the memory of a connection is bounded by
-//! one reply beyond [`FLUSH_BYTES`]. Events wait in the hub's queue; who is too far behind with them is closed.
+//! Reading stops while replies are unsent, so the output buffer holds at most one reply beyond [`FLUSH_BYTES`].
+//! Events wait in a queue from the pub/sub hub, and a subscriber that falls too far behind is disconnected.
 
 mod paused;
 mod reading;
@@ -34,16 +34,16 @@ use super::session::{ReplyMode, Session};
 use super::sockets::say_goodbye;
 use crate::client_table::{ClientInfo, Labels};
 
-/// How often what waits for a client that does not read is compared with its soft limit.
+/// How often the soft output limit is checked while a write is blocked.
 const SOFT_LIMIT_CHECK: Duration = Duration::from_millis(250);
-/// Replies are written when so much of them has come together, or when the input is used up.
+/// Replies are flushed when they reach this size, or when no complete request is left.
 const FLUSH_BYTES: usize = 64 * 1024;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
 /// Why a connection ends.
 enum End {
-    /// By either side.
+    /// Either side closed it.
     Closed,
     /// It becomes a peer connection.
     Upgrade {
@@ -66,7 +66,7 @@ struct Connection {
     peer_only: bool,
 }
 
-/// Serves a connection until it ends. The caller has counted it in `connected`; `peer_only`: beyond `maxclients`.
+/// Serves a connection that the caller has already counted in `connected`. `peer_only` means that it exceeds `maxclients`.
 pub(super) async fn serve(context: Arc<Context>, stream: Stream, addr: Endpoint, peer_only: bool) {
     let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
     let close = context.stop.child_token();
@@ -180,7 +180,7 @@ impl Connection {
         }
     }
 
-    /// How long nothing may happen: `timeout`, which does not hold for subscribers.
+    /// The idle timeout. The `timeout` directive does not apply to subscribers.
     fn patience(&self) -> Option<Duration> {
         let timeout_s = self.context.settings.timeout_s;
         if self.peer_only {
@@ -199,7 +199,7 @@ impl Connection {
         self.write(&ErrorReply::max_clients().into());
     }
 
-    /// Buffers that are empty go back to the pool: an idle connection holds none.
+    /// Returns empty buffers to the pool, so that an idle connection holds none.
     fn release_buffers(&mut self) {
         if self.input.is_empty() && self.input.capacity() > 0 {
             pool::give_back(std::mem::take(&mut self.input));
@@ -210,7 +210,7 @@ impl Connection {
         self.publish_usage();
     }
 
-    /// Shows the sizes of the buffers to CLIENT LIST.
+    /// Publishes the buffer sizes for `CLIENT LIST`.
     fn publish_usage(&self) {
         let [input, output] = &self.info.capacities;
         input.store(self.input.capacity(), Ordering::Relaxed);
@@ -230,7 +230,7 @@ impl Connection {
         Err(())
     }
 
-    /// Answers all whole requests of the input, `count` bytes of which are new. `Err` = close after what is in the output was sent.
+    /// Answers every complete request after `count` new bytes have arrived. `Err` means flush the output, then close.
     async fn process(&mut self, count: usize, close: &CancellationToken) -> Result<Option<End>, ()> {
         let now = self.context.clock.mono();
         self.info.last_request.store(now.0, Ordering::Relaxed);
@@ -357,7 +357,7 @@ impl Connection {
         self.reply(&refusal.reply.into());
     }
 
-    /// Who asks for a change, for the audit.
+    /// Identifies this client for the audit log.
     fn author(&self) -> Author {
         let labels = &self.session.labels;
         Author {
@@ -368,7 +368,7 @@ impl Connection {
         }
     }
 
-    /// Shows to others what has changed.
+    /// Publishes changed labels and the protocol version to the client table.
     fn publish_labels(&mut self) {
         if std::mem::take(&mut self.session.labels_changed) {
             self.info.labels.store(Arc::new(self.session.labels.clone()));
@@ -383,7 +383,7 @@ impl Connection {
         }
     }
 
-    /// A reply, unless CLIENT REPLY says no.
+    /// Buffers a reply, unless `CLIENT REPLY` suppresses it.
     fn reply(&mut self, frame: &Frame) {
         match self.session.reply_mode {
             ReplyMode::On => self.write(frame),
@@ -392,7 +392,7 @@ impl Connection {
         }
     }
 
-    /// CLIENT REPLY SKIP was about a request whose confirmations are sent in any case.
+    /// Ends a `CLIENT REPLY SKIP` after a subscription command, whose confirmations are always sent.
     fn end_skip(&mut self) {
         if self.session.reply_mode == ReplyMode::Skip {
             self.session.reply_mode = ReplyMode::On;
@@ -413,7 +413,7 @@ impl Connection {
             self.deliveries = Some(queue);
         }
         for name in names {
-            // Its own copy: the word may share a large input buffer.
+            // Copy the name, so that it does not keep a large input buffer alive.
             let name = Bytes::copy_from_slice(&name);
             let change = match kind {
                 Pattern::Channel => {
@@ -442,7 +442,7 @@ impl Connection {
         self.count_subscriptions();
     }
 
-    /// Tells a new subscription what it has missed.
+    /// Sends each master's last `+switch-master` event, if the new subscription matches it.
     fn replay(&mut self, subscription: &Subscription) {
         let (state, now) = (self.context.view.state.load(), self.context.clock.wall());
         let pattern = match subscription {
@@ -502,7 +502,7 @@ impl Connection {
         }
         if let Some(mut queue) = self.deliveries.take() {
             self.context.hub.detach(self.info.id);
-            // What is still in it is not sent any more.
+            // Discard the undelivered events.
             queue.close();
             while let Ok(delivery) = queue.try_recv() {
                 self.info.backlog.take(delivery.bytes());
@@ -510,7 +510,7 @@ impl Connection {
         }
     }
 
-    /// Writes the message at hand and those that wait behind it, up to one flush.
+    /// Buffers `delivery` and further queued events, up to `FLUSH_BYTES`.
     fn deliver(&mut self, delivery: Option<Delivery>) {
         self.start_output();
         let mut next = delivery;
@@ -525,7 +525,7 @@ impl Connection {
         }
     }
 
-    /// Sends the output. `Err` = the connection is gone, or is to be closed.
+    /// Sends the buffered output. `Err` means that the connection is lost or must be closed.
     async fn flush(&mut self, close: &CancellationToken) -> Result<(), ()> {
         if self.output.is_empty() {
             return Ok(());
@@ -576,7 +576,7 @@ impl Connection {
         }
     }
 
-    /// `Err` = more output waits than the client's class may have.
+    /// Fails if the pending output exceeds the `client-output-buffer-limit` of the client's class.
     fn check_backlog(&self) -> Result<(), ()> {
         self.info.backlog.set_reply_bytes(self.output.len());
         let limit = self.output_limit();
@@ -592,14 +592,14 @@ impl Connection {
     }
 }
 
-/// A reply that takes time. `Err` = the connection is to be closed.
+/// Awaits a deferred reply, up to the request deadline. `Err` means that the connection must be closed.
 async fn finished(work: impl Future<Output = Frame>, close: &CancellationToken) -> Result<Frame, ()> {
     let work = tokio::time::timeout(crate::deadlines::REQUEST, work);
     let frame = close.run_until_cancelled(work).await.ok_or(())?;
     Ok(frame.unwrap_or_else(|_| ErrorReply::outcome_unknown("no answer in time").into()))
 }
 
-/// What a client may send. Sizes are the file's, counts are ours: the longest honest request has some dozen words.
+/// The request limits. Sizes are configurable; counts are fixed, since a legitimate request has at most dozens of arguments.
 fn limits(limits: &BufferLimits) -> Limits {
     let bytes = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
     Limits {
@@ -611,7 +611,7 @@ fn limits(limits: &BufferLimits) -> Limits {
     }
 }
 
-/// Writes what the connection takes at once, at least one byte.
+/// Writes as much as the socket accepts in one call, and at least one byte.
 async fn write(stream: &mut Stream, output: &[u8]) -> std::io::Result<usize> {
     let count = poll_fn(|cx| Pin::new(&mut *stream).poll_write(cx, output)).await?;
     if count == 0 {
@@ -620,10 +620,10 @@ async fn write(stream: &mut Stream, output: &[u8]) -> std::io::Result<usize> {
     Ok(count)
 }
 
-/// The next message of a subscriber; never for others.
+/// Waits for a subscriber's next event. Never completes for other clients.
 async fn next(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Option<Delivery> {
     match deliveries {
-        // `None` comes when the hub cut this subscriber off; `close` ends the connection then.
+        // `None` means that the hub dropped this subscriber. It also cancels `close`, which ends the connection.
         Some(queue) => match queue.recv().await {
             Some(delivery) => Some(delivery),
             None => pending().await,
@@ -632,7 +632,7 @@ async fn next(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Opt
     }
 }
 
-/// Ends after so long; never without a limit.
+/// Sleeps for `patience`, or forever if it is `None`.
 async fn idle(patience: Option<Duration>) {
     match patience {
         Some(patience) => tokio::time::sleep(patience).await,

@@ -1,4 +1,4 @@
-//! What all connections share.
+//! Defines the settings, counters and handles that all client connections and the admin API share.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -52,7 +52,7 @@ impl PeerAcceptor for NoPeers {
 /// The part of the configuration that connections need.
 #[derive(Clone)]
 pub struct Settings {
-    /// The users at the start.
+    /// The ACL users and settings at startup.
     pub acl: AclSettings,
     /// `protected-mode`.
     pub protected_mode: bool,
@@ -62,9 +62,9 @@ pub struct Settings {
     pub timeout_s: u32,
     /// `tcp-keepalive`, in seconds; 0 = off.
     pub tcp_keepalive_s: u32,
-    /// `client-output-buffer-limit` and its like.
+    /// The per-client buffer limits.
     pub limits: BufferLimits,
-    /// `rename-command`; `None` = no such line.
+    /// The `rename-command` lines, if there are any.
     pub renames: Option<Arc<Renames>>,
     /// `process_supervised` of INFO.
     pub supervised: &'static str,
@@ -72,13 +72,13 @@ pub struct Settings {
     pub stale_reads: StaleReads,
     /// `sentinel deny-scripts-reconfig`.
     pub deny_scripts_reconfig: bool,
-    /// What SENTINEL CONFIG SET changes, as the file says it.
+    /// The initial values of the `SENTINEL CONFIG` parameters.
     pub parameters: Parameters,
     /// Port shown by INFO.
     pub port: u16,
     /// Addresses of `sentinel peer` lines.
     pub peers: Vec<HostPort>,
-    /// What is listened on, shown by INFO.
+    /// The listeners that INFO reports.
     pub listeners: Vec<ListenerInfo>,
     /// `dir`: where scripts run.
     pub dir: PathBuf,
@@ -86,14 +86,14 @@ pub struct Settings {
     pub config_file: String,
     /// `sentinel replay-switch`.
     pub replay_switch: bool,
-    /// Writes that file, where it is to be written.
+    /// Rewrites the configuration file, if that is enabled.
     pub rewriter: Rewriter,
     /// Keeps changed credentials across restarts.
     pub credentials: CredentialStore,
 }
 
 impl Settings {
-    /// Taken from the file.
+    /// Extracts the settings from the configuration.
     #[must_use]
     pub fn from_config(config: &Config) -> Self {
         Self {
@@ -189,32 +189,32 @@ pub struct Counters {
     pub denied_channel: AtomicU64,
 }
 
-/// Everything a connection task needs; one exists, shared by `Arc`.
+/// The state that all connection tasks share through one `Arc`.
 pub struct Context {
-    /// Read snapshots.
+    /// The snapshots from which reads are answered.
     pub view: Arc<NodeView>,
-    /// Writes.
+    /// Submits changes to the cluster.
     pub control: Arc<dyn Control>,
     pub(crate) operations: Operations,
-    /// Events.
+    /// The pub/sub hub.
     pub hub: Hub,
-    /// Peer connections.
+    /// Takes over a connection after `SENTINEL PEER`.
     pub peers: Arc<dyn PeerAcceptor>,
-    /// Time.
+    /// The monotonic and wall clocks.
     pub clock: SharedClock,
-    /// Configuration.
+    /// The settings from the configuration file.
     pub settings: Settings,
-    /// What SENTINEL CONFIG SET changes, as it is now.
+    /// The current values of the `SENTINEL CONFIG` parameters.
     pub parameters: ArcSwap<Parameters>,
     /// Connected clients.
     pub clients: Clients,
-    /// Users.
+    /// The ACL users.
     pub acl: Acl,
-    /// Counters.
+    /// The counters for INFO and metrics.
     pub counters: Counters,
-    /// Some of them per second.
+    /// The per-second rates for INFO.
     pub rates: Rates,
-    /// CLIENT PAUSE.
+    /// The state of `CLIENT PAUSE`.
     pub pause: Pause,
     /// `run_id` of this process: 40 hexadecimal characters, new at each start.
     pub run_id: String,
@@ -222,18 +222,18 @@ pub struct Context {
     pub simulated: AtomicU32,
     /// When the process started.
     pub started: MonoTime,
-    /// Cancelled by SHUTDOWN and by whoever stops the process: every connection ends.
+    /// Cancelled on `SHUTDOWN` or any other orderly stop, which closes every connection.
     pub stop: CancellationToken,
 }
 
 impl Context {
-    /// To be called after the users or the parameters have changed.
+    /// Persists the credentials. Call it after changing the users or the parameters.
     pub(super) async fn save_credentials(&self) {
         let (users, parameters) = (Arc::clone(&self.acl.users()), self.parameters.load_full());
         self.settings.credentials.save(&users, &parameters).await;
     }
 
-    /// A context that starts now. Must be called on a tokio runtime (the client table is a task).
+    /// Creates the context. Must be called on a tokio runtime, because it spawns the client table and ACL tasks.
     #[must_use]
     pub fn new(
         view: Arc<NodeView>,
@@ -274,7 +274,7 @@ impl Context {
         }
     }
 
-    /// Who asks this sentinel for a change, now.
+    /// Attributes a change to `author`, this sentinel and the current time, for the audit log.
     #[must_use]
     pub fn attribution(&self, author: Author) -> Attribution {
         Attribution {

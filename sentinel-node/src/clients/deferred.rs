@@ -1,4 +1,4 @@
-//! Requests that wait for something: operations, and the client table.
+//! Runs the requests that cannot be answered from a snapshot, such as writes to the Raft log and queries of the client table.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,24 +18,24 @@ use super::context::Context;
 use super::session::Session;
 use crate::client_table::ClientInfo;
 
-/// A write, or what comes to one after a look at something.
+/// A `SENTINEL` request whose reply must be awaited.
 #[derive(Debug, Clone)]
 pub(super) enum Deferred {
     Write(Write),
     Monitor(MasterName, HostPort, u32),
-    /// A MONITOR that fails: for its port, unless its host cannot be resolved, which Sentinel finds out first.
+    /// A `MONITOR` with an invalid port. The host is still resolved, because Redis Sentinel reports a bad host first.
     MonitorBadPort(String),
     /// Never empty.
     Reset(Vec<MasterName>),
-    /// What this server holds is the truth; `None` = the master.
+    /// Keeps the data of this server, or of the default choice for `None`, and discards conflicting writes.
     AcceptLoss(MasterName, Option<HostPort>),
     AddReplica(MasterName, HostPort),
     DeclareDestroyed(MasterName, HostPort),
-    /// With `true`: nothing is done about them; else that is over.
+    /// Pauses (`true`) or resumes (`false`) failovers and repairs of these masters.
     Pause(Vec<MasterName>, bool),
-    /// Somebody works on it for so many seconds, and says why.
+    /// A maintenance window: the server, the duration in seconds and the reason.
     Downtime(HostPort, u64, String),
-    /// It is to be stopped.
+    /// Prepares a server to be stopped.
     Drain(HostPort),
     /// A starting server, whether it has data, and for how many milliseconds it has waited.
     BootRole(HostPort, Option<bool>, u64),
@@ -43,15 +43,15 @@ pub(super) enum Deferred {
     Discover(Option<String>),
     /// `CKQUORUM` while the cluster forms.
     CkQuorum(MasterName),
-    /// With `true`: DRYRUN.
+    /// The flag is `DRYRUN`.
     RemoveSentinel(SentinelId, bool),
-    /// Write the file; `force` overwrites an operator's edit, too.
+    /// Rewrites the configuration file. `force` overwrites even an operator's edits.
     Save {
         force: bool,
     },
 }
 
-/// A look at the other connections.
+/// A `CLIENT` subcommand that needs the client table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ClientsOperation {
     List(ClientFilter),
@@ -60,7 +60,7 @@ pub(super) enum ClientsOperation {
     Kill(KillFilter),
 }
 
-/// Runs a write and words its answer.
+/// Runs a deferred request and builds its reply.
 pub(super) async fn run(context: &Context, author: Author, operation: Deferred) -> Frame {
     let by = context.attribution(author);
     let (operations, mut done) = (&context.operations, Frame::OK);
@@ -143,7 +143,7 @@ async fn pause_all(
     result
 }
 
-/// The address in the spelling that the group has for it already; a new name has to resolve now.
+/// Returns the group's existing spelling of the address, if it has one. Returns `None` for a new host that does not resolve.
 async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> Option<HostPort> {
     let names = &context.view.names;
     let known = || {
@@ -190,7 +190,7 @@ async fn monitor(
         .await
 }
 
-/// The error reply of a write that was not done.
+/// The error reply for a failed write.
 pub(crate) fn refusal(error: ControlError) -> ErrorReply {
     match error {
         ControlError::Rejected(Rejection::NoSuchMaster) => ErrorReply::no_such_master(),
@@ -236,7 +236,7 @@ pub(super) async fn track(context: &Context, session: &mut Session, request: &Tr
     Frame::OK
 }
 
-/// CLIENT LIST, INFO and KILL. The flag says that the caller itself is to be closed after its reply.
+/// Implements `CLIENT LIST`, `INFO` and `KILL`. The flag means that the caller's connection must close after the reply.
 pub(super) async fn clients(context: &Context, me: u64, operation: ClientsOperation) -> (Frame, bool) {
     let all = context.clients.list().await;
     let now = context.clock.mono();
@@ -246,7 +246,7 @@ pub(super) async fn clients(context: &Context, me: u64, operation: ClientsOperat
             let of_kind = |client: &&Arc<ClientInfo>| filter.kind.is_none_or(|kind| is_kind(client, kind));
             let listed = match filter.ids {
                 None => lines(all.iter().filter(of_kind), now),
-                // In the order of the request, and as often as it says.
+                // Keep the order and the duplicates of the requested IDs.
                 Some(ids) => {
                     let by_id: BTreeMap<u64, &Arc<ClientInfo>> =
                         all.iter().map(|client| (client.id, client)).collect();
@@ -287,7 +287,7 @@ fn names_only_a_user(filter: &KillFilter) -> bool {
         && filter.kind.is_none_or(|kind| kind == ClientKind::Normal)
 }
 
-/// Closes another client; says that the caller is meant.
+/// Closes another client. If `client` is the caller, returns true instead, so that it can reply first.
 fn kill(client: &ClientInfo, me: u64) -> bool {
     if client.id != me {
         client.close.cancel();

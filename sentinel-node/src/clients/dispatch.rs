@@ -1,4 +1,5 @@
-//! One request to one action, in the order of Redis (`server.c: processCommand`). No IO, nothing waits.
+//! Turns a request into an action for its connection, without waiting. The checks run in the same order as in Redis
+//! (`server.c: processCommand`).
 
 use bytes::Bytes;
 use sentinel_core::clients::acl::{Denial, Reason};
@@ -19,45 +20,43 @@ use super::info;
 use super::sentinel;
 use super::session::{MAX_CHANNEL_BYTES, MAX_SUBSCRIPTIONS, ReplyMode, Session};
 
-/// What the connection is to do about a request.
+/// What the connection must do in response to a request.
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Send this.
     Reply(Frame),
     /// Send nothing.
     Silent,
-    /// Subscribe to these.
     Subscribe(Pattern, Vec<Bytes>),
-    /// Unsubscribe from these; none = all.
+    /// An empty list unsubscribes from everything of that kind.
     Unsubscribe(Pattern, Vec<Bytes>),
-    /// A write: the answer comes later.
+    /// Await a `SENTINEL` request, such as a write.
     Control(Deferred),
-    /// `SENTINEL HOLD`, with the hold for which the proxy has drained: the answer comes later.
+    /// Await `SENTINEL HOLD`, with which a proxy polls for requests to hold its traffic. Carries the hold that it has drained for.
     Hold(sentinel_proto::MasterName, u64),
-    /// Users and ACL LOG: the answer comes later.
+    /// Await the ACL task.
     Acl(AclOperation),
-    /// An error because of who the client is, to be noted.
+    /// Send an authentication or permission error, and record it in `ACL LOG`.
     Refused(Box<Refusal>),
     /// CLIENT TRACKING.
     Track(TrackingRequest),
-    /// Something about the other connections.
+    /// Await the client table.
     Clients(ClientsOperation),
     /// Close without a reply.
     Close,
     /// SHUTDOWN.
     Shutdown,
-    /// Hand the connection over to the peers.
+    /// Hand the connection over to the peer transport.
     Upgrade {
-        /// Version spoken.
+        /// The peer protocol version.
         version: u32,
-        /// Group, `-` for none.
+        /// The peer's cluster ID, or `-` if it has not joined one.
         cluster_id: String,
         /// Credentials.
         auth: Vec<Bytes>,
     },
 }
 
-/// What is subscribed to.
+/// The kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Pattern {
     /// Names of channels.
@@ -72,7 +71,7 @@ impl From<ErrorReply> for Action {
     }
 }
 
-/// Decides about one request. Changes the session where the request is about the session.
+/// Checks and dispatches one request. Commands such as `AUTH` and `HELLO` update the session directly.
 pub(super) fn dispatch(context: &Context, session: &mut Session, words: &[Bytes]) -> Action {
     if closes_connection(words) {
         return Action::Close;
@@ -105,8 +104,8 @@ fn checked(context: &Context, session: &mut Session, words: &[Bytes]) -> Result<
     Ok((spec.parse)(words)?)
 }
 
-/// The command that the words call, by the names of `rename-command`. Sentinels use the original name for connections
-/// between them, whatever it is renamed to: their files need not agree.
+/// Looks up the command, applying `rename-command`. `SENTINEL PEER` always works under its original name, because
+/// sentinels may rename commands differently.
 fn called(context: &Context, words: &[Bytes]) -> Result<&'static CommandSpec, ErrorReply> {
     match &context.settings.renames {
         Some(renames) if !is_peer(words) => renames.lookup(words),
@@ -114,7 +113,7 @@ fn called(context: &Context, words: &[Bytes]) -> Result<&'static CommandSpec, Er
     }
 }
 
-/// Until when a request has to wait for the end of a CLIENT PAUSE; what is refused does not wait.
+/// The end of the `CLIENT PAUSE` that delays this request. Unknown, unauthenticated and out-of-context requests are not delayed.
 pub(super) fn held(context: &Context, session: &Session, words: &[Bytes], now: MonoTime) -> Option<MonoTime> {
     let spec = called(context, words).ok().filter(|_| !is_peer(words))?;
     let allowed = session.is_authenticated() || spec.before_auth();
@@ -122,7 +121,7 @@ pub(super) fn held(context: &Context, session: &Session, words: &[Bytes], now: M
     (allowed && in_context).then(|| context.pause.holds(spec, now))?
 }
 
-/// `SENTINEL PEER`: sentinels authenticate inside it, see the acceptor.
+/// Whether the request is `SENTINEL PEER`, which carries its own credentials for the `PeerAcceptor` to check.
 pub(super) fn is_peer(words: &[Bytes]) -> bool {
     matches!(words, [first, second, ..]
         if first.eq_ignore_ascii_case(b"sentinel") && second.eq_ignore_ascii_case(b"peer"))
@@ -155,7 +154,7 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
         Request::Psubscribe(names) => return subscribe(session, Pattern::Pattern, names),
         Request::Unsubscribe(names) => return Action::Unsubscribe(Pattern::Channel, names),
         Request::Punsubscribe(names) => return Action::Unsubscribe(Pattern::Pattern, names),
-        // A hello of a foreign sentinel: accepted, and never believed.
+        // Another sentinel's hello message is accepted, but never treated as authoritative.
         Request::PublishHello(text) => {
             if let Some(hello) = std::str::from_utf8(&text).ok().and_then(|t| t.parse().ok()) {
                 context.control.heard(hello);
@@ -169,7 +168,7 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
     Action::Reply(frame)
 }
 
-/// `words`: the request that asks for it, AUTH or HELLO.
+/// `words` is the `AUTH` or `HELLO` request, whose name goes into `ACL LOG` on failure.
 fn authenticate(
     context: &Context,
     session: &mut Session,
@@ -281,7 +280,7 @@ fn reply_mode(session: &mut Session, mode: WireReplyMode) -> Action {
             session.reply_mode = ReplyMode::Off;
             Action::Silent
         }
-        // Off stays off.
+        // SKIP has no effect while replies are off.
         WireReplyMode::Skip => {
             if session.reply_mode == ReplyMode::On {
                 session.reply_mode = ReplyMode::Skip;

@@ -1,11 +1,11 @@
-//! The reply to `SENTINEL DOWNTIMES`.
+//! Builds the reply to `SENTINEL DOWNTIMES`, which lists the servers' maintenance windows.
 
 use sentinel_core::commit::State;
 use sentinel_core::time::WallTime;
 use sentinel_proto::reply::sentinel::text_map;
 use sentinel_proto::resp::Frame;
 
-/// All that are not over.
+/// Lists the downtimes that have not expired.
 pub(super) fn all(state: &State, now: WallTime) -> Frame {
     let each = state.groups.values().flat_map(|group| {
         let resting = group.resting(now);

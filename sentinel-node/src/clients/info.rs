@@ -1,4 +1,4 @@
-//! INFO: counters and snapshots to the typed reply.
+//! Builds the reply to `INFO` from the counters and snapshots.
 
 use std::sync::atomic::Ordering;
 
@@ -15,7 +15,6 @@ use crate::config::REDIS_VERSION;
 use super::context::Context;
 use crate::views::instances::Reader;
 
-/// The reply to INFO.
 pub(super) fn reply(context: &Context, sections: InfoSections) -> Frame {
     let mut info = Info::default();
     if sections.server {
@@ -103,7 +102,7 @@ fn stats(context: &Context) -> StatsInfo {
     }
 }
 
-/// From `/proc/self/stat`, in clock ticks of 10 ms; zeros where there is none.
+/// Reads CPU times from `/proc/self/stat`, which counts ticks of 10 ms. Returns zeros if that file is missing.
 fn cpu() -> CpuInfo {
     const TICK_US: u64 = 10_000;
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
@@ -141,7 +140,7 @@ fn sentinel(context: &Context) -> SentinelInfo {
     }
 }
 
-/// One line for each master that this node watches.
+/// One line for each master that this node monitors.
 fn masters(reader: &Reader<'_>) -> Vec<MasterLine> {
     reader.listed().map(|group| line(reader, group)).collect()
 }

@@ -1,4 +1,4 @@
-//! Listeners and the accept loop.
+//! Opens the RESP listeners and accepts connections, enforcing `maxclients` and `protected-mode`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
@@ -29,16 +29,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub struct Bound {
     runtime: Handle,
     listeners: Vec<Listener>,
-    /// Addresses of those of TCP.
+    /// The local addresses of the TCP and TLS listeners.
     pub addresses: Vec<SocketAddr>,
 }
 
-/// Connections taken beyond `maxclients` from addresses of sentinels: clients that use up the limit must not cut this
-/// node off from its group.
+/// Extra connections accepted from sentinels' addresses, so that clients that exhaust `maxclients` cannot cut this node
+/// off from its cluster.
 const RESERVED_PEERS: u32 = 64;
 
 impl Bound {
-    /// None yet. Connections will be served by this runtime.
+    /// Creates an empty set of listeners whose connections will run on `runtime`.
     #[must_use]
     pub fn on(runtime: &Handle) -> Self {
         Self {
@@ -48,10 +48,10 @@ impl Bound {
         }
     }
 
-    /// Opens the listeners of `bind` and a port, in TLS where `tls` is given.
+    /// Listens on `port` at each `bind` address, with TLS if `tls` is given.
     ///
     /// # Errors
-    /// Text for the log, when an address without a leading `-` cannot be bound.
+    /// Returns a message for the log if an address without a leading `-` cannot be bound, or if none can.
     pub fn tcp(
         &mut self,
         addresses: &[BindAddress],
@@ -73,14 +73,14 @@ impl Bound {
     /// Opens `unixsocket` with the permissions of `unixsocketperm`.
     ///
     /// # Errors
-    /// Text for the log.
+    /// Returns a message for the log if the socket is in use or cannot be created.
     pub fn unix(&mut self, path: &Path, mode: Option<u32>, backlog: u32) -> Result<(), String> {
         let _on = self.runtime.enter();
         self.listeners.push(sockets::listen_unix(path, mode, backlog)?);
         Ok(())
     }
 
-    /// Nothing is listened on.
+    /// Whether there is no listener.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.listeners.is_empty()
@@ -115,7 +115,7 @@ fn open(
 /// Checks the listeners of a file without taking their ports, which a running sentinel may have. Returns warnings.
 ///
 /// # Errors
-/// No host could open them.
+/// No listener is configured, an address is not local, a port is used twice, or the Unix socket cannot be created.
 pub(crate) fn check_listeners(config: &crate::config::Config) -> Result<Vec<String>, String> {
     let mut ports: Vec<u16> = [config.port, config.tls.port]
         .into_iter()
@@ -159,7 +159,7 @@ fn check_socket(path: &Path) -> Result<Vec<String>, String> {
     std::os::unix::net::SocketAddr::from_pathname(path)
         .map_err(|_| refused("the path is too long".to_owned()))?;
     match path.parent() {
-        // A service manager may create it at the start.
+        // A service manager may create the directory at startup.
         Some(folder) if !folder.is_dir() => Ok(vec![format!(
             "the directory of unixsocket, {}, must exist at the start",
             folder.display()
@@ -171,7 +171,7 @@ fn check_socket(path: &Path) -> Result<Vec<String>, String> {
     }
 }
 
-/// A name stands for its first IPv4 address, as in Redis.
+/// A host name resolves to its first IPv4 address, as in Redis.
 fn parse(host: &str) -> Result<IpAddr, String> {
     match host {
         "*" => Ok(Ipv4Addr::UNSPECIFIED.into()),
@@ -280,7 +280,7 @@ fn accept(context: &Arc<Context>, incoming: Incoming) {
     }
 }
 
-/// The handshake has its own task: a client that is slow with it keeps nobody waiting.
+/// Runs the handshake in the connection's own task, so that a slow client does not block the accept loop.
 async fn serve_tls(
     context: Arc<Context>,
     stream: TcpStream,
@@ -289,7 +289,7 @@ async fn serve_tls(
     full: bool,
     denied: bool,
 ) {
-    // In a box of its own: it is large, and needed only at the start.
+    // The handshake's future is large, so box it rather than keep its space for the connection's lifetime.
     let handshake = Box::pin(sockets::handshake(stream, &rules));
     let secured = tokio::select! {
         secured = handshake => secured,

@@ -1,11 +1,11 @@
-//! From the snapshot of the group to the description that RAFT MEMBERS answers.
+//! Builds the reply to `SENTINEL RAFT MEMBERS` from the membership snapshot.
 
 use sentinel_core::membership::{MasterSnapshot, MemberSnapshot};
 use sentinel_proto::reply::members::{MemberDescription, MemberMasterDescription, MembersDescription};
 
 use crate::views::view::NodeView;
 
-/// The group as this node sees it; addresses as clients are told them.
+/// The cluster as this node sees it, with the addresses that are announced to clients.
 pub(super) fn description(view: &NodeView) -> MembersDescription {
     let snapshot = view.members.load();
     MembersDescription {
@@ -25,7 +25,7 @@ fn name(snapshot: &MasterSnapshot) -> MemberMasterDescription {
     MemberMasterDescription {
         name: snapshot.name.clone(),
         enabled: snapshot.enabled,
-        // Of a pause the reason tells.
+        // An operator's pause is reported in `reason`, not as a suspension.
         suspended_for: snapshot
             .suspended_for
             .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id)),

@@ -1,19 +1,19 @@
-//! The RESP server: what redis-cli and every client library talk to.
+//! Implements the RESP server, which redis-cli and the client libraries connect to.
 //!
 //! ```text
 //! listen -> accept loop -> connection task --words--> dispatch (pure) --+-> Frame
 //!                             |      ^                                  +-> control operation (async)
-//!                             |      +-- Delivery <- pubsub hub         +-> connection's own business
+//!                             |      +-- Delivery <- pubsub hub         +-> subscribe, close, ...
 //!                             +-- SENTINEL PEER: the stream goes to the PeerAcceptor
 //! ```
 //!
-//! - All of it runs on one thread ([`ClientThread`]); what waits for the disk or the network beyond the client is a task
+//! - Everything runs on one thread ([`ClientThread`]). Disk IO, and network IO other than with the client, runs in tasks
 //!   elsewhere.
 //! - Requests of one connection are answered in order; a batch of pipelined requests is answered with one write.
-//! - Reads never wait: they are answered from [`NodeView`](crate::views::view::NodeView) in the connection's task.
+//! - Reads do not wait for an actor: the connection's task answers them from [`NodeView`](crate::views::view::NodeView).
 //! - Memory: an idle connection holds no buffer; a connection that does not read its replies is not read from;
 //!   a subscriber that does not read is closed (bounded queue in the hub).
-//! - Nothing that a client sends can end the process: protocol errors end the connection.
+//! - Malformed input cannot end the process: a protocol error closes only its connection.
 //!
 //! References: networking.c `processInputBuffer`, `clientAcceptHandler`; sentinel.c `sentinelCommand`.
 

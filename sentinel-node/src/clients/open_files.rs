@@ -1,31 +1,31 @@
-//! The limit of open files against `maxclients` (server.c `adjustOpenFilesLimit`).
+//! Raises the limit on open files to fit `maxclients`, or lowers `maxclients` to fit it (server.c `adjustOpenFilesLimit`).
 //!
-//! Redis reserves 32 descriptors. Here clients must never take those that the group lives on: connections to the other
-//! sentinels, two to each Redis server, the admin port, the log's files.
+//! Redis reserves 32 descriptors. This program reserves more, so that clients cannot take those that failover needs: the
+//! connections to other sentinels, two to each Redis server, the admin port and the Raft log's files.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Descriptors beside those of clients, whatever is monitored.
+/// Descriptors withheld from clients regardless of the number of masters.
 const RESERVED: u64 = 256;
-/// More for each master in the file: it, its replicas, and both connections to each.
+/// Further descriptors for each configured master: two connections each to it and its replicas.
 const RESERVED_PER_MASTER: u64 = 8;
-/// Below this nothing works (Redis: `CONFIG_MIN_RESERVED_FDS`).
+/// The process refuses to start unless the limit is higher (Redis: `CONFIG_MIN_RESERVED_FDS`).
 const LEAST: u64 = 32;
 
-/// What came of it.
+/// The outcome of `raise_open_files`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpenFiles {
     /// The limit was high enough.
     Enough,
-    /// It was raised: the line to log.
+    /// The limit was raised. Holds the line to log.
     Raised(String),
-    /// It could not be raised so far: fewer clients, and lines to log.
+    /// The limit could not be raised enough. Holds the reduced `maxclients` and the lines to log.
     Fewer(u32, Vec<String>),
-    /// The process cannot run: the line to log.
+    /// The limit is too low to run. Holds the line to log.
     TooFew(String),
 }
 
-/// Raises the limit of open files to what `maxclients` and so many masters need.
+/// Raises the limit on open files to fit `maxclients` and the given number of masters.
 #[must_use]
 pub fn raise_open_files(maxclients: u32, masters: usize) -> OpenFiles {
     let limit = getrlimit(Resource::Nofile);
@@ -40,7 +40,7 @@ pub fn raise_open_files(maxclients: u32, masters: usize) -> OpenFiles {
             Resource::Nofile,
             Rlimit {
                 current: Some(to),
-                // Above it only with the privilege to raise it.
+                // Raising the hard limit needs privileges.
                 maximum: limit.maximum.map(|maximum| maximum.max(to)),
             },
         )
@@ -64,7 +64,7 @@ fn reserved(masters: usize) -> u64 {
     RESERVED.saturating_add(masters.saturating_mul(RESERVED_PER_MASTER))
 }
 
-/// With a limit of `best` instead of `wanted`: at least half of it is for clients.
+/// Reduces `maxclients` to fit the limit `best`. Clients get at least half of the descriptors.
 fn fewer(maxclients: u32, wanted: u64, best: u64, reserved: u64, error: &std::io::Error) -> OpenFiles {
     if best <= LEAST {
         return OpenFiles::TooFew(format!(

@@ -1,10 +1,10 @@
-//! CLIENT PAUSE: requests of clients wait.
+//! Holds the state of `CLIENT PAUSE`, which delays the requests of this sentinel's own clients.
 //!
-//! As in Redis (networking.c `pauseClients`): the stricter scope and the later end of two pauses hold; unknown commands
-//! and those that the client may not run are refused at once; events are delivered meanwhile. Only clients wait: this
-//! node goes on observing, voting and acting, and `SENTINEL PEER` and the admin port are served.
+//! As in Redis (networking.c `pauseClients`), overlapping pauses combine to the stricter scope and the later end. Unknown
+//! commands and unauthenticated requests are refused at once, and events are still delivered. The node keeps monitoring,
+//! voting and failing over, and keeps serving `SENTINEL PEER` and the admin port.
 //!
-//! Deviation: CLIENT UNPAUSE is answered during a pause of all clients. In Redis it waits as well.
+//! Unlike in Redis, `CLIENT UNPAUSE` is answered during a pause of all commands.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,10 +12,10 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::command::{CommandSpec, PauseScope};
 use tokio::sync::watch;
 
-/// The pause in force, if any.
+/// The current pause, if any.
 #[derive(Debug)]
 pub struct Pause {
-    /// May be ahead of the truth, never behind: one load on the fast path.
+    /// Keeps the fast path to one load. It may stay true after a pause expires, but is never false during one.
     on: AtomicBool,
     paused: watch::Sender<Option<(PauseScope, MonoTime)>>,
 }
@@ -50,16 +50,16 @@ impl Pause {
         });
     }
 
-    /// False = nothing waits.
+    /// A cheap check: false means that no pause is active.
     pub(super) fn may_hold(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }
 
-    /// Until when this command has to wait; `None` = not at all.
+    /// The time until which this command must wait, or `None` if it may run now.
     pub(super) fn holds(&self, spec: &CommandSpec, now: MonoTime) -> Option<MonoTime> {
         let (scope, until) = (*self.paused.borrow())?;
         if until <= now {
-            // Over: back to the fast path, unless a new one has just begun.
+            // The pause has expired. Restore the fast path, unless a new pause has just begun.
             self.paused.send_if_modified(|paused| {
                 let over = paused.is_some_and(|(_, until)| until <= now);
                 if over {
@@ -77,7 +77,7 @@ impl Pause {
         waits.then_some(until)
     }
 
-    /// Tells of every change.
+    /// Subscribes to changes of the pause.
     pub(super) fn watch(&self) -> watch::Receiver<Option<(PauseScope, MonoTime)>> {
         self.paused.subscribe()
     }
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stricter_scope_and_the_later_end_hold() {
+    fn overlapping_pauses_use_the_stricter_scope_and_later_end() {
         let spec = |name| find_by_full_name(name).unwrap();
         let (pause, at) = (Pause::default(), MonoTime);
         assert!(!pause.may_hold());
@@ -104,7 +104,7 @@ mod tests {
         assert!(pause.may_hold());
         assert_eq!(pause.holds(spec("ping"), at(1000)), None);
         assert!(!pause.may_hold());
-        // What was before does not count any more.
+        // An expired pause does not widen the scope of the next one.
         pause.start(PauseScope::Write, 10, at(2000));
         assert_eq!(pause.holds(spec("ping"), at(2001)), None);
         assert!(pause.may_hold());

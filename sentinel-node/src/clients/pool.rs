@@ -1,10 +1,10 @@
-//! Buffers of the thread of the clients, lent to connections while they are active: an idle connection holds none.
+//! Lends thread-local buffers to active connections, so that an idle connection holds none.
 
 use std::cell::RefCell;
 
 use bytes::BytesMut;
 
-/// First size of a buffer; Redis: `PROTO_IOBUF_LEN`.
+/// The initial size of a buffer (Redis: `PROTO_IOBUF_LEN`).
 const BUFFER_BYTES: usize = 16 * 1024;
 /// Larger buffers are not kept.
 const KEEP_BYTES: usize = 256 * 1024;
@@ -16,16 +16,16 @@ thread_local! {
     static FREE: RefCell<Vec<BytesMut>> = const { RefCell::new(Vec::new()) };
 }
 
-/// An empty buffer with some room.
+/// Takes an empty buffer from the pool, or allocates one.
 pub(super) fn take() -> BytesMut {
     let free = FREE.with(|free| free.try_borrow_mut().ok().and_then(|mut free| free.pop()));
     free.unwrap_or_else(|| BytesMut::with_capacity(BUFFER_BYTES))
 }
 
-/// Gives a buffer back; its content is dropped.
+/// Clears a buffer and returns it to the pool.
 pub(super) fn give_back(mut buffer: BytesMut) {
     buffer.clear();
-    // Words that were split off may still share the allocation; `reserve` takes it back when they are gone.
+    // Arguments that were split off may still share the allocation, which can be reclaimed only after they are dropped.
     if !buffer.try_reclaim(BUFFER_BYTES) || buffer.capacity() > KEEP_BYTES {
         return;
     }
@@ -45,7 +45,7 @@ pub(super) fn with_scratch<T>(read: impl FnOnce(&mut [u8]) -> T) -> T {
             scratch.resize(BUFFER_BYTES, 0);
             read(&mut scratch)
         }
-        // Never within itself; a buffer of its own would do as well.
+        // Calls are never nested, but a temporary buffer would handle that.
         Err(_) => read(&mut vec![0; BUFFER_BYTES]),
     })
 }

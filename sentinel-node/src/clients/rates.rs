@@ -1,4 +1,4 @@
-//! Counters per second, for INFO: one sample a second.
+//! Samples the counters once a second to compute the instantaneous rates in `INFO`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use super::context::{Context, Counters};
 
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// What happened in the last second.
+/// Per-second rates over the last sampling period.
 #[derive(Debug, Default)]
 pub struct Rates {
     /// Requests answered.
@@ -36,7 +36,7 @@ pub(super) async fn sample(context: Arc<Context>) {
             () = tokio::time::sleep(PERIOD) => {}
         }
         let (now, after) = (context.clock.mono(), totals(&context.counters));
-        // Longer than the period where the process was stopped.
+        // Much longer than the period if the process was suspended.
         let elapsed_ms = now.ms_since(since).max(1);
         for (rate, (new, old)) in shown.iter().zip(after.iter().zip(&before)) {
             let count = new.saturating_sub(*old).saturating_mul(1000);

@@ -1,4 +1,4 @@
-//! SENTINEL subcommands: reads from the snapshots, writes as [`Deferred`]s.
+//! Implements the `SENTINEL` subcommands. Reads are answered from snapshots, and writes are returned as [`Deferred`] requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,6 @@ use super::members;
 use crate::config::{Change, Parameters, changes};
 use crate::views::instances::{Reader, may_name};
 
-/// Answers a SENTINEL request.
 pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
     match try_perform(context, client, request) {
         Ok(action) => action,
@@ -189,7 +188,7 @@ fn ck_quorum_once_formed(context: &Context, name: &str) -> Result<Action, ErrorR
     }
 }
 
-/// Whether a failover could be authorized: the sentinels that watch the master, and whether they may act on it.
+/// Implements `CKQUORUM`: checks that enough sentinels are usable, and that no committed state blocks a failover.
 pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorReply> {
     let reader = reader(context);
     let group = known(&reader, name)?;
@@ -205,7 +204,7 @@ pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorRep
     )
 }
 
-/// Whether the master knows the command FAILOVER: since Redis 6.2 its INFO tells how far one is.
+/// Whether the master supports `FAILOVER` (Redis 6.2 and later), judging by the failover state in its `INFO`.
 fn hands_over(context: &Context, name: &MasterName) -> bool {
     let state = context.view.state.load();
     let group = state.groups.get(name);
@@ -214,7 +213,7 @@ fn hands_over(context: &Context, name: &MasterName) -> bool {
     info.is_some_and(|text| text.report().failover_state.is_some())
 }
 
-/// The requests that change something, or hand the connection over.
+/// Validates a request that changes something or hands the connection over to the peer transport.
 fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
     let operation = match request {
         SentinelRequest::Monitor(args) => monitor(context, &args)?,
@@ -278,7 +277,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
                 auth: rest,
             });
         }
-        // All other requests were answered before.
+        // `try_perform` answers all other requests itself.
         _ => return Err(ErrorReply::syntax()),
     };
     Ok(Action::Control(operation))
@@ -319,7 +318,7 @@ fn monitor(context: &Context, args: &MonitorArgs) -> Result<Deferred, ErrorReply
     Ok(Deferred::Monitor(name, address, args.odown_quorum))
 }
 
-/// The truth about the down part; the vote fields echo the open plan, and no epoch is ever raised.
+/// Implements `IS-MASTER-DOWN-BY-ADDR` without voting or raising an epoch. The vote fields describe the running failover.
 fn is_master_down(reader: &Reader<'_>, address: &HostPort) -> Frame {
     let found = reader
         .state
@@ -380,7 +379,7 @@ fn pending_scripts(context: &Context) -> Frame {
 
 fn config_get(context: &Context, patterns: &[Bytes]) -> Frame {
     let mut left = context.parameters.load().shown(crate::log::level()).to_vec();
-    // Pattern by pattern, each parameter once.
+    // List the matches in the order of the patterns, without duplicates.
     let mut shown = Vec::new();
     for pattern in patterns {
         let pattern = pattern.to_ascii_lowercase();
@@ -392,7 +391,7 @@ fn config_get(context: &Context, patterns: &[Bytes]) -> Frame {
     replies::text_map(shown)
 }
 
-/// All or nothing, and for this node only.
+/// Sets all parameters or none, on this node only.
 fn config_set(
     context: &Context,
     pairs: &[(String, String)],
@@ -419,7 +418,7 @@ fn config_set(
     Ok(())
 }
 
-/// Sentinel's periods: shown, or changed in this process. As in Sentinel the pairs before a bad one stay in force.
+/// Implements `SENTINEL DEBUG` for this process's timers. As in Redis Sentinel, pairs before an invalid one take effect.
 fn debug(context: &Context, pairs: &[(String, String)]) -> Result<Frame, ErrorReply> {
     let tuning = &context.view.tuning;
     if pairs.is_empty() {

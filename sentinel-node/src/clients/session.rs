@@ -1,4 +1,4 @@
-//! What a connection is, apart from its socket.
+//! Holds a connection's protocol state: its user, RESP version, labels and subscriptions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,23 +16,22 @@ use crate::client_table::Labels;
 pub(crate) struct Session {
     /// CLIENT ID.
     pub(crate) id: u64,
-    /// Who it is: `default` until it says something else.
+    /// The ACL user, which is `default` until the client authenticates.
     pub(crate) user: Arc<User>,
-    /// Generation of the users when `user` was looked at.
+    /// The ACL generation at which `user` was last refreshed.
     users_seen: u64,
-    /// The password was right, or none was needed when it connected.
+    /// The client has authenticated, or needed no password when it connected.
     authenticated: bool,
     /// As chosen with HELLO.
     pub(crate) protocol: Protocol,
-    /// Names it gave itself, and its last command.
+    /// The client's names and last command, for `CLIENT LIST`.
     pub(crate) labels: Labels,
-    /// The labels or the protocol are not what others see.
+    /// The labels or the protocol have changed since they were published to the client table.
     pub(crate) labels_changed: bool,
     /// SUBSCRIBE.
     pub(crate) channels: BTreeSet<Bytes>,
     /// PSUBSCRIBE.
     pub(crate) patterns: BTreeSet<Bytes>,
-    /// CLIENT REPLY OFF or SKIP: the replies to swallow.
     pub(crate) reply_mode: ReplyMode,
 }
 
@@ -48,9 +47,9 @@ pub(crate) enum ReplyMode {
     Skip,
 }
 
-/// Bounds of what a client may make the hub remember. Redis has none; a sentinel has about sixty channels.
+/// Bounds the memory that a client can use in the pub/sub hub. Redis has no limit; a sentinel has about sixty channels.
 pub(crate) const MAX_SUBSCRIPTIONS: usize = 1024;
-/// Bytes of a channel or pattern.
+/// The maximum length of a channel name or pattern.
 pub(crate) const MAX_CHANNEL_BYTES: usize = 1024;
 
 impl Session {
@@ -71,17 +70,17 @@ impl Session {
         }
     }
 
-    /// True while nobody changed a user since this session looked at its own.
+    /// Whether the ACL users are unchanged since the last `refresh`.
     pub(crate) fn is_fresh(&self, acl: &Acl) -> bool {
         self.users_seen == acl.generation()
     }
 
-    /// Takes over what became of its user; false = that user is gone.
+    /// Picks up changes to the session's user. Returns false if that user was deleted.
     pub(crate) fn refresh(&mut self, acl: &Acl) -> bool {
         if self.is_fresh(acl) {
             return true;
         }
-        // Before the users are looked at: a change in between is seen the next time.
+        // Read the generation before the users, so that a concurrent change triggers another refresh.
         let generation = acl.generation();
         match acl.users().get(self.user.name()) {
             Some(user) if user.is_same(&self.user) => {
@@ -93,14 +92,14 @@ impl Session {
         }
     }
 
-    /// Becomes this user, whose password was right.
+    /// Switches to `user` after a successful authentication.
     pub(crate) fn become_user(&mut self, user: Arc<User>) {
         self.labels_mut().user = String::from_utf8_lossy(user.name()).into_owned();
         self.authenticated = true;
         self.user = user;
     }
 
-    /// May do what its user may. Who has not said a password is `default`, if that needs none at present.
+    /// A client that has sent no password counts as authenticated while the `default` user needs none.
     pub(crate) fn is_authenticated(&self) -> bool {
         self.authenticated || self.user.is_open()
     }
@@ -113,7 +112,7 @@ impl Session {
             && patterns.all(|pattern| self.user.may_listen(pattern, true))
     }
 
-    /// Notes the command for CLIENT LIST. Most clients send the same one again and again.
+    /// Records the command for `CLIENT LIST`. Most clients repeat one command, so only a change is published.
     pub(crate) fn note_command(&mut self, command: &'static str) {
         if !std::ptr::eq(self.labels.command, command) {
             self.labels.command = command;
@@ -121,7 +120,7 @@ impl Session {
         }
     }
 
-    /// The names, to be changed.
+    /// Marks the labels as changed and returns them.
     pub(crate) fn labels_mut(&mut self) -> &mut Labels {
         self.labels_changed = true;
         &mut self.labels

@@ -1,4 +1,4 @@
-//! What is listened on: plain TCP, TLS, a Unix socket; and what comes in there.
+//! Wraps TCP, TLS and Unix listeners, and their accepted connections, in common types.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ pub(super) enum Listener {
     Unix(UnixListener, SocketFile),
 }
 
-/// Certificates and rules as loaded last.
+/// The most recently loaded TLS configuration.
 #[derive(Clone)]
 pub(super) struct TlsRules(pub(super) Arc<ArcSwap<ServerConfig>>);
 
@@ -61,7 +61,7 @@ impl Listener {
 }
 
 impl Incoming {
-    /// Who is there.
+    /// The client's address.
     pub(super) fn endpoint(&self) -> Endpoint {
         match self {
             Self::Tcp(_, addr) | Self::Tls(_, addr, _) => Endpoint::Ip(*addr),
@@ -69,7 +69,7 @@ impl Incoming {
         }
     }
 
-    /// Writes this and closes. Best effort, and nothing before a handshake: plain text would mean nothing there.
+    /// Tries to write `reply`, then closes. A TLS client gets nothing, because it could not read plain text.
     pub(super) fn refuse(self, reply: &[u8]) {
         let _ = match self {
             Self::Tcp(stream, _) => stream.try_write(reply),
@@ -79,7 +79,7 @@ impl Incoming {
     }
 }
 
-/// The handshake; an error is for the log.
+/// Performs the TLS handshake. The error is a message for the log.
 pub(super) async fn handshake(stream: TcpStream, rules: &TlsRules) -> Result<Stream, String> {
     let accept = TlsAcceptor::from(rules.0.load_full()).accept(stream);
     match tokio::time::timeout(STEP, accept).await {
@@ -89,7 +89,7 @@ pub(super) async fn handshake(stream: TcpStream, rules: &TlsRules) -> Result<Str
     }
 }
 
-/// Ends TLS in the way that tells the client that nothing is missing; nothing to do elsewhere.
+/// Sends TLS `close_notify`, so that the client knows the stream was not truncated. Does nothing without TLS.
 pub(super) async fn say_goodbye(stream: &mut Stream) {
     if stream.needs_flush() {
         let _ = tokio::time::timeout(CLIENT_CLOSE, stream.shutdown()).await;
@@ -115,12 +115,12 @@ pub(super) struct SocketFile {
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        // It may have been removed by hand.
+        // The file may have been removed manually.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// Opens `unixsocket`. What a process that is gone has left there is removed, as in Redis; one that still answers is not.
+/// Opens `unixsocket`. A stale socket file is removed, as in Redis, but one that still accepts connections is an error.
 pub(super) fn listen_unix(path: &Path, mode: Option<u32>, backlog: u32) -> Result<Listener, String> {
     let failed = |error: &io::Error| {
         format!(

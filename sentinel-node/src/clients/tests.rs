@@ -1,4 +1,4 @@
-//! Dispatch never panics, whatever the words, and every reply can be encoded.
+//! Checks with random requests that dispatch never panics and that every reply encodes as valid RESP.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::pubsub::Hub;
 use crate::views::view::NodeView;
 
-/// Dispatch must not get as far as a write.
+/// A stub that refuses every write. Dispatch defers writes, so it should never reach one.
 struct NoWrites;
 
 impl Control for NoWrites {

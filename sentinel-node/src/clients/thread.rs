@@ -1,8 +1,8 @@
-//! The thread that serves clients: a runtime of its own, so that many requests hold up neither the log nor the peers, and
-//! the other way round. The admin port has another one: an answer about a thousand masters takes its time.
+//! Runs a dedicated thread and runtime for clients, so that their requests and the Raft and peer traffic cannot delay each
+//! other. The admin port has a second such thread, because a response about a thousand masters is slow to build.
 //!
-//! One thread, as in Redis. A request takes a few microseconds, nearly all of them in the kernel; several threads that
-//! share connections spend more than that on waking each other.
+//! One thread serves all clients, as in Redis. A request takes a few microseconds, nearly all in the kernel, and threads
+//! that shared the connections would spend longer than that waking each other.
 
 use std::thread::JoinHandle;
 
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::service::supervise::Pulse;
 
-/// The running thread.
+/// A thread that runs its own single-threaded tokio runtime.
 #[derive(Debug)]
 pub struct ClientThread {
     handle: Handle,
@@ -21,10 +21,10 @@ pub struct ClientThread {
 }
 
 impl ClientThread {
-    /// Starts it; it serves nobody yet.
+    /// Starts the thread with no listeners.
     ///
     /// # Errors
-    /// When the system gives no thread or no descriptors.
+    /// The OS cannot provide a thread or the runtime's descriptors.
     pub fn start(name: &str) -> std::io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (handle, end) = (runtime.handle().clone(), CancellationToken::new());
@@ -34,13 +34,13 @@ impl ClientThread {
         Ok(Self { handle, end, thread })
     }
 
-    /// Where listeners are opened and connections are served.
+    /// The runtime on which to open listeners and serve connections.
     #[must_use]
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Asks this thread for a sign of life, which it gives once `other` has given one.
+    /// Returns a watchdog check that completes only if both `other` and the runtime of `handle` respond.
     #[must_use]
     pub fn pulse(handle: &Handle, other: Pulse) -> Pulse {
         let handle = handle.clone();
@@ -56,7 +56,7 @@ impl ClientThread {
         })
     }
 
-    /// Ends it. Connections of sentinels that came in over TLS are read by it, so it is the last to go.
+    /// Stops and joins the thread. Call this last, because the thread also drives the TLS connections accepted from peers.
     pub fn stop(self) {
         self.end.cancel();
         if self.thread.join().is_err() {

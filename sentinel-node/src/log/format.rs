@@ -1,4 +1,4 @@
-//! One line.
+//! Formats one log line in the legacy, logfmt or JSON format.
 
 use chrono::{DateTime, Local, TimeZone as _};
 use sentinel_core::time::WallTime;
@@ -6,10 +6,10 @@ use serde_json::json;
 
 use crate::config::{LogFormat, LogLevel, LogStyle, LogTimestamps};
 
-/// Redis: `LOG_MAX_LEN`, bytes of a message.
+/// The maximum length of a message (Redis: `LOG_MAX_LEN`).
 const MAX_MESSAGE_BYTES: usize = 1024;
 
-/// The line without its line end.
+/// Formats a line, without the trailing newline.
 #[must_use]
 pub fn format_line(style: LogStyle, pid: u32, at: WallTime, level: LogLevel, message: &str) -> String {
     let (when, message) = (timestamp(style.timestamps, at), cut(message));
@@ -28,7 +28,7 @@ pub fn format_line(style: LogStyle, pid: u32, at: WallTime, level: LogLevel, mes
     }
 }
 
-/// Local time; the number where the machine's calendar has no such time.
+/// Formats `at` as local time, falling back to Unix milliseconds if it is out of range.
 fn timestamp(format: LogTimestamps, at: WallTime) -> String {
     let ms = i64::try_from(at.0).unwrap_or(i64::MAX);
     let local: Option<DateTime<Local>> = Local.timestamp_millis_opt(ms).earliest();
@@ -48,7 +48,7 @@ fn mark(level: LogLevel) -> char {
     }
 }
 
-/// At most [`MAX_MESSAGE_BYTES`], on one line, never in the middle of a character.
+/// Truncates to [`MAX_MESSAGE_BYTES`] at a character boundary, and replaces line breaks with spaces.
 pub(super) fn cut(message: &str) -> String {
     let mut end = message.len().min(MAX_MESSAGE_BYTES);
     while !message.is_char_boundary(end) {
@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_redis_s_form() {
+    fn legacy_format_matches_redis() {
         let line = line(
             LogFormat::Legacy,
             LogTimestamps::Legacy,
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn the_forms_of_valkey() {
+    fn logfmt_and_timestamp_formats_match_valkey() {
         assert_eq!(
             line(LogFormat::Logfmt, LogTimestamps::Milliseconds, "say \"hi\"\r\n"),
             "pid=17785 role=sentinel timestamp=\"1692272660854\" level=warning message=\"say 'hi'  \""
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn long_and_broken_messages_stay_one_line() {
+    fn long_multiline_message_is_truncated_to_one_line() {
         let long = format!("a\nb{}", "\u{e4}".repeat(2000));
         let line = line(LogFormat::Legacy, LogTimestamps::Legacy, &long);
         assert!(line.len() < 1100 && !line.contains('\n'));

@@ -1,4 +1,4 @@
-//! From tracing events to lines.
+//! Implements the `tracing` layer that filters events by `loglevel` and queues them for the writer thread.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -13,10 +13,10 @@ use crate::config::LogLevel;
 
 use super::sink::{self, Message};
 
-/// `loglevel`, changeable at run time; holds [`rank`] of the least level that passes.
+/// The [`rank`] of the lowest level that is logged. It can change at runtime.
 static LEVEL: AtomicU8 = AtomicU8::new(2);
 
-/// Changes the level from now on.
+/// Sets the log level for the whole process.
 pub fn set_level(level: LogLevel) {
     let rank = match level {
         LogLevel::Debug => 0,
@@ -50,7 +50,7 @@ fn rank(level: Level) -> u8 {
     }
 }
 
-/// tracing's five levels as Redis's four.
+/// Maps the five levels of `tracing` to Redis's four.
 fn level_of(level: Level) -> LogLevel {
     match level {
         Level::TRACE => LogLevel::Debug,
@@ -60,14 +60,14 @@ fn level_of(level: Level) -> LogLevel {
     }
 }
 
-/// Our own crates (and events) as opposed to libraries.
+/// Whether the target is one of this workspace's crates or a sentinel event, rather than a dependency.
 fn is_ours(target: &str) -> bool {
     ["sentinel", "raft_store", "event"]
         .iter()
         .any(|prefix| target.starts_with(prefix))
 }
 
-/// The layer that prints Redis's lines.
+/// A `tracing` layer that logs in Redis's format.
 #[derive(Debug)]
 pub struct RedisLayer {
     clock: SystemClock,
@@ -85,10 +85,10 @@ impl RedisLayer {
         if is_ours(metadata.target()) {
             return rank(*metadata.level()) >= threshold;
         }
-        // `debug` also opens the libraries' own verbose lines; else only what they call an error.
+        // Dependencies log from INFO upwards at level `debug`, and only errors at `verbose` and `notice`.
         match threshold {
             0 => *metadata.level() <= Level::INFO,
-            // openraft also calls a refused request an error. The store reports its failures itself.
+            // openraft logs even a refused request as an error, and the store reports real failures itself.
             1 | 2 => *metadata.level() <= Level::ERROR && !metadata.target().starts_with("openraft"),
             _ => false,
         }

@@ -1,4 +1,4 @@
-//! The log in Redis's line format: `PID:X DD Mon YYYY HH:MM:SS.mmm L message`, local time.
+//! Writes the process log, by default in Redis's line format: `PID:X DD Mon YYYY HH:MM:SS.mmm L message`, in local time.
 //!
 //! ```text
 //! tracing event -> [RedisLayer] (filter) -> bounded queue -> one writer thread (format) -> stdout or logfile
@@ -9,10 +9,10 @@
 //!   `WARN` and `ERROR` warning `#`;
 //! - a slow disk or a full pipe never blocks an actor: when the queue is full lines are dropped and counted,
 //!   and the next line that fits says how many;
-//! - the log file is opened anew for each batch, as Redis does, so that it can be rotated by renaming it;
-//! - lines of libraries only pass at level warning, with their target in front ; openraft's only at level debug.
+//! - the log file is reopened for each batch, as in Redis, so that it can be rotated by renaming it;
+//! - messages from dependencies are prefixed with their target, and mostly hidden unless the level is `debug`.
 //!
-//! Before the process ends on purpose call [`flush`], or end it with [`exit`].
+//! Call [`flush`] before exiting, or exit with [`exit`], so that queued lines are not lost.
 
 mod format;
 mod layer;

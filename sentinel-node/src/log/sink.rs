@@ -1,4 +1,4 @@
-//! Where lines go: one thread that writes, fed by a bounded queue.
+//! Runs the thread that writes log lines. A bounded queue feeds it, so logging never blocks the caller.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -19,15 +19,15 @@ use super::layer::{RedisLayer, set_level};
 use super::syslog::Syslog;
 use crate::deadlines::LOG_FLUSH;
 
-/// Lines that may wait for a slow disk. Overflow policy: drop and count.
+/// The most lines that may wait for a slow disk. Further lines are dropped and counted.
 const QUEUE_LINES: usize = 8192;
-/// Lines written with one system call at most.
+/// The most lines in one write.
 const BATCH_LINES: usize = 512;
 
 static QUEUE: OnceLock<SyncSender<Item>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
-/// A message on its way to the writer, which words the line.
+/// A queued message, which the writer thread formats.
 #[derive(Debug)]
 pub(super) struct Message {
     pub(super) at: WallTime,
@@ -36,7 +36,7 @@ pub(super) struct Message {
 }
 
 enum Item {
-    /// Boxed: the queue has its room from the start.
+    /// Boxed, because the queue preallocates all its slots.
     Message(Box<Message>),
     Flush(SyncSender<()>),
 }
@@ -102,7 +102,7 @@ pub fn exit(status: i32) -> ! {
     std::process::exit(status)
 }
 
-/// What the writing thread knows.
+/// The writer thread's settings and destinations.
 struct Writer {
     pid: u32,
     style: LogStyle,
@@ -135,7 +135,7 @@ impl Writer {
                 ));
                 reported = dropped;
             }
-            // Nobody is left to tell when the log itself cannot be written.
+            // A failure to write the log cannot be reported anywhere.
             let _ = write_batch(batch.as_bytes(), self.file.as_ref(), &mut spare);
             batch.clear();
             for done in waiting.drain(..) {
@@ -154,8 +154,8 @@ impl Writer {
     }
 }
 
-/// The file is opened for each batch: whoever rotates logs moves it away. `spare` is how it was opened last: where no file can
-/// be opened (no descriptor is left), just this must not be kept silent.
+/// Reopens the file for each batch, to support log rotation. If that fails, it writes to `spare`, the previous handle, so
+/// that running out of descriptors can still be logged.
 fn write_batch(text: &[u8], file: Option<&PathBuf>, spare: &mut Option<File>) -> std::io::Result<()> {
     match file {
         Some(path) => {

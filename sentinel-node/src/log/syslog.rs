@@ -1,5 +1,5 @@
-//! syslog: one datagram a message to the machine's log daemon, as the C library sends it. A daemon that is away or too slow
-//! costs messages, never time.
+//! Sends each log message to the local syslog daemon as one datagram, in the C library's format. If the daemon is down or
+//! slow, messages are dropped instead of blocking.
 //!
 //! References: server.c `serverLogRaw`; syslog(3), RFC 3164.
 
@@ -15,10 +15,10 @@ use super::sink::Message;
 
 /// Where the daemon listens.
 const SOCKET: &str = "/dev/log";
-/// Another place, for tests.
+/// An environment variable with which tests override `SOCKET`.
 const SOCKET_VARIABLE: &str = "SENTINEL_SYSLOG_SOCKET";
 
-/// A way to the daemon.
+/// A non-blocking syslog client.
 #[derive(Debug)]
 pub(super) struct Syslog {
     socket: UnixDatagram,
@@ -28,7 +28,7 @@ pub(super) struct Syslog {
 }
 
 impl Syslog {
-    /// `None` when it is not wanted, or there are no sockets.
+    /// Returns `None` if syslog is disabled or the socket cannot be created.
     pub(super) fn open(config: &SyslogConfig) -> Option<Self> {
         let path = std::env::var_os(SOCKET_VARIABLE).map_or_else(|| PathBuf::from(SOCKET), PathBuf::from);
         config.enabled.then(|| Self::to(path, config)).flatten()
@@ -45,10 +45,10 @@ impl Syslog {
         })
     }
 
-    /// Sends one message. It is addressed anew each time: the daemon may have been restarted.
+    /// Sends one message. The socket stays unconnected, so that it survives a restart of the daemon.
     pub(super) fn send(&self, pid: u32, message: &Message) {
         let line = self.line(pid, message);
-        // Nobody is left to tell.
+        // A logging failure cannot be reported anywhere.
         let _ = self.socket.send_to(line.as_bytes(), &self.path);
     }
 
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_daemon_gets_messages_and_may_be_away() {
+    fn sends_messages_and_tolerates_a_missing_or_stalled_daemon() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let config = SyslogConfig {
@@ -106,7 +106,7 @@ mod tests {
         let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
         assert!(text.starts_with("<140>Aug "), "{text}");
         assert!(text.ends_with(" my sentinel[7]: +sdown master"), "{text}");
-        // A daemon that does not read: this must return.
+        // Sending must not block when the daemon stops reading.
         for _ in 0..10_000 {
             syslog.send(7, &message("again"));
         }

@@ -1,4 +1,4 @@
-//! How much waits for one client, and whether that is too much (networking.c `checkClientOutputBufferLimits`).
+//! Tracks a client's pending output against `client-output-buffer-limit` (networking.c `checkClientOutputBufferLimits`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
@@ -6,22 +6,22 @@ use sentinel_core::time::MonoTime;
 
 use crate::config::OutputLimit;
 
-/// What one client is behind. The hub adds messages, the client's connection takes them and writes.
+/// The size of one client's pending output. The hub adds messages, and the connection removes them as it writes.
 #[derive(Debug)]
 pub struct Backlog {
-    /// What a subscriber may be behind.
+    /// The limit for subscribers.
     limit: OutputLimit,
     queued: AtomicUsize,
     queued_bytes: AtomicUsize,
     /// Bytes that the connection could not write yet.
     reply_bytes: AtomicUsize,
-    /// Since when it is above the soft limit, in [`MonoTime`] milliseconds; 0 = it is not.
+    /// When the output rose above the soft limit, in [`MonoTime`] milliseconds; 0 while it is within the limit.
     soft_since: AtomicU64,
     cut: AtomicBool,
 }
 
 impl Backlog {
-    /// Nothing waits; `limit` is that for subscribers.
+    /// Creates an empty backlog. `limit` is the limit for subscribers.
     #[must_use]
     pub fn new(limit: OutputLimit) -> Self {
         Self {
@@ -34,20 +34,20 @@ impl Backlog {
         }
     }
 
-    /// A message was queued. True = that is too much now, and the subscriber is to be closed.
+    /// Counts a queued message. Returns true if the subscriber now exceeds its limit and must be closed.
     pub(super) fn add(&self, bytes: usize, now: MonoTime) -> bool {
         self.queued.fetch_add(1, Ordering::Relaxed);
         self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.judge(&self.limit, now)
     }
 
-    /// The connection took a message out of the queue.
+    /// Records that the connection has dequeued a message.
     pub fn take(&self, bytes: usize) {
         self.queued.fetch_sub(1, Ordering::Relaxed);
         self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// So much output waits for the socket.
+    /// Records the number of encoded bytes not yet written to the socket.
     pub fn set_reply_bytes(&self, bytes: usize) {
         self.reply_bytes.store(bytes, Ordering::Relaxed);
     }
@@ -57,7 +57,7 @@ impl Backlog {
         self.judge(&self.limit, now)
     }
 
-    /// Whether what waits is too much under `limit`. Once it is, [`Backlog::was_cut`].
+    /// Whether the pending output exceeds `limit`. If it does, [`Backlog::was_cut`] is true from then on.
     pub fn judge(&self, limit: &OutputLimit, now: MonoTime) -> bool {
         let waiting = self.reply_bytes().saturating_add(self.queued_bytes());
         let waiting = u64::try_from(waiting).unwrap_or(u64::MAX);
@@ -65,7 +65,7 @@ impl Backlog {
         if limit.soft == 0 || waiting <= limit.soft {
             self.soft_since.store(0, Ordering::Relaxed);
         } else {
-            // Time 0 stands for "not above".
+            // 0 is reserved for "within the limit", so the start time is at least 1.
             let since = match self.soft_since.load(Ordering::Relaxed) {
                 0 => now.0.max(1),
                 since => since,
@@ -80,7 +80,7 @@ impl Backlog {
         over
     }
 
-    /// The client was too far behind once: it is being closed.
+    /// Whether the client has ever exceeded its limit, and is therefore being closed.
     #[must_use]
     pub fn was_cut(&self) -> bool {
         self.cut.load(Ordering::Relaxed)
@@ -92,13 +92,13 @@ impl Backlog {
         self.queued.load(Ordering::Relaxed)
     }
 
-    /// Their bytes, about.
+    /// The approximate size of the queued messages.
     #[must_use]
     pub fn queued_bytes(&self) -> usize {
         self.queued_bytes.load(Ordering::Relaxed)
     }
 
-    /// Bytes that wait for the socket.
+    /// The encoded bytes not yet written to the socket.
     #[must_use]
     pub fn reply_bytes(&self) -> usize {
         self.reply_bytes.load(Ordering::Relaxed)
@@ -116,12 +116,12 @@ mod tests {
     };
 
     #[test]
-    fn the_hard_limit_cuts_at_once_and_the_soft_one_after_its_time() {
+    fn hard_limit_is_immediate_and_soft_limit_has_a_grace_period() {
         let at = MonoTime;
         let backlog = Backlog::new(LIMIT);
         assert!(!backlog.add(50, at(0)) && !backlog.add(20, at(1000)));
         assert!(!backlog.is_over(at(3000)));
-        // Below it once: the time starts again.
+        // Falling below the soft limit resets its timer.
         backlog.take(50);
         assert!(!backlog.is_over(at(9000)) && !backlog.add(40, at(9000)));
         assert!(!backlog.is_over(at(11_000)) && !backlog.was_cut());

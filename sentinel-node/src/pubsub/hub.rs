@@ -1,4 +1,4 @@
-//! The hub's handle, and what travels through it.
+//! Defines the handle for publishing and subscribing to events, and the messages that it exchanges with the task in `table.rs`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,10 +16,10 @@ use crate::clock::SharedClock;
 use super::backlog::Backlog;
 use super::table;
 
-/// What a message costs beyond its texts.
+/// The overhead counted for each message, in addition to its payload and pattern.
 const MESSAGE_BYTES: usize = 64;
 
-/// An event as it is kept and sent.
+/// A published event, shared by its subscribers and the list of recent events.
 #[derive(Debug)]
 pub struct Published {
     /// The event.
@@ -44,7 +44,7 @@ impl Published {
         }
     }
 
-    /// Its place among the events of this node, higher than that of all before; 0 until the hub has it.
+    /// The event's strictly increasing sequence number on this node; 0 until the hub assigns it.
     #[must_use]
     pub fn index(&self) -> u64 {
         self.index.load(Ordering::Relaxed)
@@ -54,7 +54,7 @@ impl Published {
         self.index.store(index, Ordering::Relaxed);
     }
 
-    /// The `message` for a subscriber of the channel itself, or `pmessage` for `pattern`.
+    /// Encodes a `message` for a channel subscriber, or a `pmessage` if `pattern` is given.
     pub fn encode(&self, pattern: Option<&Bytes>, protocol: Protocol, out: &mut BytesMut) {
         let channel = self.event.name.as_str();
         let message = match pattern {
@@ -69,14 +69,14 @@ impl Published {
 /// One message on its way to one subscriber.
 #[derive(Debug, Clone)]
 pub struct Delivery {
-    /// What.
+    /// The event to deliver.
     pub event: Arc<Published>,
-    /// The pattern that matched; `None` = the channel itself is subscribed.
+    /// The pattern that matched, or `None` for a channel subscription.
     pub pattern: Option<Bytes>,
 }
 
 impl Delivery {
-    /// What it counts for in the subscriber's [`Backlog`].
+    /// The size that the message adds to the subscriber's [`Backlog`].
     #[must_use]
     pub fn bytes(&self) -> usize {
         let pattern = self.pattern.as_ref().map_or(0, Bytes::len);
@@ -109,9 +109,9 @@ pub struct HubCounters {
     pub overflowed: AtomicU64,
     /// Connections with at least one subscription.
     pub subscribers: AtomicU64,
-    /// Different channels subscribed to.
+    /// Distinct channels with a subscriber.
     pub channels: AtomicU64,
-    /// Different patterns subscribed to.
+    /// Distinct patterns with a subscriber.
     pub patterns: AtomicU64,
 }
 
@@ -173,8 +173,8 @@ impl Hub {
         let _ = self.input.send(Input::Publish(Arc::new(published)));
     }
 
-    /// Registers a connection. `close` is cancelled when it is too far behind: whoever takes a message out of the queue
-    /// says so to `backlog`, which bounds the queue.
+    /// Registers a connection and returns its queue. The receiver must call `backlog.take` for each message. `close` is
+    /// cancelled when the backlog exceeds its limit, which is what bounds the queue.
     #[must_use]
     pub fn attach(
         &self,
@@ -197,7 +197,7 @@ impl Hub {
         let _ = self.input.send(Input::Change(client, change));
     }
 
-    /// Forgets a connection.
+    /// Unregisters a connection and drops its subscriptions.
     pub fn detach(&self, client: u64) {
         let _ = self.input.send(Input::Detach(client));
     }

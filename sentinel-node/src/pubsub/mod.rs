@@ -1,4 +1,4 @@
-//! The event hub: every event of this node is logged, remembered and given to subscribers here.
+//! Implements the event hub, which logs this node's events, keeps the recent ones, and delivers them to subscribers.
 //!
 //! ```text
 //! any thread --publish--> log line, then one queue --> table task --> queue per subscriber, its bytes bounded --> client
@@ -8,7 +8,7 @@
 //! Invariants:
 //! - one queue for events and subscriptions: an event published after a client was told that it is
 //!   subscribed reaches it, and all subscribers see all events in the same order;
-//! - a subscriber that does not read never delays anybody: beyond `client-output-buffer-limit` it is closed and counted;
+//! - a slow subscriber never delays others: beyond `client-output-buffer-limit` it is closed and counted;
 //! - debug events are logged but not published (sentinel.c `sentinelEvent`).
 //!
 //! The input queue is unbounded but fed only by events of this node and one request per connection at a time.

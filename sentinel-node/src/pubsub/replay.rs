@@ -1,8 +1,8 @@
-//! `sentinel replay-switch yes`: who subscribes to `+switch-master` is told the last switch of each master first.
+//! Implements `sentinel replay-switch yes`: a new `+switch-master` subscriber first receives each master's last switch.
 //!
-//! A client that asks for the address, and subscribes after the switch, would wait for an event that has been. What is
-//! replayed comes from the applied state, so that it outlives a restart. A switch that is committed at this moment may be
-//! told twice, never not at all.
+//! Otherwise a client would miss a switch between its address query and its subscription. Replayed events come from the
+//! applied state, so they survive a restart. A switch committed during the subscription may be delivered twice, but is
+//! never lost.
 
 use sentinel_core::commit::{Group, Phase, Plan, State};
 use sentinel_core::time::WallTime;
@@ -12,7 +12,7 @@ use super::hub::{Published, Subscription};
 
 const CHANNEL: &[u8] = b"+switch-master";
 
-/// What a new subscription is told, in the order of the masters' names. Pure.
+/// The events to replay for a new subscription, ordered by master name.
 #[must_use]
 pub fn replayed(subscription: &Subscription, state: &State, at: WallTime) -> Vec<Published> {
     let matches = match subscription {
@@ -29,7 +29,7 @@ pub fn replayed(subscription: &Subscription, state: &State, at: WallTime) -> Vec
         .collect()
 }
 
-/// The last switch, if the master is still where it led.
+/// The old and new address of the last switch, if the new one is still the master's.
 fn last_switch(group: &Group) -> Option<(&HostPort, &HostPort)> {
     let closed = group.history.iter().map(|closed| &closed.plan);
     let switch = |plan: &'_ Plan| matches!(plan.phase, Phase::Switched { .. });

@@ -1,4 +1,4 @@
-//! The task that owns the subscriptions and the recent events.
+//! Runs the task that owns the subscriptions and the recent events, and delivers each event to its subscribers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ pub(super) async fn run(
     let mut subscribers: BTreeMap<u64, Subscriber> = BTreeMap::new();
     let mut names = Subscribed::default();
     let mut recent: VecDeque<Arc<Published>> = VecDeque::new();
-    // Above all of an earlier run of this node, unless that had a thousand events a second.
+    // Starting at Unix milliseconds keeps indexes increasing across restarts, below an average of 1,000 events per second.
     let mut index = clock.wall().0;
     while let Some(message) = input.recv().await {
         match message {
@@ -119,7 +119,7 @@ impl Names {
     }
 }
 
-/// What all subscribers together are subscribed to.
+/// The subscriber counts of all channels and patterns.
 #[derive(Default)]
 struct Subscribed {
     channels: Names,
@@ -169,7 +169,7 @@ impl Subscribed {
     }
 }
 
-/// False when the subscriber is too far behind, or gone.
+/// Queues the event once per matching subscription. Returns false if the subscriber exceeds its output limit.
 fn deliver(subscriber: &Subscriber, event: &Arc<Published>, counters: &HubCounters, now: MonoTime) -> bool {
     let name = event.event.name.as_str().as_bytes();
     let send = |pattern: Option<&Bytes>| {
@@ -179,7 +179,7 @@ fn deliver(subscriber: &Subscriber, event: &Arc<Published>, counters: &HubCounte
             pattern: pattern.cloned(),
         };
         let too_far_behind = subscriber.backlog.add(delivery.bytes(), now);
-        // A connection that has just left is not behind; it says so itself, later in the queue.
+        // A closed queue is not an overflow: the connection has left, and its `Detach` will follow.
         if let Err(unsent) = subscriber.queue.send(delivery) {
             subscriber.backlog.take(unsent.0.bytes());
             return true;

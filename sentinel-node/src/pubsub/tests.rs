@@ -1,4 +1,4 @@
-//! The hub on a runtime.
+//! Tests the hub's delivery order and its handling of slow subscribers.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ fn switch(port: u16) -> Event {
     )
 }
 
-/// Bytes that a subscriber may be behind.
+/// The hard output limit of a subscriber, in bytes.
 const LIMIT: u64 = 64 * 1024;
 
 fn backlog() -> Arc<Backlog> {
@@ -69,7 +69,7 @@ async fn channels_and_patterns_get_events_in_order() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_does_not_read_is_closed_and_the_others_go_on() {
+async fn slow_subscriber_is_closed_without_affecting_others() {
     let hub = Hub::start(Arc::new(SystemClock::start()));
     let close = CancellationToken::new();
     let _slow = hub.attach(1, backlog(), close.clone());

@@ -1,19 +1,19 @@
-//! When the client-reconfig script is called, and with what. Pure.
+//! Derives the calls of `client-reconfig-script`, and their arguments, from changes to the replicated state.
 
 use std::sync::Arc;
 
 use sentinel_core::commit::{Change, Group, State};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 
-/// Where calls of client-reconfig scripts go. Never blocks.
+/// A callback that queues a call of the script. It must not block.
 pub type ReconfigSink = Arc<dyn Fn(ClientReconfig) + Send + Sync>;
 
-/// One call.
+/// One call of a master's `client-reconfig-script`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientReconfig {
-    /// Group.
+    /// The master that failed over.
     pub master: MasterName,
-    /// This node executed the failover: role `leader`, else `observer`.
+    /// Whether this node led the failover. The script's role argument is then `leader`, and otherwise `observer`.
     pub as_failover_leader: bool,
     /// Old address.
     pub from: HostPort,
@@ -22,7 +22,7 @@ pub struct ClientReconfig {
 }
 
 impl ClientReconfig {
-    /// The path and Sentinel's seven arguments.
+    /// The script's path, followed by the seven arguments that Redis Sentinel passes.
     #[must_use]
     pub fn argv(&self, path: String) -> Vec<String> {
         vec![
@@ -43,10 +43,10 @@ impl ClientReconfig {
     }
 }
 
-/// The calls of an applied entry: one for each failover that it ends with a new address. An address that an operator
-/// edited in the file calls nothing, as in Sentinel.
+/// Returns one call for each failover whose new address an applied entry commits. As in Redis Sentinel, an address edited
+/// in the configuration file causes no call.
 ///
-/// `changes` is empty for a snapshot: then each address that a failover changed meanwhile is one.
+/// `changes` is empty after a Raft snapshot is installed. The failovers are then found by comparing `before` and `after`.
 #[must_use]
 pub fn client_reconfigs(
     changes: &[Change],
@@ -89,7 +89,7 @@ fn jumped(before: &State, after: &State) -> Vec<ClientReconfig> {
     calls.collect()
 }
 
-/// Whether the present address came from a failover: its epoch is that of a plan.
+/// Whether the current address came from a failover, in which case the config epoch equals that failover's epoch.
 fn by_failover(group: &Group) -> bool {
     let closed = group.history.iter().map(|closed| &closed.plan);
     closed

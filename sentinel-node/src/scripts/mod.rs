@@ -1,4 +1,4 @@
-//! Notification and client-reconfig scripts: which path is run, with which arguments, and the processes themselves.
+//! Runs each master's `notification-script` and `client-reconfig-script`.
 //!
 //! ```text
 //! any event ----notify----> path of that master? --> queue (sentinel_core::clients::scripts) --> process, no shell
@@ -7,14 +7,14 @@
 //! ```
 //!
 //! Invariants:
-//! - unless `sentinel deny-scripts-reconfig no`, only a path that this node's own file names is ever run: whoever can
-//!   write to the group's log cannot run anything here;
-//! - nobody waits for a script, nor for its start: the queue is a task of its own, processes are started on the pool
+//! - unless `sentinel deny-scripts-reconfig no`, only paths in this node's own file are run, so an attacker who can
+//!   write to the Raft log cannot run anything here;
+//! - no caller waits for a script to start or finish: the queue has its own task, and processes are spawned on the pool
 //!   for blocking work;
 //! - a script gets the environment, stdin, stdout and stderr of this process, and no other descriptor.
 //!
-//! References: sentinel.c `sentinelEvent`, `sentinelCallClientReconfScript`. Deviation: the client-reconfig script of
-//! the executor is called when the new address is committed, right after the promotion, and not before it.
+//! References: sentinel.c `sentinelEvent`, `sentinelCallClientReconfScript`. Unlike in Redis Sentinel, the failover leader
+//! calls its client-reconfig script only once the new address is committed, right after the promotion.
 
 mod calls;
 mod runner;
@@ -39,7 +39,7 @@ use runner::Runner;
 /// Handle of the queue; cheap to clone, usable from every thread.
 #[derive(Debug, Clone)]
 pub struct Scripts {
-    /// Unbounded, but fed only by events of this node; the task does nothing that takes time.
+    /// Unbounded, because only this node's events feed it and the receiving task never blocks.
     jobs: mpsc::UnboundedSender<Arc<[String]>>,
     view: Arc<NodeView>,
     clock: SharedClock,
@@ -47,10 +47,10 @@ pub struct Scripts {
 
 impl Scripts {
     /// Starts the task on the current tokio runtime; it ends when the last handle is dropped. Scripts run in `dir`, and
-    /// paths that are not absolute are taken from it.
+    /// relative paths are resolved against it.
     ///
     /// # Errors
-    /// When the end of children cannot be noticed.
+    /// The `SIGCHLD` handler cannot be installed.
     pub fn start(dir: PathBuf, view: Arc<NodeView>, hub: Hub, clock: SharedClock) -> std::io::Result<Self> {
         let (jobs, queue) = mpsc::unbounded_channel();
         let ended = signal(SignalKind::child())?;
@@ -58,8 +58,8 @@ impl Scripts {
         Ok(Self { jobs, view, clock })
     }
 
-    /// Queues the notification script of the event's master, if there is one and the event is of its kind. Nobody is called because a
-    /// server is away on which somebody works.
+    /// Queues the notification script of the event's master, if it has one and this kind of event triggers it.
+    /// Expected events about a server in downtime are skipped.
     pub fn notify(&self, event: &Event) {
         if !event.calls_notification_script() {
             return;

@@ -1,4 +1,4 @@
-//! The task that owns the queue and the children.
+//! Runs the task that drives the core's `ScriptQueue`, and spawns, kills and reaps the script processes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +19,7 @@ use crate::pubsub::Hub;
 use crate::service::title;
 use crate::views::view::NodeView;
 
-/// What starting a process came to.
+/// The result of spawning a job's process.
 type Start = (JobId, io::Result<Child>);
 
 pub(super) struct Runner {
@@ -47,7 +47,7 @@ impl Runner {
         }
     }
 
-    /// `ended`: SIGCHLD. Scripts that run when this returns go on, as after the end of Sentinel.
+    /// `ended` receives `SIGCHLD`. As in Redis Sentinel, running scripts are not killed at shutdown.
     pub(super) async fn run(mut self, mut jobs: mpsc::UnboundedReceiver<Arc<[String]>>, mut ended: Signal) {
         let mut tuned = self.view.tuning.changes();
         loop {
@@ -59,7 +59,7 @@ impl Runner {
                     None => return,
                 },
                 Some(start) = self.starting.join_next() => {
-                    // An error is a start that was cancelled: the runtime is shutting down.
+                    // An error means that the spawn was cancelled because the runtime is shutting down.
                     if let Ok((job, started)) = start {
                         self.started(job, started);
                     }
@@ -70,7 +70,7 @@ impl Runner {
                     self.step(ScriptInput::Tick);
                 }
             }
-            // Always: a child may have ended before it was known here.
+            // Reap on every wake-up: a child's SIGCHLD may arrive before it is in `children`.
             self.reap();
             if jobs.is_empty() {
                 let jobs = self.queue.jobs().cloned().collect();
@@ -86,7 +86,7 @@ impl Runner {
             match effect {
                 ScriptEffect::Start { job, argv } => {
                     let dir = Arc::clone(&self.dir);
-                    // Reading the program may take as long as its file system does.
+                    // Spawning reads the executable, so it can block on a slow file system.
                     self.starting.spawn_blocking(move || (job, spawn(&dir, &argv)));
                 }
                 ScriptEffect::Kill(job) => {
@@ -137,8 +137,8 @@ impl Runner {
     }
 }
 
-/// Starts the file itself: no shell, no search in PATH. All descriptors but the first three are closed on exec, for the
-/// standard library and tokio open nothing otherwise.
+/// Executes the file directly, without a shell or a `PATH` search. The child inherits only descriptors 0 to 2, because the
+/// standard library and tokio open all others with close-on-exec.
 fn spawn(dir: &Path, argv: &[String]) -> io::Result<Child> {
     let (path, arguments) = argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     Command::new(dir.join(path))

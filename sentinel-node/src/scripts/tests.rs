@@ -1,4 +1,4 @@
-//! Paths and calls as pure functions; processes with real scripts.
+//! Tests the choice of script paths and arguments, and runs real scripts through the queue.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -48,7 +48,7 @@ fn paths(text: &str) -> ScriptPaths {
 }
 
 #[test]
-fn a_replicated_path_is_only_taken_where_the_file_allows_it() {
+fn replicated_paths_need_deny_scripts_reconfig_no() {
     use ScriptKind::{ClientReconfig, Notification};
     let own = "sentinel notification-script m /own\n";
     let replicated = state(Some("/log"), Some("/log2"));
@@ -128,7 +128,7 @@ fn failover() -> [Command; 3] {
 }
 
 #[test]
-fn a_failover_is_a_call_also_by_way_of_a_snapshot() {
+fn failover_calls_the_script_from_the_log_or_a_snapshot() {
     let before = deployed();
     let mut after = before.clone();
     let mut calls = Vec::new();
@@ -149,7 +149,7 @@ fn a_failover_is_a_call_also_by_way_of_a_snapshot() {
 }
 
 #[test]
-fn an_edited_address_is_no_call() {
+fn edited_address_does_not_call_the_script() {
     let before = deployed();
     let mut edited = before.clone();
     let edit = Command::SetAddress {
@@ -172,7 +172,7 @@ struct World {
 }
 
 impl World {
-    /// `m` has this notification script; it may be missing.
+    /// Sets `script` as the notification script of `m`. The file is created only if `text` is given.
     fn new(script: &str, text: Option<&str>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         if let Some(text) = text {
@@ -210,8 +210,8 @@ impl World {
     }
 }
 
-/// Written under another name by another process: a file that this process has open for writing while another thread
-/// starts a child cannot be executed.
+/// Creates the script with `cp`. If this process wrote it directly, a child spawned by another thread could inherit the
+/// open descriptor, and executing the script would fail with `ETXTBSY`.
 fn write_script(path: &Path, text: &str) {
     let draft = path.with_extension("draft");
     std::fs::write(&draft, text).unwrap();
@@ -238,14 +238,14 @@ async fn until<T>(what: &str, mut check: impl FnMut() -> Option<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_gets_its_arguments_the_folder_and_no_descriptor() {
-    // Relative to `dir`, without a slash: neither PATH nor a shell is asked.
+async fn script_gets_arguments_and_directory_but_no_extra_descriptors() {
+    // A name without a slash is resolved against `dir`, not through PATH or a shell.
     let text = "#!/bin/sh\nprintf '%s|' \"$PWD\" \"$HOME\" \"$@\" > a.tmp; echo >> a.tmp; mv a.tmp args\n\
                 readlink /proc/$$/fd/* | sort -u > f.tmp; mv f.tmp fds\n";
     let w = World::new("notify.sh", Some(text));
     let socket = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let file = std::fs::File::create(w.folder.path().join("secret")).unwrap();
-    // What is left open on purpose shows that this test can fail.
+    // A deliberately leaked descriptor proves that the test detects leaks.
     let canary = w.folder.path().canonicalize().unwrap().join("canary");
     let open = std::fs::File::create(&canary).unwrap();
     rustix::io::fcntl_setfd(&open, rustix::io::FdFlags::empty()).unwrap();
@@ -257,7 +257,7 @@ async fn a_script_gets_its_arguments_the_folder_and_no_descriptor() {
         format!("{}|{home}|+sdown|master m 127.0.0.1 6379|\n", dir.display())
     );
     let descriptors = w.written("fds").await;
-    // Of what this process inherited itself the script may have a copy; sockets and files were opened here.
+    // The script may share descriptors that this process inherited, but not the sockets and files opened here.
     let foreign = |line: &&str| {
         let known = ["/dev/", "pipe:", "/proc/"]
             .iter()
@@ -282,8 +282,8 @@ fn inherited() -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_executed_is_an_error_with_status_2() {
-    // A script without a first line `#!` is nothing that a shell would be asked to read.
+async fn exec_failure_is_reported_with_status_2() {
+    // A script without a `#!` line must fail, not fall back to a shell.
     for text in [None, Some("echo hello > /dev/null\n")] {
         let w = World::new("missing", text);
         let mut events = w.hub.attach(
@@ -326,7 +326,7 @@ async fn running_and_waiting_scripts_are_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_short_scripts_all_end() {
+async fn many_short_scripts_are_all_reaped() {
     let w = World::new("short", Some("#!/bin/sh\necho x >> count\n"));
     for _ in 0..60 {
         w.notify();
@@ -339,7 +339,7 @@ async fn many_short_scripts_all_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_shorter_limit_holds_for_what_runs_already() {
+async fn lowered_runtime_limit_applies_to_running_scripts() {
     let w = World::new("endless", Some("#!/bin/sh\necho $$ > pid\nexec sleep 100\n"));
     w.notify();
     w.written("pid").await;

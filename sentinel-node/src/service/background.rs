@@ -1,8 +1,8 @@
-//! `daemonize`: leaving the terminal.
+//! Implements `daemonize yes`, which detaches the process from its terminal.
 //!
-//! Redis forks. A process with threads must not, and a fork needs unsafe code, so this starts itself once more instead,
-//! before there is any thread: the child begins a session of its own, and the parent ends once the child serves
-//! clients or has failed. The child reports which on its standard error, a pipe that it then replaces with `/dev/null`.
+//! Redis forks, but that needs unsafe code and is unsound with threads. This program instead spawns a copy of itself before
+//! starting any thread. The child starts a new session, and the parent exits once the child serves clients or has failed.
+//! The child reports the outcome on its standard error, a pipe that it then replaces with `/dev/null`.
 //!
 //! References: server.c `main`, `daemonize`.
 
@@ -14,31 +14,31 @@ use crate::config::Config;
 use crate::service::supervise::supervisor;
 use crate::service::title;
 
-/// Tells the child that it is the one in the background; taken from the environment of scripts.
+/// The environment variable that marks the background child. It is removed from the environment of scripts.
 pub(crate) const MARK: &str = "SENTINEL_IN_BACKGROUND";
-/// Where a process in the background leaves its id unless `pidfile` says otherwise.
+/// The default `pidfile` of a background process.
 const DEFAULT_PIDFILE: &str = "/var/run/sentinel-node.pid";
 
 /// Which of the two processes this is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Process {
-    /// The one that runs.
+    /// This process runs the sentinel.
     Runs,
-    /// The one that has started the other and has to end.
+    /// This process has started the background child and must exit.
     Ends,
 }
 
-/// Goes to the background if the configuration asks for it. `stdin` is what was read from standard input already.
+/// Starts a background child if the configuration asks for one. `stdin`, the input already read, is forwarded to it.
 ///
 /// # Errors
-/// When the process in the background cannot be started.
+/// The child could not be spawned, or failed during startup.
 pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
-    // A service manager that waits for this process must not see it leave.
+    // A supervising service manager would take the parent's exit for the end of the service.
     if !config.daemonize || supervisor(config.supervised).is_some() {
         return Ok(Process::Runs);
     }
     if std::env::var_os(MARK).is_some() {
-        // Fails only where this process leads a group already, which is as good.
+        // Fails only if this process already leads a process group, which is sufficient.
         let _ = rustix::process::setsid();
         config
             .pidfile
@@ -47,7 +47,7 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
     }
     let mut child = Command::new(title::program()?);
     title::give(config, &mut child);
-    // A pipe only where it has something to say: what is at 0 is what scripts get.
+    // Use a pipe only if there is input to forward, because scripts inherit the child's standard input.
     let input = if stdin.is_empty() {
         Stdio::null()
     } else {
@@ -61,7 +61,7 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
         .stderr(Stdio::piped())
         .spawn()?;
     if let Some(mut pipe) = child.stdin.take() {
-        // A child that reads no further lines may have closed it.
+        // The child may have closed the pipe without reading it.
         let _ = pipe.write_all(stdin.as_bytes());
     }
     let outcome = child

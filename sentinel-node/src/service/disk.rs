@@ -1,4 +1,4 @@
-//! While this sentinel's disk is stalled, gives Raft leadership to one whose disk works.
+//! Transfers Raft leadership to another sentinel while this one's disk is stalled.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::resign::resign;
 use crate::deadlines::STEP;
 use crate::views::view::NodeView;
 
-/// Runs until the store is gone.
+/// Runs until the Raft store shuts down.
 pub async fn watch(raft: RaftHandle, view: Arc<NodeView>) {
     let mut status = raft.watch();
     while status.wait_for(|status| status.is_disk_stalled).await.is_ok() {

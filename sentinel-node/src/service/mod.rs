@@ -1,4 +1,5 @@
-//! The process among others: in the background, under a service manager, in `ps`; signals, and a planned end.
+//! Manages the process's lifecycle: daemonising, systemd notifications, the process title, signals, and giving up Raft
+//! leadership at shutdown or when the disk stalls.
 
 pub mod background;
 pub mod disk;

@@ -1,12 +1,12 @@
-//! A planned end costs the group nothing: the raft_leader hands its role over before it goes, instead of letting the
-//! others find out.
+//! Transfers Raft leadership before a planned shutdown or during a disk stall, so that the cluster need not wait for an
+//! election timeout.
 
 use raft_store::RaftHandle;
 
 use crate::deadlines::STEP;
 use crate::views::view::NodeView;
 
-/// Hands Raft leadership to a voter whose disk works, if this node has it.
+/// If this node is the Raft leader, transfers leadership to a reachable voter whose disk works.
 pub async fn resign(raft: &RaftHandle, view: &NodeView) {
     if tokio::time::timeout(STEP, try_each(raft, view)).await.is_err() {
         tracing::info!(

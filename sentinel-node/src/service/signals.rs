@@ -1,14 +1,14 @@
-//! Signals: SIGTERM and SIGINT end the process in an orderly way, the second one at once; SIGHUP ends nothing.
+//! Handles signals. The first SIGTERM or SIGINT starts a graceful shutdown, and a second one exits immediately.
 //!
-//! SIGHUP is for what is read again while running; the log file needs no signal, since it is opened for each batch of
-//! lines. SIGPIPE is ignored by Rust's standard library before `main`.
+//! SIGHUP never ends the process: it is reserved for reloading files. Log rotation needs no signal, because the log file is
+//! reopened for each batch of lines. Rust's standard library ignores SIGPIPE before `main` runs.
 //!
 //! References: server.c `sigShutdownHandler`, `setupSignalHandlers`.
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// Cancels `stop` at SIGTERM or SIGINT. Returns at once.
+/// Spawns a task that cancels `stop` on SIGTERM or SIGINT.
 ///
 /// # Errors
 /// When the handlers cannot be installed.

@@ -1,9 +1,9 @@
-//! A service manager that watches this process: what it is told, and when.
+//! Implements `supervised`: detects the service manager and sends notifications to systemd.
 //!
-//! systemd gets `READY=1` once clients are served, `STATUS=` when that changes, `STOPPING=1`, and, where the unit has a
-//! `WatchdogSec=`, `WATCHDOG=1` twice in that time. The latter only while all parts of the process answer: the runtime,
-//! which runs the task that sends it, and the threads of the actors and of the clients, which are asked each time. A process that is stuck is
-//! killed and started again by systemd, and safety comes from the log.
+//! systemd receives `READY=1` once clients are served, `STATUS=` when the status changes, and `STOPPING=1` at shutdown.
+//! With `WatchdogSec=`, it also receives `WATCHDOG=1` twice per interval, but only while the main runtime, the actors'
+//! thread and the clients' thread all respond. systemd then kills and restarts a stuck process, which is safe because its
+//! decisions are in the Raft log.
 //!
 //! References: server.c `redisIsSupervised`, `redisCommunicateSystemd`; sd_notify(3), sd_watchdog_enabled(3).
 
@@ -22,13 +22,13 @@ use tokio_util::sync::CancellationToken;
 use crate::config::Supervised;
 use crate::views::view::NodeView;
 
-/// How often the status line is looked at where there is no watchdog.
+/// How often the status is checked if there is no watchdog.
 const STATUS_PERIOD: Duration = Duration::from_secs(5);
 
-/// Asks threads for a sign of life.
+/// A liveness check. The receiver completes when all the checked threads have responded.
 pub type Pulse = Box<dyn Fn() -> oneshot::Receiver<()> + Send>;
 
-/// The service manager that started this process, as far as the file allows one; shown by INFO.
+/// The service manager found in the environment, if `supervised` allows it. `INFO` reports this name.
 #[must_use]
 pub fn supervisor(supervised: Supervised) -> Option<&'static str> {
     let is_set = |name: &str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
@@ -39,7 +39,7 @@ pub fn supervisor(supervised: Supervised) -> Option<&'static str> {
     }
 }
 
-/// The socket of systemd.
+/// A client of systemd's notification socket.
 #[derive(Debug, Clone)]
 pub struct Systemd {
     socket: OsString,
@@ -48,7 +48,7 @@ pub struct Systemd {
 }
 
 impl Systemd {
-    /// `None` = systemd did not start this process, or the file does not allow it.
+    /// Returns `None` unless systemd started this process and `supervised` allows it.
     #[must_use]
     pub fn from_environment(supervised: Supervised) -> Option<Self> {
         if supervisor(supervised) != Some("systemd") {
@@ -66,20 +66,20 @@ impl Systemd {
         })
     }
 
-    /// Clients are served from here on.
+    /// Reports that the process is ready to serve clients.
     pub fn say_ready(&self) {
         if let Err(error) = notify(&self.socket, b"STATUS=Ready to accept connections\nREADY=1\n") {
             tracing::warn!("systemd supervision requested, but the notification failed: {error}");
         }
     }
 
-    /// The process is about to end.
+    /// Reports that the process is shutting down.
     pub fn say_stopping(&self) {
-        // Best effort, as everything below: systemd sees the end of the process in any case.
+        // Best effort: systemd notices the exit in any case.
         let _ = notify(&self.socket, b"STATUS=Stopping\nSTOPPING=1\n");
     }
 
-    /// Tells systemd how things are until `stop`.
+    /// Sends status and watchdog notifications until `stop` is cancelled.
     pub async fn watch(self, pulse: Pulse, view: Arc<NodeView>, stop: CancellationToken) {
         let period = self.watchdog.unwrap_or(STATUS_PERIOD);
         let mut shown = String::new();
@@ -123,7 +123,7 @@ fn status(view: &NodeView) -> String {
     format!("Ready to accept connections; masters monitored: {masters}; {majority}")
 }
 
-/// Half of the watchdog's time, if it is for this process.
+/// Half of the watchdog interval, unless `WATCHDOG_PID` names another process.
 fn watchdog(usec: Option<String>, pid: Option<String>, me: u32) -> Option<Duration> {
     if pid.is_some_and(|pid| pid.parse() != Ok(me)) {
         return None;
@@ -144,7 +144,7 @@ fn notify(socket: &OsStr, text: &[u8]) -> std::io::Result<()> {
     notify_with(socket, text, &[])
 }
 
-/// One datagram. A leading `@` stands for the zero byte of an abstract name, which the `sd-notify` crate does not support.
+/// Sends one datagram. A leading `@` denotes an abstract socket name, which the `sd-notify` crate does not support.
 fn notify_with(socket: &OsStr, text: &[u8], descriptors: &[BorrowedFd<'_>]) -> std::io::Result<()> {
     let address = match socket.as_bytes() {
         #[cfg(target_os = "linux")]
@@ -152,7 +152,7 @@ fn notify_with(socket: &OsStr, text: &[u8], descriptors: &[BorrowedFd<'_>]) -> s
         _ => SocketAddr::from_pathname(socket)?,
     };
     let sender = UnixDatagram::unbound()?;
-    // A service manager that does not read must not hold this process up.
+    // An unresponsive service manager must not block this process.
     sender.set_nonblocking(true)?;
     sender.connect_addr(&address)?;
     crate::net::descriptors::send(sender, text, descriptors)
@@ -163,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systemd_is_told_over_its_socket() {
+    fn notification_reaches_the_socket() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watchdog_is_for_the_process_it_names() {
+    fn watchdog_applies_only_to_the_named_process() {
         let some = |text: &str| Some(text.to_owned());
         assert_eq!(watchdog(some("2000000"), None, 7), Some(Duration::from_secs(1)));
         assert_eq!(

@@ -1,8 +1,8 @@
-//! `set-proc-title`: what `ps` shows, as Redis does it: `redis-sentinel *:26379 [sentinel]`.
+//! Implements `set-proc-title`, so that `ps` shows a Redis-style title such as `redis-sentinel *:26379 [sentinel]`.
 //!
-//! Redis overwrites its arguments in memory, which takes unsafe code. This starts the program once more in the same process
-//! (`exec`), under that name, before there is any thread or open file. So the arguments are still shown behind the title, and
-//! what was read from standard input (`-`) could not be read again: then the name stays.
+//! Redis overwrites its arguments in memory, which needs unsafe code. This program instead calls `exec` on itself with the
+//! title as `argv[0]`, before it starts any thread or opens any file. The arguments therefore still follow the title.
+//! If configuration came from standard input (`-`), which cannot be read twice, the title is left unchanged.
 //!
 //! References: server.c `expandProcTitleTemplate`, `redisSetProcTitle`.
 
@@ -11,10 +11,10 @@ use std::process::Command;
 
 use crate::config::Config;
 
-/// Tells the program that it has its title. Not for the programs that it starts.
+/// The environment variable that marks the title as set. It is removed from the environment of scripts.
 pub(crate) const MARK: &str = "SENTINEL_HAS_TITLE";
 
-/// Takes the title, unless there is none to take. Returns when that is so, or cannot be.
+/// Re-executes the program under its title. Returns only if no title needs to be set, or setting it fails.
 pub fn take(config: &Config) {
     let Ok(program) = program() else {
         return;
@@ -22,7 +22,7 @@ pub fn take(config: &Config) {
     let mut command = Command::new(program);
     command.args(std::env::args_os().skip(1));
     if give(config, &mut command) {
-        // Only returns when it fails; then the name stays.
+        // `exec` returns only on failure, and the process then keeps its name.
         let error = command.exec();
         eprintln!("cannot set the process title: {error}");
     }
@@ -60,7 +60,7 @@ pub fn is_drop_in() -> bool {
         || std::env::args().any(|argument| argument == "--sentinel")
 }
 
-/// Lets a new process have the title; false when there is none.
+/// Sets the title as the `argv[0]` of `command`. Returns false if it is disabled, invalid or already set.
 pub(crate) fn give(config: &Config, command: &mut Command) -> bool {
     if !config.proc_title.set || std::env::var_os(MARK).is_some() {
         return false;
@@ -74,7 +74,7 @@ pub(crate) fn give(config: &Config, command: &mut Command) -> bool {
     true
 }
 
-/// The template with what it stands for; `own` is the name under which the program was started. Pure.
+/// Expands `proc-title-template`. `own` is the name under which the program was started.
 fn rendered(config: &Config, own: &str) -> String {
     let first = config.bind.first().map_or("*", |address| address.host.as_str());
     let socket = config.unixsocket.as_ref().map(|path| path.display().to_string());

@@ -1,4 +1,4 @@
-//! A request that waits for the end of a CLIENT PAUSE.
+//! Delays a connection's request until a `CLIENT PAUSE` ends.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::{Connection, next, read};
 use crate::clients::dispatch::held;
 
 impl Connection {
-    /// Returns once `words` may be answered. `Err` = the connection is to be closed.
+    /// Returns once the request may be answered. `Err` means that the connection must be closed.
     pub(super) async fn wait_while_paused(
         &mut self,
         words: &[Bytes],
@@ -29,8 +29,7 @@ impl Connection {
         result
     }
 
-    /// Events are delivered meanwhile, what the client sends is kept up to the size of a request, and a client that
-    /// leaves is noticed.
+    /// Keeps delivering events while it waits. It also keeps reading, up to the query buffer limit, to detect a disconnect.
     async fn wait(&mut self, words: &[Bytes], close: &CancellationToken) -> Result<(), ()> {
         let mut changes = self.context.pause.watch();
         loop {

@@ -1,4 +1,4 @@
-//! Reading from a client without holding a buffer while it is idle.
+//! Reads from a client without holding a buffer while the client is idle.
 
 use std::future::poll_fn;
 use std::io;
