@@ -1,8 +1,8 @@
-//! Who watches a name, and which of them does what the raft_leader does where it does not watch it itself.
+//! Determines which sentinels monitor a master, and which of them acts for a Raft leader that does not.
 //!
-//! Only who watches a name probes its servers. So what rests on probes of one's own (discovery, repairs, the execution of a
-//! plan) is done by the raft_leader for the names that it watches, and by another watcher for the others. Two watchers that
-//! see different connections may both think that it is theirs: each of these works is one that may be done twice.
+//! Discovery, repairs and leading a failover need a sentinel's own probes. The Raft leader does this work for the masters that it
+//! monitors, and a monitoring sentinel does it for the others. Two sentinels with different connectivity may both take it on,
+//! which is safe because each of these tasks may be done twice.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,23 +13,23 @@ use sentinel_proto::types::{MasterName, NodeId};
 use crate::commit::{Membership, State};
 use crate::observe::odown::Opinions;
 
-/// Whether what `node` says about a name counts for `me`: a member that watches it; of a lone node, only itself.
+/// Whether `me` counts the opinion of `node`, which must be a member that monitors the master. Before joining, only `me` counts.
 #[must_use]
 pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> bool {
     if state.is_unjoined() {
-        // A lone node watches all that its settings name.
+        // A node that has not joined monitors every master in its configuration.
         return node == me;
     }
     state.monitors(node, master)
 }
 
-/// Whether this node watches a name.
+/// Whether this node monitors a master.
 #[must_use]
 pub fn monitors_here(state: &State, me: NodeId, master: &MasterName) -> bool {
     state.groups.contains_key(master) && counts(state, me, me, master)
 }
 
-/// Whether two states may differ in who watches what.
+/// Whether two states may differ in which sentinels monitor which masters.
 #[must_use]
 pub fn watchers_differ(one: &State, other: &State) -> bool {
     let key = |m: &Membership| (m.cluster_id, m.dissolved);
@@ -39,8 +39,8 @@ pub fn watchers_differ(one: &State, other: &State) -> bool {
     !same || one.members != other.members
 }
 
-/// The names about which two states may differ in who watches them, or in what may be done; `None` = all. At a start names are
-/// settled one by one: that concerns nobody but each of them.
+/// The masters affected by the membership differences between two states; `None` means all. At startup, failover is enabled for
+/// one master at a time, and each such change affects only that master.
 #[must_use]
 pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     if watchers_differ(one, other) {
@@ -49,7 +49,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     if Arc::ptr_eq(&one.membership, &other.membership) {
         return Some(BTreeSet::new());
     }
-    // Every field is named: a new one is to be thought about.
+    // Destructured in full, so that a new field cannot be overlooked.
     let Membership {
         cluster_id: _,
         dissolved: _,
@@ -73,7 +73,7 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
     })
 }
 
-/// Who looks after a name between failovers: the raft_leader, or the first watcher that `me` can reach.
+/// The sentinel that repairs a group between failovers: the Raft leader, or else the first monitoring one that `me` can reach.
 #[must_use]
 pub fn repairer(
     state: &State,
@@ -91,7 +91,7 @@ pub fn repairer(
         .find(|node| *node == me || connected.contains(node))
 }
 
-/// The sentinel that also does the caretaker's work while the caretaker cannot reach the master: the first one that can.
+/// The sentinel that also does the repairer's work while the repairer cannot reach the master: the first one that can.
 #[must_use]
 pub fn stand_in(
     opinions: &Opinions,
@@ -109,8 +109,8 @@ pub fn stand_in(
     sighted.find_map(|(node, _)| (*node == me || connected.contains(node)).then_some(*node))
 }
 
-/// Who takes a plan over from `executor` when the raft_leader `me` decides so: itself, or the next connected watcher. Each in
-/// turn: one that gets no further is not asked again before all others.
+/// The sentinel to which the Raft leader `me` reassigns a failover: itself, or else the next connected one that monitors the
+/// master. They rotate, so one that made no progress is tried again only after all others.
 #[must_use]
 pub fn successor(
     state: &State,
@@ -129,7 +129,7 @@ pub fn successor(
     later.or_else(|| state.watchers(master).find(reached))
 }
 
-/// The observer among the eligible that sees most replicas that could be promoted, and how many; `None` = none sees any.
+/// The eligible sentinel that sees the most promotable replicas, and their number; `None` if none sees any.
 #[must_use]
 pub fn best_sighted(opinions: &Opinions, is_eligible: impl Fn(NodeId) -> bool) -> Option<(NodeId, u32)> {
     let seen = opinions
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_node_watches_what_its_settings_name_and_hears_nobody() {
+    fn an_unjoined_node_monitors_its_configured_masters_and_counts_no_peer() {
         let mut state = three_nodes(options());
         state.membership = Arc::new(Membership::default());
         let me = NodeId(77);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_settled_concerns_one_name_and_who_watches_all() {
+    fn enabling_failover_affects_one_master_and_changing_members_affects_all() {
         let state = three_nodes(options());
         let changed = |change: fn(&mut State)| {
             let mut other = state.clone();
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn the_raft_leader_goes_first_and_then_the_first_watcher_in_reach() {
+    fn the_repairer_is_the_raft_leader_or_the_first_reachable_monitoring_sentinel() {
         let mut state = three_nodes(options());
         let (me, all) = (NodeId(3), nodes(&[1, 2]));
         let of = |state: &State, raft_leader: u64, connected: &BTreeSet<NodeId>| {
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn successors_of_an_executor_take_turns() {
+    fn failover_leaders_rotate() {
         let mut state = three_nodes(options());
         let (me, all) = (NodeId(1), nodes(&[2, 3]));
         assert_eq!(successor(&state, me, NodeId(2), &all, &name()), Some(me));

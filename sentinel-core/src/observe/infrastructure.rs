@@ -1,4 +1,5 @@
-//! What a sentinel measures of the network and the disks, and what it concludes from that.
+//! Summarises the measured round trips and disk latencies of the sentinels. The summary lengthens a failover's waits, and explains
+//! why a cluster cannot commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +20,7 @@ const SLOW_DISK_MS: u64 = 800;
 pub struct Measured {
     /// The time of a ping in microseconds; `None` for this sentinel.
     pub round_trip_us: Option<u64>,
-    /// `None` for an earlier release.
+    /// The state of its disk; `None` if it runs a release that does not report it.
     pub disk: Option<DiskReport>,
 }
 
@@ -31,7 +32,7 @@ impl Measured {
     }
 }
 
-/// Those of this sentinel and the connected members.
+/// The measurements of this sentinel and the connected members.
 pub type Measurements = BTreeMap<NodeId, Measured>;
 
 /// A network or disk that is outside the supported limits.
@@ -39,9 +40,9 @@ pub type Measurements = BTreeMap<NodeId, Measured>;
 pub enum Trouble {
     /// The sentinels whose disks have stalled.
     StalledDisks(Vec<HostPort>),
-    /// The longest round trip, in whole hundreds of milliseconds.
+    /// The longest round trip in milliseconds, rounded down to a hundred.
     SlowLink(u64),
-    /// The longest `fsync`, likewise.
+    /// The longest `fsync` in milliseconds, rounded down to a hundred.
     SlowDisk(u64),
 }
 
@@ -149,7 +150,7 @@ impl RoundTrip {
         self.estimate = self.last.replace(time).map_or(time, |last| last.min(time));
     }
 
-    /// 0 until the first measurement.
+    /// The estimate, which is 0 until the first measurement.
     #[must_use]
     pub fn get(&self) -> u64 {
         self.estimate

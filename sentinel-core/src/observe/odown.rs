@@ -1,10 +1,12 @@
-//! Objectively down: counting the sentinels' opinions of one master.
+//! Counts the sentinels' opinions of one master, to decide whether it is objectively down (ODOWN).
 //!
-//! Counting never votes (unlike sentinel.c `sentinelGetLeader`). An opinion counts when it is about the committed
-//! address and config epoch, is fresh, and says down. One that says down *before* down-after (because connects are
-//! refused, `crash-down-after-milliseconds`) counts only while no reachable replica contradicts it. One that says
-//! the master was replaced does not rest on refusals, so it always counts. A sentinel that has lost its connection and
-//! cannot make another, such as for lack of descriptors, agrees with the others once the replicas have lost their links too.
+//! Counting casts no vote, unlike sentinel.c `sentinelGetLeader`.
+//!
+//! * An opinion counts if it is fresh, is about the committed address and config epoch, and reports the master down.
+//! * An early one, based on refused connections (`crash-down-after-milliseconds`), counts only while no reachable replica
+//!   contradicts it. An opinion that the master's process was replaced does not depend on refusals, and always counts.
+//! * A sentinel that cannot reconnect because of a local fault, such as a lack of descriptors, agrees with the others once the
+//!   replicas have lost their links too.
 
 use litemap::LiteMap;
 use sentinel_proto::EvidenceClass;
@@ -14,12 +16,12 @@ use sentinel_proto::types::{HostPort, NodeId};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::time::MonoTime;
 
-/// Opinions are refreshed each second, or each other one where nothing is suspected, and expire after three.
+/// The lifetime of an opinion. It is refreshed every second, or every other second for a healthy master.
 pub const OPINION_TTL_MS: u64 = 3_000;
 /// Refresh period of opinions.
 pub const OPINION_REFRESH_MS: u64 = 1_000;
 
-/// Opinions by observer, with the time they arrived (for one's own: the present).
+/// Each sentinel's opinion, and when it arrived or, for this node's own, was formed.
 pub type Opinions = LiteMap<NodeId, (Opinion, MonoTime)>;
 
 /// What the opinions are counted against.
@@ -40,7 +42,7 @@ pub struct Subject<'a> {
 pub struct Tally {
     /// Sentinels that agree.
     pub agreeing: u32,
-    /// At least `odown_quorum`.
+    /// At least `odown_quorum` sentinels agree.
     pub reached: bool,
 }
 
@@ -69,9 +71,9 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
     }
 }
 
-/// Every reachable replica reports its link to the master down: a refused connect means what it seems to mean.
+/// Whether every reachable replica reports its link to the master down, which confirms that refused connections mean a crash.
 ///
-/// `reports_since`: reports before this do not count. With no reachable replica at all there is no witness, and
+/// Reports from before `reports_since` do not count. Without a reachable replica the result is `false`, but there is then
 /// nothing to promote either.
 #[must_use]
 pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) -> bool {

@@ -75,9 +75,9 @@ fn count(opinions: &Opinions, odown_quorum: u32, crash: bool) -> Tally {
     tally(opinions, subject, crash, NOW)
 }
 
-/// All groups of up to five sentinels, each with every kind of opinion or none, against every quorum argument.
+/// All clusters of up to five sentinels, each with every kind of opinion or none, against every ODOWN quorum.
 #[test]
-fn exhaustive_groups_of_up_to_five_sentinels() {
+fn exhaustive_clusters_of_up_to_five_sentinels() {
     let kinds = kinds();
     for size in 0..=5u32 {
         for code in 0..kinds.len().pow(size) {

@@ -1,30 +1,29 @@
-//! Overload: this process has more to do than it gets CPU for, so that it is woken late not once (that is a stall, see
-//! [`crate::observe::monitor`] and TILT) but again and again.
+//! Detects overload: this process lacks CPU time, so its wake-ups are persistently late. A single late wake-up is a stall instead
+//! (see [`crate::observe::monitor`] and TILT).
 //!
 //! ```text
 //! normal --late on average for LATE_WINDOWS seconds--> overloaded --punctual for CALM_WINDOWS seconds--> normal
 //! ```
 //!
-//! Granting oneself one's own lateness alone makes a spiral: every verdict comes later, and nothing becomes less. So an
-//! overloaded node asks the servers that are well less often ([`crate::observe::monitor::Periods`]), says so, and has the time that it
-//! needs for those that are not. A hang is then noticed within 1.25 of down-after instead of 1.08; what is down is acted on as
-//! ever.
+//! Merely extending deadlines by the lag would delay every verdict without reducing the load. So an overloaded node reports its
+//! state and probes healthy servers less often ([`crate::observe::monitor::Periods`]), which leaves time for the failing ones. A hang
+//! is then detected within 1.25 times down-after instead of 1.08. Servers that are down are handled as usual.
 
 use crate::time::MonoTime;
 
-/// Wake-ups are judged by their mean in so many milliseconds.
+/// The window over which the lag of wake-ups is averaged.
 const WINDOW_MS: u64 = 1_000;
-/// Woken this much late on average is too late ...
+/// A window with at least this mean lag is late.
 const LATE_MS: u64 = 25;
-/// ... and this much is punctual: timers are precise to a few milliseconds.
+/// A window with at most this mean lag is punctual. Timers are precise to a few milliseconds.
 const PUNCTUAL_MS: u64 = 8;
-/// So many windows in a row: a start, or many masters that fail at once, take a moment.
+/// Consecutive late windows that mean overload. Fewer are normal at startup, or when many masters fail at once.
 const LATE_WINDOWS: u32 = 3;
-/// Longer than the other way round: with less to do it is punctual at once. One that is neither takes one back, not all: with thousands
-/// of servers a burst of answers is ahead of a wake-up every few seconds.
+/// Punctual windows that end overload. Many are needed, because throttling removes the lag at once. A window between the two
+/// thresholds only subtracts one, because with thousands of servers a burst of replies delays a wake-up every few seconds.
 const CALM_WINDOWS: u32 = 15;
 
-/// See the module's description. One for each thread whose wake-ups count.
+/// The overload detector of one thread.
 #[derive(Debug, Default)]
 pub struct Load {
     window_until: Option<MonoTime>,
@@ -37,7 +36,7 @@ pub struct Load {
 }
 
 impl Load {
-    /// Takes in a wake-up that was asked for at `due` and came at `now`; `true` = the verdict changed.
+    /// Records a wake-up that was scheduled for `due`. Returns whether overload began or ended.
     pub fn woken(&mut self, due: MonoTime, now: MonoTime) -> bool {
         self.wakes = self.wakes.saturating_add(1);
         self.late_ms = self.late_ms.saturating_add(now.ms_since(due));
@@ -67,7 +66,7 @@ impl Load {
         self.is_over
     }
 
-    /// How late it was woken in the last second, on average, in milliseconds.
+    /// The mean lag of the wake-ups in the last second.
     #[must_use]
     pub fn lag_ms(&self) -> u64 {
         self.lag_ms
@@ -78,7 +77,7 @@ impl Load {
 mod tests {
     use super::*;
 
-    /// Wakes it ten times a second, each time so late; returns when the verdict changed.
+    /// Simulates ten wake-ups a second, each `late_ms` late. Returns when the verdict changed.
     fn wake(load: &mut Load, from: &mut u64, seconds: u64, late_ms: u64) -> Option<u64> {
         let mut changed = None;
         for _ in 0..seconds * 10 {
@@ -104,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_over_once_wake_ups_are_punctual_for_a_while() {
+    fn overload_ends_once_wake_ups_are_punctual_for_a_while() {
         let (mut load, mut at) = (Load::default(), 0);
         wake(&mut load, &mut at, 5, 40).unwrap();
         assert_eq!(
@@ -118,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_that_is_a_little_late_now_and_then_does_not_keep_it_but_a_late_one_does() {
+    fn occasional_lag_prolongs_overload_only_if_it_is_severe() {
         for (late_ms, stays) in [(12, false), (40, true)] {
             let (mut load, mut at) = (Load::default(), 0);
             wake(&mut load, &mut at, 5, 40).unwrap();

@@ -1,16 +1,16 @@
-//! When the log's word about a group may be trusted against what its servers say.
+//! Decides when the recorded master may override the roles that a group's servers report.
 //!
-//! A new group is filled from the files of its sentinels, in the order in which they come. A file that was not written
-//! for a while may name a former master; until the file that knows better has arrived, the true master looks like a
-//! replica that has gone astray. So of a group for which no failover was ever opened:
+//! A new cluster imports its sentinels' configuration files in the order in which they arrive. An outdated file may name a former
+//! master, and until a newer one arrives, the true master looks like a misconfigured replica. So in a group that has never had a
+//! failover:
 //!
-//! * nothing is put right for [`REPAIR_DELAY_MS`];
-//! * no failover is opened past a master that others follow while a sentinel is away, whose file may name it: until
-//!   [`REPAIR_DELAY_MS`] after all are there, at most [`ABSENT_MS`];
-//! * a master that others follow and that holds something of its own is never made a replica, nor are its replicas moved: an
-//!   operator has to say which is right (`SENTINEL ACCEPT-LOSS`), because the other one's data would be gone.
+//! * Nothing is repaired for [`REPAIR_DELAY_MS`].
+//! * If a second master has replicas, no failover opens while a sentinel is missing, because its file may name that master. The
+//!   wait ends [`REPAIR_DELAY_MS`] after all sentinels are present, or after [`ABSENT_MS`].
+//! * A second master with replicas and data of its own is never demoted, and its replicas are not moved. One side's data would be
+//!   lost, so an operator must choose with `SENTINEL ACCEPT-LOSS`.
 //!
-//! Deviation from Sentinel: there each sentinel waits 8 s, for hello messages (`sentinelRefreshInstanceInfo`).
+//! Redis Sentinel instead waits 8 s for hello messages (`sentinelRefreshInstanceInfo`).
 
 use std::collections::BTreeSet;
 
@@ -21,19 +21,19 @@ use crate::commit::{Group, State};
 use crate::model::instance::{InstanceFacts, ReplicationLink};
 use crate::time::MonoTime;
 
-/// Files of the other sentinels are waited for this long: each is proposed as soon as its sentinel is in the group.
+/// How long to wait for the other sentinels' files. Each is proposed as soon as its sentinel has joined.
 pub const REPAIR_DELAY_MS: u64 = 5_000;
-/// A sentinel that stays away is not waited for any longer.
+/// The longest wait for a missing sentinel.
 pub const ABSENT_MS: u64 = 60_000;
 
-/// Since when all sentinels of the group are connected to this one, and nobody is expected any more.
+/// Tracks since when all members have been connected to this node, with no further sentinel expected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Presence {
     complete_since: Option<MonoTime>,
 }
 
 impl Presence {
-    /// Takes in who is there.
+    /// Takes the current members and connections.
     pub fn update(&mut self, me: NodeId, state: &State, connected: &BTreeSet<NodeId>, now: MonoTime) {
         let mut members = state.members.keys();
         let connected = members.all(|node| *node == me || connected.contains(node));
@@ -47,8 +47,8 @@ pub(crate) fn is_decided(group: &Group) -> bool {
     group.plan.is_some() || !group.history.is_empty() || group.lineage.given_up.is_some()
 }
 
-/// When the group may be acted on; `None` = its address was decided here, so at once. `since`: when its present
-/// config epoch was applied on this node. `has_rival`: it is about a master that others follow.
+/// When the sentinels may act on the group; `None` means at once, because this cluster decided its master. `since` is when this
+/// node applied the current config epoch, and `has_rival` is whether a second master has replicas.
 #[must_use]
 pub fn enabled_at(group: &Group, since: MonoTime, presence: Presence, has_rival: bool) -> Option<MonoTime> {
     if is_decided(group) {
@@ -63,7 +63,7 @@ pub fn enabled_at(group: &Group, since: MonoTime, presence: Presence, has_rival:
     })
 }
 
-/// Whether the server at `address` says that it is a master, and one of the others follows it.
+/// Whether the server at `address` reports that it is a master, and has a linked replica among `servers`.
 pub fn is_followed<'a>(
     address: &HostPort,
     mut servers: impl Iterator<Item = &'a InstanceFacts> + Clone,
@@ -84,7 +84,7 @@ mod tests {
     use crate::commit::{Command, Expected, Outcome, apply};
 
     #[test]
-    fn who_is_expected_is_away_until_it_has_come() {
+    fn an_expected_sentinel_is_missing_until_it_has_joined_and_connected() {
         let (me, now) = (NodeId(1), MonoTime(1_000));
         let mut state = State::default();
         let expected = Expected {

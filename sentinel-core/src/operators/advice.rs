@@ -1,4 +1,4 @@
-//! What an operator reads of an [`Explanation`]: what is, and what to do about it.
+//! Words an [`Explanation`] for operators: the master's state, what blocks its failover, and the remedy.
 
 use sentinel_proto::types::{HostPort, MasterName};
 
@@ -10,7 +10,7 @@ use crate::decide::quorum::sync::Level;
 use crate::model::durability::Blocker;
 
 impl Stage {
-    /// For programs.
+    /// The machine-readable name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -24,7 +24,7 @@ impl Stage {
 }
 
 impl Obstacle {
-    /// Every [`Self::name`] of a hold.
+    /// Every [`Self::name`] that the `Held` variant can have.
     pub const HOLD_NAMES: [&str; 16] = [
         "replica-witness",
         "no-good-replica",
@@ -44,7 +44,7 @@ impl Obstacle {
         "downtime",
     ];
 
-    /// For programs.
+    /// The machine-readable name.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
@@ -74,7 +74,7 @@ impl Obstacle {
         }
     }
 
-    /// What is the case.
+    /// A description for operators.
     #[must_use]
     pub fn text(&self) -> String {
         match self {
@@ -93,7 +93,7 @@ impl Obstacle {
         }
     }
 
-    /// What to do.
+    /// How an operator can remove the obstacle.
     #[must_use]
     pub fn remedy(&self, master: &MasterName) -> String {
         let fixed = match self {
@@ -177,7 +177,7 @@ fn remedy_of_disabled_reason(why: DisabledReason, master: &MasterName) -> String
     }
 }
 
-/// Why a replica would not be promoted, and what changes that.
+/// Why a replica would not be promoted, with the remedy if there is one.
 #[must_use]
 pub fn refusal_text(reason: RefusalReason) -> &'static str {
     match reason {
@@ -205,7 +205,7 @@ pub fn refusal_text(reason: RefusalReason) -> &'static str {
 }
 
 impl Explanation {
-    /// One or two sentences: how it is, and what would happen.
+    /// The master's state and the forecast, in a few sentences.
     #[must_use]
     pub fn summary(&self) -> String {
         let Self { master, address, .. } = self;
@@ -227,8 +227,8 @@ impl Explanation {
         format!("{state} {}{}", self.outlook(), durability.unwrap_or_default())
     }
 
-    /// What a failover to `target` that somebody asks for now would lose at most, in bytes; `None` = nobody can say. A master that
-    /// answers holds its writes back until the replica has them all.
+    /// The bytes that a requested failover to `target` would lose now; `None` if unknown. A responsive master loses nothing,
+    /// because it pauses writes until the replica has caught up.
     #[must_use]
     pub fn loss_if_asked(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
         match self.stage {
@@ -277,7 +277,7 @@ impl Explanation {
     }
 }
 
-/// Ends a sentence about a failover.
+/// Words a loss as the final clause of a sentence about a failover.
 #[must_use]
 pub fn loss_text(bytes: Option<u64>) -> String {
     match bytes {

@@ -1,7 +1,7 @@
-//! Whether a data server may be stopped without an outage, and what has to happen before.
+//! Decides whether a Redis server can be stopped without an outage, and what must happen first.
 //!
 //! ```text
-//! master, a good replica is there ----> hand over ---> replica ---> another one follows the master ---> may be stopped
+//! master with a suitable replica --hand over--> replica --another replica has caught up--> may be stopped
 //! ```
 //!
 //! The caller asks until the answer is "may be stopped". Each request marks its server in the log for a minute, so that a
@@ -15,18 +15,18 @@ use smol_str::SmolStr;
 
 use crate::commit::{Command, Drain, DrainMark, Group};
 
-/// What stands between a server and its stop.
+/// Whether a server may be stopped and, if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Drained {
     /// It may be stopped.
     Yes,
-    /// It may be stopped; as long as it is away no other server could take the master's place.
+    /// It may be stopped, but no failover is possible until it returns.
     Alone,
-    /// It is the master, and another one can be.
+    /// It is the master, and must first hand over to a suitable replica.
     HandOver,
     /// A failover is under way.
     FailingOver,
-    /// It is the master, and no replica follows it that could take over.
+    /// It is the master, and no replica can take over.
     NoSuccessor,
     /// It is the only server.
     OnlyServer,
@@ -37,13 +37,13 @@ pub enum Drained {
 }
 
 impl Drained {
-    /// Nothing more has to happen.
+    /// Whether the server may be stopped now.
     #[must_use]
     pub fn may_stop(self) -> bool {
         matches!(self, Self::Yes | Self::Alone)
     }
 
-    /// For programs.
+    /// The machine-readable name.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -81,23 +81,23 @@ impl fmt::Display for Drained {
     }
 }
 
-/// A replica has caught up if it lacks no more than this ...
+/// A replica that lags by no more than this has caught up.
 const LEAST_LAG_BYTES: u64 = 1024 * 1024;
-/// ... or what is written in so many seconds: it and its master are not asked at the same moment.
+/// A lag of this many seconds of writes is tolerated too, because replica and master are not probed at the same moment.
 const LAG_S: u64 = 2;
 /// A mark lasts at least this long after the last request.
 const MARK_MS: u64 = 60_000;
-/// It is written for this much longer, so that a caller who polls does not fill the log.
+/// Extra lifetime for each mark, so that a polling caller does not fill the log with renewals.
 const RENEW_MS: u64 = 5_000;
 
-/// What is seen of the group's servers.
+/// The observations of a group's servers that a drain needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Seen {
     /// The master answers.
     pub master: bool,
-    /// Bytes a second that it was written to with lately.
+    /// The master's recent write rate, in bytes per second.
     pub rate: u64,
-    /// Replicas that answer, follow the master with a link that is up, and have a priority above 0; with the bytes that each lacks.
+    /// The responsive replicas that are linked to the master and have a priority above 0, each with its lag in bytes.
     pub followers: Vec<(HostPort, u64)>,
     /// The process at each address.
     pub run_ids: std::collections::BTreeMap<HostPort, SmolStr>,
@@ -113,7 +113,7 @@ impl Seen {
     }
 }
 
-/// The replicas that could do a server's work, the most complete first.
+/// The replicas that could replace a server, least lag first.
 #[must_use]
 pub fn successors<'a>(group: &Group, server: &HostPort, seen: &'a Seen, now: WallTime) -> Vec<&'a HostPort> {
     let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
@@ -157,7 +157,7 @@ fn chosen<'a>(group: &'a Group, seen: &Seen, now: WallTime) -> Option<&'a HostPo
     (*master == group.address && seen.mark(group, master, now).is_some()).then_some(successor)
 }
 
-/// Judges the stop of one server of the group. Total.
+/// Decides whether one server of the group may be stopped.
 #[must_use]
 pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> Drained {
     let others = group.replicas.keys().any(|replica| replica != server);
@@ -182,7 +182,7 @@ mod tests {
     use crate::fixture::{at, name, options, three_nodes};
 
     #[test]
-    fn a_server_may_stop_when_others_do_its_work() {
+    fn a_server_may_stop_when_others_can_replace_it() {
         let state = three_nodes(options());
         let three = (**state.groups.get(&name()).unwrap()).clone();
         let mut two = three.clone();
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_far_behind_or_worked_on_does_nobodys_work() {
+    fn a_replica_that_lags_or_is_in_downtime_is_no_successor() {
         let mut group = (**three_nodes(options()).groups.get(&name()).unwrap()).clone();
         let judged = |group: &Group, rate, lacks, now| {
             let seen = Seen {

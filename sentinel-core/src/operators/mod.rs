@@ -1,4 +1,4 @@
-//! What operators ask: explanations, and requests that become log entries.
+//! Serves operators: explains the state of a master, and turns their requests into log entries.
 
 mod advice;
 pub mod drain;

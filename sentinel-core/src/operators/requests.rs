@@ -1,4 +1,6 @@
-//! From an operator's request to the log entry that fulfils it, or to the reason why not. Failovers are in [`crate::reconcile::request`].
+//! Validates an operator's request and turns it into a log entry. Failover requests are in [`crate::reconcile::request`].
+//!
+//! Requests about `durability sync` first need a *survey*, which queries each server's settings and state.
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::reply::members::cluster_id_text;
@@ -19,7 +21,7 @@ pub const DURABILITY_NEEDS_UPGRADE: &str =
 pub enum Denial {
     /// The log would reject it.
     Rejected(Rejection),
-    /// The cause and the remedy.
+    /// It is refused, with a message that gives the cause and the remedy.
     Refused(String),
 }
 
@@ -27,7 +29,7 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, Denial> {
     Err(Denial::Refused(text.into()))
 }
 
-/// No group has this server.
+/// The denial for a server that belongs to no group.
 #[must_use]
 pub fn unknown_server(server: &HostPort) -> Denial {
     Denial::Refused(format!(
@@ -66,7 +68,7 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
     }
 }
 
-/// The entry that announces maintenance on a server for so many seconds, or ends it with 0.
+/// The entry that starts a maintenance period of `seconds` for a server, or ends it if that is 0.
 ///
 /// # Errors
 /// The reason is not plain text, a sentinel is too old, or the server is unknown.
@@ -163,7 +165,7 @@ pub fn keep_masters_data(
     }
 }
 
-/// If the servers must be surveyed before this command, their group as the command would leave it. [`after_survey`] continues.
+/// Returns the group as the command would leave it, if its servers must be surveyed first. Pass the results to [`after_survey`].
 ///
 /// # Errors
 /// The command concerns `durability`, and the cluster is not ready for it.
@@ -197,7 +199,7 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
     Ok(is_needed.then_some(group))
 }
 
-/// The entry that then puts the guarantee in force, if the command asks for `sync` or removes what kept it pending.
+/// The entry that activates `durability sync` after a survey, if the command asks for it or removes what kept it pending.
 ///
 /// # Errors
 /// The servers are unsuitable, or a replica that is declared destroyed still runs.

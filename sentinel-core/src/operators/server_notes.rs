@@ -1,4 +1,5 @@
-//! What waits for an operator although it holds no failover back: a parked master, servers that are left alone (docs/DATA.md).
+//! Lists the server states that need an operator's attention but block no failover, such as a parked (read-only) master, or a
+//! protected or unrelated server. See `docs/DATA.md`.
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
@@ -10,7 +11,7 @@ use crate::decide::groups::GroupObservations;
 use crate::model::instance::ReplicationLink;
 use crate::time::MonoTime;
 
-/// Something about one server.
+/// A problem with one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerNote {
     /// The server.
@@ -20,22 +21,22 @@ pub struct ServerNote {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NoteKind {
-    /// With the server in reach that holds more. Beside one, `data-park no` does not let the master serve: what it took would be
-    /// lost when that one is promoted.
+    /// The master is parked. The field is a reachable server with more data, if any. `data-park no` then does not release the
+    /// master, because its new writes would be lost when that server is promoted.
     Parked(Option<HostPort>),
     Held(&'static str),
     /// A `FAILOVER` command on the master blocks its writes.
     HandingOver,
     Foreign,
-    /// In the master's place, and nobody is there to take it.
+    /// An unrelated server is at the master's address, and no replica can replace it.
     ForeignMaster,
-    /// Under `durability sync`, a new process in the master's place whose history cannot be traced.
+    /// Under `durability sync`, a new process at the master's address whose history cannot be traced.
     RestartedMaster,
     /// A replica that cannot connect to a running master.
     LinkDown,
 }
 
-/// A replica tries to connect once a second.
+/// How long a link must be down to be reported. A replica tries to connect once a second.
 const LINK_DOWN_MS: u64 = 5_000;
 
 fn is_link_down(group: &Group, observations: &GroupObservations, server: &HostPort, now: MonoTime) -> bool {
@@ -56,7 +57,7 @@ pub(super) fn server_notes(
     now: MonoTime,
     wall: WallTime,
 ) -> Vec<ServerNote> {
-    // In the middle of a failover the next report says otherwise.
+    // During a failover these states are transient.
     if group.plan.is_some() {
         return Vec::new();
     }
@@ -110,7 +111,7 @@ pub(super) fn server_notes(
 }
 
 impl ServerNote {
-    /// For programs: the event that said it, without its sign.
+    /// The machine-readable name: that of the matching event, if there is one, without its `+`.
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self.matter {
@@ -122,7 +123,7 @@ impl ServerNote {
         }
     }
 
-    /// What is the case.
+    /// A description for operators.
     #[must_use]
     pub fn text(&self) -> String {
         let server = &self.server;
@@ -150,7 +151,7 @@ impl ServerNote {
         }
     }
 
-    /// What to do.
+    /// How an operator can fix the problem.
     #[must_use]
     pub fn remedy(&self, master: &MasterName) -> String {
         let HostPort { host, port } = &self.server;

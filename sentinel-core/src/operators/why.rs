@@ -1,13 +1,13 @@
-//! Why a master is not failed over, and what would happen if it died now.
+//! Explains why a master is not failed over, and forecasts what would happen if it died now.
 //!
-//! The answer is not guessed: the rules of [`crate::decide::quorum::open`] are asked, with the facts as they are where the master is down, else
-//! with a copy of them in which it has just died.
+//! The explanation runs the real rules of [`crate::decide::quorum::open`]. If the master is down, it uses the actual observations.
+//! Otherwise it uses a copy in which the master has just crashed.
 //!
-//! | Asked on | Knows |
+//! | Queried sentinel | Knows |
 //! |---|---|
-//! | any sentinel that watches the master | who could be promoted, as it sees it |
-//! | the raft_leader | besides: what holds it back right now |
-//! | one that does not watch it | what the others say |
+//! | One that monitors the master | Which replicas it sees as promotable |
+//! | The Raft leader | Also what delays the failover right now |
+//! | One that does not monitor the master | Only its peers' opinions |
 
 use std::sync::Arc;
 
@@ -27,14 +27,14 @@ use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRol
 use crate::observe::delegation::{counts, monitors_here};
 use crate::time::MonoTime;
 
-/// How a master is.
+/// The state of a master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
-    /// Nobody complains.
+    /// No sentinel reports it down.
     Healthy,
     /// It answers, and takes no writes (`data-park`).
     Parked,
-    /// Some sentinels find it down, but too few.
+    /// Some sentinels report it down, but it is not ODOWN.
     Suspect,
     /// Objectively down.
     Down,
@@ -45,15 +45,15 @@ pub enum Stage {
 /// What stands, or would stand, in the way of a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
-    /// This node does not know who leads the sentinels.
+    /// This node knows no Raft leader.
     NoRaftLeader,
     /// Enough sentinels are connected, but the network or their disks keep them from committing.
     Infrastructure(crate::observe::infrastructure::Trouble),
-    /// Fewer sentinels that watch the master can be reached than have to agree.
+    /// Too few of the sentinels that monitor the master are reachable for the ODOWN quorum.
     TooFewSentinels {
-        /// With this one, if it watches the master.
+        /// The reachable sentinels, including this one if it monitors the master.
         present: u32,
-        /// `quorum`.
+        /// The configured `quorum`.
         odown_quorum: u32,
     },
     /// The log knows no replica.
@@ -62,49 +62,49 @@ pub enum Obstacle {
     MisnamedReplicas(HostPort),
     /// Under `durability sync`, all servers answer and none is proven to have every confirmed write.
     NoneProven(Blocker),
-    /// A rule.
+    /// A failover rule delays it.
     Held(Delay),
 }
 
 /// What would happen if the master died now, or what is about to happen if it is down.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Forecast {
-    /// Who would be promoted; `None` = nobody, or another sentinel would choose.
+    /// The server that would be promoted; `None` if there is none, or another sentinel would choose.
     pub target: Option<HostPort>,
-    /// Bytes of the replication stream that would be lost at most; `None` = not known.
+    /// The estimated loss in bytes of the replication stream; `None` if unknown.
     pub loss_bytes: Option<u64>,
-    /// Why the others would not be.
+    /// Why each other replica would not be promoted.
     pub refused: Vec<Refusal>,
-    /// After how many milliseconds the sentinels notice a master that hangs or is cut off.
+    /// The time to detect a master that hangs or is cut off.
     pub notice_ms: u64,
-    /// The same for a master whose process ends.
+    /// The time to detect a master whose process has ended.
     pub crash_notice_ms: u64,
-    /// Milliseconds from there to the new address, as in this master's last failover; `None` = it has had none.
+    /// The time from opening to switch in this master's last failover; `None` if it has had none.
     pub switch_ms: Option<u64>,
 }
 
-/// See the module's description.
+/// A master's state, and whether and how it would be failed over.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
-    /// Name.
+    /// The master's name.
     pub master: MasterName,
-    /// Committed address.
+    /// The master's committed address.
     pub address: HostPort,
-    /// How it is.
+    /// The master's state.
     pub stage: Stage,
-    /// It could be told to hold its writes back. One that hangs is healthy until down-after is over, and could not.
+    /// The master could be told to pause writes. A hung master could not, although it counts as healthy until SDOWN.
     pub master_answers: bool,
-    /// Sentinels that find it down.
+    /// How many sentinels report it down.
     pub agreeing: u32,
-    /// Sentinels that have to agree.
+    /// How many sentinels must agree.
     pub odown_quorum: u32,
-    /// What is in the way of a failover, the most general first; empty = nothing.
+    /// The most general obstacle to a failover, if any.
     pub obstacle: Option<Obstacle>,
-    /// For how many milliseconds more, at most; `None` = as long as that is so.
+    /// How much longer the obstacle lasts at most; `None` if it has no time limit.
     pub until_ms: Option<u64>,
-    /// What would happen.
+    /// The expected result of a failover.
     pub forecast: Forecast,
-    /// What else waits for an operator.
+    /// Other problems that need an operator's attention.
     pub server_notes: Vec<ServerNote>,
     /// The state of `durability sync`; `None` for an `async` master.
     pub sync_health: Option<crate::decide::quorum::sync::SyncHealth>,
@@ -123,7 +123,7 @@ impl Obstacle {
 }
 
 impl Explanation {
-    /// Whether the group would get a new master if this one died now, without anybody's help.
+    /// Whether the group would get a new master automatically if this one died now.
     #[must_use]
     pub fn can_fail_over(&self) -> bool {
         self.obstacle.is_none()
@@ -131,7 +131,7 @@ impl Explanation {
 }
 
 impl GroupsCore {
-    /// Explains one master; `None` = unknown name.
+    /// Explains one master; `None` if the name is unknown.
     #[must_use]
     pub fn explain(&self, name: &MasterName, now: MonoTime, wall: WallTime) -> Option<Explanation> {
         let group = self.state.groups.get(name)?;
@@ -184,7 +184,8 @@ impl GroupsCore {
         })
     }
 
-    /// Raft knows of no majority during an election, either. That nobody has to be started shows in the connections.
+    /// Why the cluster cannot commit. Raft reports no majority during an election too, so the peer connections are used to tell
+    /// an election from missing sentinels.
     fn cannot_commit(&self) -> Option<Obstacle> {
         let members = &self.state.members;
         let present = members
@@ -209,7 +210,7 @@ impl GroupsCore {
         }
     }
 
-    /// The first thing in the way, in the order in which the rules are asked.
+    /// The first obstacle, in the order in which the rules are applied.
     fn held(
         &self,
         group: &Group,
@@ -256,7 +257,7 @@ impl GroupsCore {
             presence: self.presence,
             round_trip_ms: self.infrastructure.round_trip_ms,
         };
-        // What the raft_leader waits for at this moment is said as it said it; others ask the same rules.
+        // The Raft leader reports its actual delay. Other nodes run the same rules.
         let said = observations
             .hold
             .clone()
@@ -277,7 +278,7 @@ impl GroupsCore {
         })
     }
 
-    /// When a rule that ends by itself does so.
+    /// The remaining milliseconds of a delay that has a time limit.
     fn until(
         &self,
         obstacle: &Obstacle,
@@ -320,15 +321,15 @@ impl GroupsCore {
     }
 }
 
-/// The facts as they would be if the master had died a moment ago, and the replicas had said so.
+/// The observations as they would be if the master had just crashed, and the replicas had reported that.
 fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> GroupObservations {
     let mut observations = observations.clone();
-    // Reports have been waited for, and what the replicas hold since.
+    // Backdate ODOWN, so that the waits for reports and final offsets are over.
     let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&observations);
     observations
         .odown
         .assume_since(MonoTime(now.0.saturating_sub(patience)));
-    // ... and every sentinel has noticed.
+    // Every sentinel has noticed the crash.
     for (_, (opinion, at)) in &mut observations.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
         *at = now;
@@ -352,11 +353,11 @@ fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> Group
     observations
 }
 
-/// How far servers had come in the master's stream.
+/// The servers' recent offsets in the master's replication stream.
 struct Stream {
-    /// When they said so.
+    /// Each offset, with the time of its report.
     told: Vec<(MonoTime, u64)>,
-    /// The furthest of the replicas. What only the master is known to have may be lost with it.
+    /// The highest offset of a replica. Anything beyond it may be lost with the master.
     received: u64,
 }
 
@@ -378,8 +379,8 @@ impl Stream {
         }
     }
 
-    /// Servers are asked one after the other, while clients write: what a linked one lacks is only what another one had said before
-    /// it. The rest it has received since.
+    /// Estimates a linked replica's current offset. Servers are probed at different times while clients write, so its lag is
+    /// measured only against offsets that were reported before its own.
     fn reached(&self, report: &Report) -> u64 {
         let before = self.told.iter().filter(|(at, _)| *at <= report.offset_at);
         let known = before.map(|(_, offset)| *offset).max().unwrap_or(0);
@@ -391,7 +392,7 @@ impl Stream {
 /// Two periods of INFO.
 const TOLD_MS: u64 = 20_000;
 
-/// Who answers now would answer then: replicas of a suspect master are asked ten times a second.
+/// Simulates a reachable replica's report after the crash. It would be fresh, as suspect groups are probed ten times a second.
 fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now: MonoTime) {
     let is_there = facts.is_reachable(now, open::RECENT_REPORT_MS);
     let Some(report) = facts.report.as_mut().filter(|_| is_there) else {
@@ -404,11 +405,11 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
             report.link_down_ms = Some(0);
         }
     }
-    // Of a replica whose master is well that is told every 10 s; who never tells it would not then, either.
+    // A healthy group's replica reports its offset at least every 10 s. One that does not would not after a crash either.
     if now.ms_since(report.offset_at) <= TOLD_MS {
         (report.at, report.offset_at) = (now, now);
     }
-    // Probes ask for the offset more often than for the rest.
+    // Probes update the offset more often than INFO updates the snapshot.
     let offset = report.offset;
     if let Some(snapshot) = facts
         .snapshot
@@ -422,7 +423,7 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
 
 fn forecast(group: &Group, observations: &GroupObservations, now: MonoTime, wall: WallTime) -> Forecast {
     let mut selection = observations.choose(group, Occasion::now(now), (now, wall));
-    // What is committed is not guessed again.
+    // A committed choice overrides the forecast.
     if let Some(Plan {
         phase: Phase::Chosen { replica },
         refused,

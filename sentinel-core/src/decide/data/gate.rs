@@ -1,6 +1,6 @@
-//! The gate that constructs every `REPLICAOF`.
+//! Builds every operation that sends `REPLICAOF`, and refuses those that the data rules (see the parent module) forbid.
 //!
-//! Each one carries a [`Recheck`]. The shell evaluates it against `INFO` on the connection that sends the command, so a
+//! Each one carries a [`Recheck`]. The node evaluates it against `INFO` on the connection that sends the command, so a
 //! server that restarted or changed since the decision is not touched.
 
 use sentinel_proto::HostPort;
@@ -13,7 +13,7 @@ use crate::model::durability::{Ledger, Receipt};
 use crate::model::instance::{ReportedRole, ServerSnapshot};
 use crate::operation::{Condition, Operation, Recheck};
 
-/// A role change that the failover logic asks for. [`Operation`] describes the commands of each.
+/// A role change that the failover logic asks for. [`Operation`] describes the purpose of each.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum RoleChange<'a> {
     Promote {
@@ -25,7 +25,7 @@ pub(crate) enum RoleChange<'a> {
         /// It is the old master of a planned failover, and its clients are waiting.
         resume_writes: bool,
     },
-    /// Under `durability sync`: promotes the parked process that gave this receipt.
+    /// Under `durability sync`: promotes the parked (fenced) process that reported this position.
     PromoteParked(&'a Receipt),
     TakeBack,
     StepDown,
@@ -35,7 +35,7 @@ pub(crate) enum RoleChange<'a> {
     Protect,
 }
 
-/// The operation for a role change; `None` if the rules forbid it now. `parking` is the master that parks this server.
+/// The operation for a role change; `None` if the rules forbid it now. A parked server replicates from `parking`.
 pub(crate) fn pass(
     view: &GroupView<'_>,
     server: &HostPort,
@@ -161,7 +161,7 @@ fn pass_strictly(
     }
 }
 
-/// What must still hold for rule 4 not to apply.
+/// What must still hold for the server to need no protection (rule 4).
 fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
     match view.last_snapshot(server).filter(|_| !view.are_rules_off()) {
         Some(snapshot) if snapshot.role == ReportedRole::Replica => Condition::Replica,

@@ -1,4 +1,5 @@
-//! Rule 4: a server is not overwritten while it has data that no failover wrote off.
+//! Implements data rule 4: a server is not overwritten while it has data that no failover wrote off. Instead it is *protected*:
+//! parked as a read-only replica of an unreachable address until an operator sends `ACCEPT-LOSS`. See `docs/DATA.md`.
 
 use sentinel_proto::HostPort;
 
@@ -20,9 +21,9 @@ pub(crate) enum Overwrite {
     Allowed,
     /// It or the master has not reported yet, or the master is in doubt.
     Wait,
-    /// Rule 5 forbids it.
+    /// It does not belong to the group (rule 5).
     Unrelated,
-    /// Rule 4 forbids it.
+    /// It has data that would be lost (rule 4).
     Protect(Protection),
     /// It may be the real master or its replica: nothing but a configuration file says otherwise.
     Disputed,

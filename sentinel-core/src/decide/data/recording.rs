@@ -1,4 +1,4 @@
-//! What the Raft log must remember for the rules: the group's replication IDs, and which processes are in sync.
+//! Computes what the Raft log must record for the data rules: the group's replication IDs, and which processes are in sync.
 
 use sentinel_proto::{HostPort, WallTime};
 
@@ -25,7 +25,7 @@ pub(crate) fn forks(view: &GroupView<'_>) -> Vec<Branch> {
     view.line.beyond(&view.group.lineage.line)
 }
 
-/// The news about a master that may stay, and about the replicas that stream from it.
+/// The unrecorded changes of the master and its streaming replicas; `None` unless the master is fit to keep its role.
 pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
     let master = &view.group.address;
     let may_stay = view.is_master(master) && matches!(verdict(view), None | Some(Verdict::Keep));
@@ -56,7 +56,7 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
     })
 }
 
-/// The branches that make the history of a new or restarted master the group's.
+/// The branches that add the history of a new or restarted master to the group's.
 pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> Vec<Branch> {
     let mut line = view.line.clone();
     let master = &view.group.address;
@@ -70,7 +70,7 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
         line.to_mut().enter(Branch::end_of(&recorded.id));
     }
     if !line.knows(&snapshot.id) && snapshot.branch(&line).is_none() {
-        // The server may have copied an unrelated one, which must not become ours.
+        // The server may have copied an unrelated one, whose ID must not enter the group's history.
         let is_foreign = |id: &str| {
             view.group.servers().any(|other| {
                 other != server

@@ -1,4 +1,4 @@
-//! Rule 1: a master that restarts with less than it had is replaced before its replicas copy it.
+//! Implements data rule 1: a master that restarts with less data than it had is replaced before its replicas copy it.
 
 use sentinel_proto::HostPort;
 
@@ -36,7 +36,7 @@ impl Verdict {
     }
 }
 
-/// Judges the master; `None` if it is unreachable, or is the recorded process and nothing speaks against it.
+/// Judges the master; `None` if it is unreachable, or is the recorded process and there is no reason to replace it.
 pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
     if let Some(ledger) = &view.group.ledger {
         return super::sync::is_deposed(view, ledger).then_some(Verdict::Stale);

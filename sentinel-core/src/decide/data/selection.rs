@@ -1,7 +1,8 @@
-//! Choosing the replica to promote, with rules 2 and 3.
+//! Chooses the replica to promote. This includes data rule 2 (wait for an unreachable server that may have more data) and rule 3
+//! (do not promote an empty server while another has data).
 //!
-//! Any reachable, related server of non-zero priority is a candidate. The field is narrowed in steps, and Sentinel's
-//! order decides among the rest. With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
+//! Any reachable, related server of non-zero priority is a candidate. Filters narrow the candidates in steps, and Redis Sentinel's
+//! ranking decides among the rest. With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
 
 use std::cmp::Reverse;
 
@@ -17,9 +18,9 @@ use crate::time::MonoTime;
 
 /// Sentinel distrusts a replica after five silent ping periods.
 const STALE_PING_MS: u64 = 5_000;
-/// A choice waits for a better replica that answered a probe this recently ...
+/// A choice waits for a better replica only if it answered a probe this recently.
 const LATE_PROBE_MS: u64 = 2_000;
-/// ... and `INFO` this recently.
+/// That replica must also have answered `INFO` this recently.
 const LATE_INFO_MS: u64 = 15_000;
 /// A master pings its replicas every ten seconds by default. A link to a host that has vanished stays up for a minute.
 const SILENT_LINK_S: u64 = 12;
@@ -69,7 +70,7 @@ impl Selection {
             .is_some_and(|chosen| self.is_early_for(chosen, view))
     }
 
-    /// The same, for an earlier choice.
+    /// Like `is_early`, for a replica that was chosen earlier.
     pub(crate) fn is_early_for(&self, chosen: &HostPort, view: &GroupView<'_>) -> bool {
         use RefusalReason::{Disconnected, StaleReport};
         let mut late = self
@@ -210,7 +211,7 @@ pub(crate) fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) ->
     master_down_ms.saturating_add(down_after_ms.saturating_mul(10))
 }
 
-/// Rule 3. A server that replicated a `FLUSHALL` is rightly empty.
+/// Rule 3: whether `x` is empty while another server has data. A server that replicated a `FLUSHALL` is rightly empty.
 fn is_empty_beside(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
     let mut others = others.iter().copied().chain([&view.group.address]);
     let has_more = |y| view.has_data(y) && !is_unrelated(view, y) && view.loss(x, y) != Loss::None;
@@ -238,7 +239,6 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     awaited
 }
 
-/// The best of some candidates.
 pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Option<&'a HostPort> {
     narrow(&mut field, |x, _| successor(view) == Some(x));
     if !view.are_rules_off() {

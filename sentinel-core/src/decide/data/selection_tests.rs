@@ -115,9 +115,9 @@ fn each_exclusion_has_its_reason() {
     }
 }
 
-/// A master that came back empty is about to be copied: its replica has the data until it loads.
+/// A replica that is about to copy a master which restarted empty keeps its data until it starts loading.
 #[test]
-fn who_waits_for_a_copy_has_its_data_yet() {
+fn a_syncing_replica_is_promotable_until_it_starts_loading() {
     let syncing = |lines: &str| {
         edit(6380, |f| {
             report(f).link = ReplicationLink::Syncing;
@@ -134,9 +134,9 @@ fn who_waits_for_a_copy_has_its_data_yet() {
     assert_eq!(pick(&[loads]).refused[0].reason, RefusalReason::Syncing);
 }
 
-/// An operator's own `FAILOVER`: any other choice would lose what is written to the new master.
+/// An operator has sent `FAILOVER` to the master. Any other choice would lose the writes to the new master.
 #[test]
-fn a_master_that_the_groups_master_follows_is_chosen_before_all_others() {
+fn the_server_that_the_old_master_replicates_from_is_preferred() {
     let successor = edit(6380, |f| {
         report(f).role = ReportedRole::Master;
         report(f).follows = None;

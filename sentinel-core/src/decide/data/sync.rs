@@ -1,4 +1,5 @@
-//! The rules of [`crate::model::durability`], applied to a group's servers.
+//! Chooses the server to promote under `durability sync`. [`crate::model::durability`] has the rules, and defines the terms
+//! ledger, floor, receipt, parked and stray.
 //!
 //! A failover chooses by the receipts of parked servers. The same choice made from the monitors' reports is a forecast: it
 //! decides whether a failover is worth opening, and is what `why` shows.

@@ -1,4 +1,4 @@
-//! The rules, on `INFO` fields as real servers report them.
+//! Tests the data rules against `INFO` fields as real servers report them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Rule 5: addresses get reused, so the server that answers at one of ours may belong to somebody else.
+//! Implements data rule 5: a server that is unrelated to the group gets no commands. Addresses are reused, so the server at one of
+//! the group's addresses may belong to another deployment.
 
 use sentinel_proto::HostPort;
 
@@ -26,8 +27,8 @@ pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
         || visitor(view, server).is_some_and(|snapshot| snapshot.is_linked)
 }
 
-/// A new process at a replica's address that has nothing of the group, and is to replicate from a server outside it. If that works,
-/// it is another deployment's new replica. If not, it is one of ours with an outdated file.
+/// A new process at a replica's address that lacks the group's history, and has a master outside the group. If its link comes
+/// up, it is another deployment's new replica. If not, it belongs to the group and has an outdated configuration file.
 pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
     let (group, snapshot) = (view.group, view.last_snapshot(server)?);
     let is_recorded = group
@@ -55,7 +56,7 @@ pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a
     (follows_outsider && is_new && *server != group.address).then_some(snapshot)
 }
 
-/// Whether a server lacks the group's history although one of ours would show it.
+/// Whether a server lacks the group's history in a case where a server of the group would report it.
 pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool {
     let Some(snapshot) = view
         .last_snapshot(server)

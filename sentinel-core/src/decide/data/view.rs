@@ -1,4 +1,5 @@
-//! The evidence about one replication group, and the comparison of two servers.
+//! Joins a group's committed history with what its servers report, and compares the data of two servers. All data rules (see the
+//! parent module) read this view.
 
 use std::borrow::Cow;
 
@@ -13,7 +14,7 @@ use crate::time::MonoTime;
 const PATIENCE_MS: u64 = 1_000;
 /// Redis reports the age of a broken link in whole seconds.
 const LINK_DOWN_ERROR_MS: u64 = 1_000;
-/// The smallest lag limit, and the smallest rate a second that an estimate of loss assumes.
+/// The smallest lag limit, and the lowest write rate per second that an estimate of loss assumes.
 const LEAST_BYTES: u64 = 1_024;
 /// How old a reply may be when it is read.
 const IN_FLIGHT_MS: u64 = 250;
@@ -289,7 +290,7 @@ impl<'a> GroupView<'a> {
         plans.filter(|plan| matches!(plan.phase, Phase::Switched { .. }))
     }
 
-    /// An estimate, for people only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
+    /// An estimate, for display only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
     /// last offset, plus twice its recent rate for the time that nobody observed.
     pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
         let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;

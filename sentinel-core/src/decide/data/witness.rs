@@ -1,4 +1,5 @@
-//! Rule 6: a master that is silent to the sentinels is not replaced while its replicas still receive from it.
+//! Implements data rule 6: a master that does not reply to the sentinels is not replaced while a replica, the *witness*, still
+//! receives data from it.
 
 use sentinel_proto::{EvidenceClass, HostPort};
 
@@ -10,7 +11,8 @@ const PING_GAP_MS: u64 = 12_000;
 /// A replica may lack this much merely because its master was asked later.
 const UNSEEN_BYTES: u64 = 1_024;
 
-/// From when data on a replica shows that the master works. A link that has stopped since then looks up for `repl-timeout`.
+/// The time after which data received by a replica proves that the master works. Older data does not, because a dead link is
+/// reported as up for `repl-timeout`.
 pub(crate) fn evidence_since(silent_since: MonoTime, down_after_ms: u64, now: MonoTime) -> MonoTime {
     silent_since.max(MonoTime(now.0.saturating_sub(down_after_ms.max(PING_GAP_MS))))
 }
@@ -48,11 +50,10 @@ pub(crate) fn is_own_error(class: EvidenceClass) -> bool {
     matches!(class, EvidenceClass::PersistFail | EvidenceClass::ErrorReply)
 }
 
-/// A replica that certainly received data from the master after the master fell silent for us: the problem is ours. Either its
-/// offset went on, or it says so: Redis reports whole seconds, rounded down: "n s ago" is at least `n` and less than `n + 1`.
+/// Finds a replica that certainly received data after the master stopped replying to this node. The proof is a higher offset, or
+/// the reported age of its last IO. Redis rounds that age down, so `n` seconds means less than `n + 1`.
 ///
-/// `reports_since`: the word of a replica that is not connected any more counts from then on. One connection that did not answer in
-/// time is no reason to forget it.
+/// A disconnected replica's report still counts unless it is older than `reports_since`, so one timeout does not discard it.
 #[must_use]
 pub(crate) fn witness_against<'a>(
     replicas: &[&'a InstanceFacts],
@@ -79,7 +80,7 @@ pub(crate) fn witness_against<'a>(
     replicas.iter().find(received_after).map(|r| &r.address)
 }
 
-/// A replica that is linked to a master which a sentinel still hears (`is_heard`): whoever does not hear it is cut off.
+/// Finds a replica linked to a master that still replies to some sentinel (`is_heard`). The other sentinels are then cut off.
 #[must_use]
 pub(crate) fn linked_replica<'a>(
     replicas: &[&'a InstanceFacts],

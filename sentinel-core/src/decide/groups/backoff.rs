@@ -1,4 +1,4 @@
-//! Delays the next failover of a group after one has failed.
+//! Delays the next failover of a group after one has failed. Each attempt is a *plan* in the Raft log.
 
 use crate::commit::{Group, PlanOutcome};
 use crate::time::MonoTime;

@@ -1,5 +1,5 @@
-//! What a choice among the replicas rests on: the same for a look at what would happen, for the opening of a failover, and for its
-//! executor.
+//! Runs replica selection on a group's observations. Forecasts, the Raft leader and the failover leader all use these functions,
+//! so they choose alike.
 
 use std::sync::Arc;
 
@@ -16,17 +16,17 @@ use crate::time::MonoTime;
 /// Replica reports older than this do not count as fresh.
 pub(crate) const FRESH_REPORT_MS: u64 = 300;
 
-/// What somebody is chosen for.
+/// The circumstances of a selection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occasion<'a> {
     /// Replicas whose promotion failed.
     pub(crate) failed: &'a [HostPort],
-    /// Reports from [`FRESH_REPORT_MS`] before count.
+    /// When the selection began. Reports up to [`FRESH_REPORT_MS`] older than this count.
     pub(crate) since: MonoTime,
 }
 
 impl Occasion<'_> {
-    /// The committed master would be replaced now.
+    /// A selection that begins now.
     pub(crate) fn now(now: MonoTime) -> Self {
         Self {
             failed: &[],
@@ -55,12 +55,11 @@ impl Candidate {
 }
 
 impl GroupObservations {
-    /// What the group's servers hold, as far as this node sees.
+    /// The input of the data rules, from this node's observations.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
         GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())
     }
 
-    /// What is known of its replicas.
     pub(crate) fn replicas(&self, group: &Group) -> Vec<&InstanceFacts> {
         let replicas = group.replicas.keys();
         replicas.filter_map(|r| self.instances.get(r)).collect()
@@ -75,7 +74,7 @@ impl GroupObservations {
             .unwrap_or(0)
     }
 
-    /// Whether a server is late with an answer, and not yet taken for broken.
+    /// Whether a server's reply is late, but not late enough to count as a failure.
     pub(crate) fn is_slow(&self, group: &Group, server: &HostPort, now: MonoTime) -> bool {
         self.instances.get(server).is_some_and(|facts| {
             (!facts.connected || facts.silent_since.is_some())
@@ -101,14 +100,14 @@ impl GroupObservations {
         })
     }
 
-    /// Whether nobody is promoted for now, for the sake of what may come back.
+    /// Whether promotion is delayed for an unreachable server that may have more data.
     pub(crate) fn awaits_others(&self, group: &Group, now: MonoTime, wall: WallTime) -> bool {
         let selection = self.choose(group, Occasion::now(now), (now, wall));
         !selection.awaited.is_empty()
     }
 
-    /// A choice as a plan keeps it, with a reason for every other replica: also for one that this node has not heard yet, and one that
-    /// was held until now.
+    /// Converts a selection to its form in the log, which has a reason for every other replica. That includes replicas that have
+    /// not reported to this node yet, and those that were kept waiting until now.
     pub(crate) fn for_the_plan(
         &self,
         group: &Group,
@@ -128,14 +127,14 @@ impl GroupObservations {
         Some((chosen, refused))
     }
 
-    /// The replica to promote.
+    /// Selects the replica to promote.
     pub(crate) fn choose(
         &self,
         group: &Group,
         occasion: Occasion<'_>,
         (now, wall): (MonoTime, WallTime),
     ) -> Selection {
-        // An executor that waits has held its candidates for that time.
+        // The time that a failover leader has already waited counts towards `data-grace`.
         let view = self
             .view(group, now, wall)
             .held_also(now.ms_since(occasion.since));

@@ -1,4 +1,4 @@
-//! The state that all groups share.
+//! Holds the state on which the decide and reconcile stages work.
 
 use crate::commit::State;
 use crate::decide::groups::digests::Refresh;
@@ -15,7 +15,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// See the module's description.
+/// The applied state, the observations of every group, and this node's view of the cluster.
 #[derive(Debug)]
 pub struct GroupsCore {
     pub(crate) me: NodeId,
@@ -27,7 +27,7 @@ pub struct GroupsCore {
     pub(crate) connected: BTreeSet<NodeId>,
     pub(crate) infrastructure: crate::observe::infrastructure::Infrastructure,
     pub(crate) presence: Presence,
-    /// Highest failover epoch proposed: proposals for several groups may be on their way at once.
+    /// The highest failover epoch proposed. Proposals for several groups may be in flight at once.
     pub(crate) proposed_epoch: u64,
     pub(crate) probe_levels: ProbeLevels,
     pub(crate) tilt: Tilt,
@@ -42,7 +42,7 @@ pub struct GroupsCore {
 }
 
 impl GroupsCore {
-    /// This node is the raft_leader.
+    /// Whether this node is the Raft leader.
     pub(crate) fn leads(&self) -> bool {
         self.raft_leader == Some(self.me)
     }

@@ -1,4 +1,4 @@
-//! What holds a failover back.
+//! Lists the reasons for delaying a failover, and measures how much of `data-grace` a delay has used.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::time::MonoTime;
 /// Why an objectively down master is not failed over now.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delay {
-    /// This replica received data after the master fell silent for us.
+    /// This replica received data after the master stopped replying to this node.
     Witness(HostPort),
     /// No replica can be promoted, as far as any sentinel sees.
     NoGoodReplica,
@@ -18,23 +18,23 @@ pub enum Delay {
     Reports,
     /// An attempt failed: waiting before the next.
     Backoff,
-    /// Not in touch with a Raft majority.
+    /// This node cannot reach a Raft majority.
     NoMajority,
-    /// The sentinels may not act on this name.
+    /// Failover is disabled for this master.
     NotEnabled(DisabledReason),
-    /// These servers are away, and may come back with more than any candidate holds (`data-grace`).
+    /// These servers are unreachable, and may return with more data than any candidate has (`data-grace`).
     Awaiting(Vec<HostPort>),
-    /// Another sentinel, which sees a candidate where this one sees none, holds it: for what is away, or for a witness.
+    /// Only another sentinel sees a candidate, and it is delaying for the reason of `Awaiting` or `Witness`.
     AwaitingElsewhere,
-    /// The master says that it is a replica, and is told to be a master again.
+    /// The master reports that it is a replica, and is being promoted again.
     ServesAgain,
-    /// An operator wants to decide himself (`auto-failover no`).
+    /// Only an operator may start a failover (`auto-failover no`).
     Manual,
-    /// Somebody works on the master (`SENTINEL DOWNTIME`).
+    /// The master is under maintenance (`SENTINEL DOWNTIME`).
     MasterRests,
-    /// Somebody works on this replica, and no other one can be promoted.
+    /// This replica is under maintenance, and no other one can be promoted.
     ReplicaRests(HostPort),
-    /// This replica says that it is a master, and the file of another sentinel may yet say so, too.
+    /// This replica reports that it is a master, and another sentinel's configuration file may yet confirm that.
     AnotherMaster(HostPort),
     /// Under `durability sync`, no candidate can be proved to have every confirmed write.
     Unproven(crate::model::durability::Blocker),
@@ -78,19 +78,19 @@ impl fmt::Display for Delay {
     }
 }
 
-/// What the log does not know yet.
+/// Measures the `data-grace` time that is not yet recorded in the log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct HeldClock {
-    /// Since when somebody is held.
+    /// When the current wait began, or was last recorded.
     pub(crate) since: Option<MonoTime>,
-    /// Milliseconds before that.
+    /// The unrecorded time of earlier waits.
     pub(crate) rest_ms: u64,
-    /// Since when the master has been there.
+    /// Since when the master has been healthy.
     pub(crate) back_since: Option<MonoTime>,
 }
 
 impl HeldClock {
-    /// Milliseconds that are not in the log.
+    /// Starts or stops the clock, and returns the unrecorded milliseconds.
     pub(crate) fn tick(&mut self, is_held: bool, now: MonoTime) -> u64 {
         let running = self.since.map_or(0, |since| now.ms_since(since));
         if !is_held {

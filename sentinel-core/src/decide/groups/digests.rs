@@ -1,4 +1,5 @@
-//! Hashes of the opinions that each sentinel holds, so that unchanged opinions need not be sent again.
+//! Caches a hash of each sentinel's opinions about the masters, so that unchanged ones need not be resent. `engine/refresh.rs`
+//! describes the protocol.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +8,27 @@ use sentinel_proto::peer::Opinion;
 
 use crate::time::MonoTime;
 
-/// See the module's description.
+/// The state of the digest exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Refresh {
     pub(crate) due: MonoTime,
     pub(crate) is_odd_turn: bool,
-    /// What each sentinel last said that it has of this one's opinions, and when.
+    /// The hash of this node's opinions that each peer last echoed, and when.
     pub(crate) echoes: BTreeMap<NodeId, (u64, MonoTime)>,
     pub(crate) was_echoed: bool,
-    /// Of each sentinel's opinions, as long as none of them says anything else.
+    /// The hash of each sentinel's opinions, cached until one of them changes.
     pub(crate) hashes: BTreeMap<NodeId, u64>,
 }
 
 impl Refresh {
-    /// An opinion of that sentinel takes the place of `before`.
+    /// Invalidates the hash of `node` if `opinion` differs from `before`.
     pub(crate) fn replaces(&mut self, node: NodeId, opinion: &Opinion, before: Option<&Opinion>) {
         if before.is_none_or(|before| hashed(before) != hashed(opinion)) {
             self.hashes.remove(&node);
         }
     }
 
-    /// Opinions are gone.
+    /// Must be called whenever opinions are removed.
     pub(crate) fn forget_hashes(&mut self) {
         self.hashes.clear();
     }
@@ -37,7 +38,7 @@ pub(crate) fn hashed(opinion: &Opinion) -> impl PartialEq + std::hash::Hash + '_
     (gist(opinion), opinion.is_calm())
 }
 
-/// What an opinion says, without its ages.
+/// The content of an opinion, without its ages.
 pub(crate) fn gist(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
     let candidates = (o.promotable_replicas, o.holds_candidate);
     (o.down, o.class, o.config_epoch, candidates, &o.address)

@@ -65,7 +65,7 @@ pub struct GroupObservations {
 pub(crate) struct Evaluation {
     /// When the opinion was formed. `None` if the facts have changed since.
     at: Option<MonoTime>,
-    /// Another sentinel has reported the master down, and must hear what this one sees.
+    /// Another sentinel has reported the master down, and needs this node's opinion.
     is_asked: bool,
 }
 
@@ -101,7 +101,7 @@ pub(crate) struct RecordingTimers {
 /// This process's part in the group's failover, shared between the decision and its execution.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OwnPlan {
-    /// The failover epoch of the last plan that this process proposed.
+    /// The epoch of the last failover that this process proposed.
     pub(crate) proposed: Option<u64>,
     /// The candidate proposed with it, until the procedure takes it.
     pub(crate) opened_with: Option<(u64, Box<Candidate>)>,
@@ -120,7 +120,7 @@ impl GroupObservations {
         self.unrelated.keys()
     }
 
-    /// Whether a failure is suspected, or a plan is open.
+    /// Whether a failure is suspected, or a failover is in progress.
     pub(crate) fn is_suspect(&self) -> bool {
         self.probing.level() > ProbeLevel::Calm
     }

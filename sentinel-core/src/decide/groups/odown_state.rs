@@ -1,4 +1,4 @@
-//! How far the sentinels have come in agreeing that a master is down, and when each stage began.
+//! Tracks the sentinels' agreement that a master is down, and when each stage of it began.
 
 use sentinel_proto::types::WallTime;
 
@@ -6,7 +6,7 @@ use crate::commit::Step;
 use crate::observe::odown::Tally;
 use crate::time::MonoTime;
 
-/// The way from the first SDOWN to ODOWN.
+/// The progress from the first SDOWN to ODOWN.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OdownState {
     agreeing: u32,
@@ -32,7 +32,7 @@ impl OdownState {
         self.agreeing
     }
 
-    /// The timeline's steps that precede a plan.
+    /// The timeline's steps that precede the opening of a failover.
     pub(crate) fn steps(&self) -> Vec<(Step, WallTime)> {
         let steps = [
             (Step::FirstDown, self.first_down),
@@ -55,7 +55,7 @@ impl OdownState {
         (self.since, self.at) = (Some(now), Some(wall));
     }
 
-    /// For a forecast.
+    /// Pretends that ODOWN began at `since`, for a forecast.
     pub(crate) fn assume_since(&mut self, since: MonoTime) {
         self.since = Some(since);
     }

@@ -1,16 +1,16 @@
-//! Positions that wait for those of other groups, for a second at most.
+//! Batches the replication offsets of many groups into one log entry, delaying them by a second at most.
 //!
-//! Nobody waits for the entry: no failover is held up by it, and what was lost on the way is found missing at the next look.
+//! Nothing waits for the entry, so it never delays a failover. If it is lost, the next evaluation proposes the offsets again.
 
 use super::types::GroupsEffect;
 use crate::commit::{Command, MAX_POSITIONS, Positions};
 
-/// See the module's description.
+/// The positions that have not been proposed yet.
 #[derive(Debug, Default)]
 pub(crate) struct PositionBatch(Vec<Positions>);
 
 impl PositionBatch {
-    /// In the place of what was gathered of that group before.
+    /// Adds a group's positions, replacing any that are already in the batch.
     pub(crate) fn add(&mut self, positions: Positions, effects: &mut Vec<GroupsEffect>) {
         self.0.retain(|other| other.master != positions.master);
         self.0.push(positions);
@@ -35,7 +35,7 @@ mod tests {
     use crate::commit::limits;
 
     #[test]
-    fn each_group_is_named_once_in_entries_that_the_log_takes() {
+    fn batches_list_each_group_once_and_respect_the_log_limits() {
         let (mut position_batch, mut effects) = (PositionBatch::default(), Vec::new());
         for number in [0, 0].into_iter().chain(0..=MAX_POSITIONS) {
             let positions = Positions {

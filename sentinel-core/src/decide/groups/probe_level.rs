@@ -1,12 +1,12 @@
-//! How closely this node's monitors look at a group.
+//! Decides how often this node's monitors probe each group.
 //!
-//! A suspect group costs ten times what a healthy one does. Many are suspect at once when this node itself is late, as at a start
-//! with hundreds of names, or when a machine with hundreds of masters dies; closer looks at all of them would make it so late that no
-//! report is fresh enough to choose by. So there is a budget ([`Claim`]), and failovers take turns:
+//! Probing a suspect group costs ten times as much as a healthy one. Many groups become suspect at once when this node is slow, as
+//! at a start with hundreds of masters, or when a host with hundreds of masters dies. Probing them all fast would slow the node
+//! until no report is fresh enough to choose a replica. So fast probing has a budget ([`Claim`]), and failovers take turns:
 //!
 //! ```text
-//! agreed --a place is free--> its turn --switched, or well again--> the next one
-//!    `--> waits, those first who had none --^   `--TURN_MS, and others wait--> waits again
+//! ODOWN --> queued --a slot is free--> active --switched, or recovered--> slot released
+//!             ^--------------------------' after TURN_MS, if others wait; groups that have had no turn go first
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,34 +19,34 @@ use crate::commit::{Group, Phase, PlanCause};
 use crate::observe::monitor::ProbeLevel;
 use crate::time::MonoTime;
 
-/// Groups that are looked at closely on mere suspicion.
+/// How many groups are probed fast on suspicion alone.
 const AT_ONCE: usize = 16;
-/// ... and while many servers are away: then there is more to do than to look.
+/// The same limit while many servers are unreachable, when the failovers need the CPU.
 const AT_ONCE_IN_AN_OUTAGE: usize = 1;
-/// Failovers that have their turn. With 12, a hundred of them took nearly twice as long: what is done together shares its commits.
+/// Concurrent failovers. They share commits, so with a limit of 12 a hundred failovers take nearly twice as long.
 const TURNS: usize = 48;
-/// One that is held, or finds no replica, keeps the others waiting for so long at most.
+/// How long a failover that is delayed, or finds no replica, may keep its slot while others wait.
 pub(crate) const TURN_MS: u64 = 1_000;
 
-/// Why a group wants closer looks.
+/// Why a group needs fast probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Claim {
-    /// Nothing here waits for them: [`AT_ONCE`] get them.
+    /// No decision of this node waits for the reports. Limited to [`AT_ONCE`] groups.
     Suspicion,
-    /// This node is to choose a replica, or to promote one: [`TURNS`] get them, and the others in their turn.
+    /// This node must choose or promote a replica. Limited to [`TURNS`] groups; the others queue.
     Failover,
-    /// The server itself says it, and all get them: replicas of a master that came back empty copy that within milliseconds.
+    /// The master reports a new process or role. Never limited, because replicas can copy an empty master within milliseconds.
     Replaced,
 }
 
-/// A place in the queue: whether it has had a turn, and since when it waits.
+/// The queue's sort key: whether the group has had a turn, and since when it has waited.
 type Rank = (bool, MonoTime);
 
-/// What the monitors were told of each group that is not calm, and who waits for it.
+/// The level granted to each group that is probed fast, and the queue of waiting failovers.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeLevels {
     told: BTreeMap<MasterName, ProbeLevel>,
-    /// Since when each has had its turn.
+    /// When each active failover got its slot.
     turns: BTreeMap<MasterName, MonoTime>,
     waiting: BTreeMap<MasterName, Rank>,
     queue: BTreeSet<(Rank, MasterName)>,
@@ -55,7 +55,7 @@ pub(crate) struct ProbeLevels {
 }
 
 impl ProbeLevels {
-    /// What to tell the monitors of a group; `None` = nothing new.
+    /// Requests a level for a group. Returns the level to send to its monitors, or `None` if that is unchanged.
     fn ask(
         &mut self,
         name: &MasterName,
@@ -87,7 +87,7 @@ impl ProbeLevels {
         }
     }
 
-    /// Whether it has its turn; else it waits.
+    /// Returns whether the group has a slot, and queues it otherwise.
     fn take_turn(&mut self, name: &MasterName, now: MonoTime) -> bool {
         let since = self.turns.get(name).copied();
         let has_it = match since {
@@ -111,13 +111,13 @@ impl ProbeLevels {
         }
     }
 
-    /// Whose turn has come. With the next look at it, it does not wait any more.
+    /// The first queued group, if a slot is free. Evaluating that group removes it from the queue.
     pub(crate) fn next(&self) -> Option<MasterName> {
         let first = self.queue.first().filter(|_| self.turns.len() < TURNS);
         first.map(|(_, name)| name.clone())
     }
 
-    /// These groups are all that there are.
+    /// Forgets the groups that no longer exist.
     pub(crate) fn keep(&mut self, is_known: impl Fn(&MasterName) -> bool) {
         self.told.retain(|name, _| is_known(name));
         self.turns.retain(|name, _| is_known(name));
@@ -129,16 +129,16 @@ impl ProbeLevels {
 /// Whether a failover has had to wait for its turn.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Turn {
-    /// No.
+    /// It has not waited.
     #[default]
     AtOnce,
-    /// It does: its replicas are not asked often enough to choose one.
+    /// It is queued, so its replicas are not probed often enough to choose one.
     Awaited,
-    /// Until then.
+    /// It waited until this time.
     Since(MonoTime),
 }
 
-/// Judges how closely the group is to be looked at. `leads`: `me` is the raft_leader.
+/// Updates the group's probe level. `leads` is whether this node is the Raft leader.
 pub(crate) fn attend(
     group: &Group,
     observations: &mut GroupObservations,
@@ -153,12 +153,12 @@ pub(crate) fn attend(
         .zip(record)
         .is_some_and(|(f, record)| !f.run_id.is_empty() && f.run_id != record.run_id);
     let is_replaced = own.is_some_and(|f| {
-        // Somebody may have given its place to a replica, which says so when it is asked.
+        // A replica may have been promoted manually, which probing it will reveal.
         is_other || f.role() == Some(ReportedRole::Replica)
     });
     let is_silent = own.is_some_and(|f| f.silent_since.is_some() || f.sdown_since.is_some());
     let others = observations.opinions.values().any(|(o, _)| o.down);
-    // Only who has not judged yet is told: in these milliseconds a failover is waited for.
+    // Only a monitor without SDOWN needs `Agreed`. Avoid the extra work otherwise, because clients are waiting for the failover.
     let is_late =
         own.is_some_and(|f| f.sdown_since.is_none()) || observations.probing.level == ProbeLevel::Agreed;
     let is_coordinated = group
@@ -179,7 +179,7 @@ pub(crate) fn attend(
                 && (observations.odown.reached_since().is_some() || observations.odown.since().is_some())
         }
     };
-    // What its monitor told last of a new master may be that it is a replica.
+    // The last report of a newly promoted master may still show it as a replica.
     let is_new = is_switched(group) && !is_other;
     let claim = match (is_replaced && !is_new, is_to_act) {
         (true, _) => Claim::Replaced,

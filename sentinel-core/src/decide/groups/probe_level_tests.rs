@@ -35,7 +35,7 @@ fn full_of_suspicions() -> ProbeLevels {
     probe_levels
 }
 
-/// ... and two that wait.
+/// Fills every failover slot, and queues two more groups.
 fn full_of_failovers() -> ProbeLevels {
     let mut probe_levels = ProbeLevels::default();
     (0..TURNS).for_each(|n| assert_eq!(probe_levels.fails_over(n, 0), SUSPECT));
@@ -46,7 +46,7 @@ fn full_of_failovers() -> ProbeLevels {
 }
 
 #[test]
-fn a_few_suspicions_are_looked_into_and_keep_no_failover_waiting() {
+fn suspect_groups_are_limited_and_do_not_delay_failovers() {
     let mut probe_levels = full_of_suspicions();
     assert_eq!(probe_levels.suspects(0), None, "it keeps its place");
     assert_eq!(probe_levels.suspects(100), None);
@@ -55,7 +55,7 @@ fn a_few_suspicions_are_looked_into_and_keep_no_failover_waiting() {
 }
 
 #[test]
-fn who_is_calm_again_makes_room() {
+fn a_recovered_group_frees_its_slot() {
     let mut probe_levels = full_of_suspicions();
     assert_eq!(probe_levels.suspects(100), None);
     assert_eq!(probe_levels.is_well(100), None, "never told");
@@ -64,7 +64,7 @@ fn who_is_calm_again_makes_room() {
 }
 
 #[test]
-fn in_an_outage_suspicions_give_their_places_up() {
+fn suspect_groups_lose_their_slots_in_an_outage() {
     let mut probe_levels = full_of_suspicions();
     probe_levels.many_are_unreachable = true;
     let calmed = (0..AT_ONCE).filter(|n| probe_levels.suspects(*n) == CALM).count();
@@ -86,7 +86,7 @@ fn failovers_take_turns_in_the_order_in_which_they_came() {
 }
 
 #[test]
-fn one_that_is_held_lets_the_others_pass_and_comes_again() {
+fn a_delayed_failover_yields_its_slot_and_is_requeued() {
     let mut probe_levels = full_of_failovers();
     assert_eq!(probe_levels.fails_over(0, TURN_MS - 1), None);
     assert_eq!(probe_levels.fails_over(0, TURN_MS), CALM);
@@ -101,7 +101,7 @@ fn one_that_is_held_lets_the_others_pass_and_comes_again() {
 }
 
 #[test]
-fn a_master_that_came_back_empty_is_looked_into_whatever_else_is_suspect() {
+fn a_restarted_master_is_probed_fast_regardless_of_the_limit() {
     let mut probe_levels = full_of_suspicions();
     let state = three_nodes(options());
     let mut group = Group::clone(state.groups.values().next().unwrap());

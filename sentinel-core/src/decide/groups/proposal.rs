@@ -1,40 +1,39 @@
-//! A proposal that is on its way for one group.
+//! Tracks a group's Raft proposal while it is in flight, so that it is not made twice.
 //!
 //! ```text
 //! Idle -> Sent -> (applied at an index that this core has not seen) Applied -> Idle
-//!             `-> (refused, lost) pause -> Idle          no answer, or no such state: patience, then Idle
+//!             `-> (refused, lost) pause -> Idle          Sent and Applied time out to Idle
 //! ```
 //!
-//! The answer to a proposal may be here before the state that it made: with many groups many entries are in between.
-//! Who looked at the old state then would propose the same again, and every such entry would make the next state later.
+//! The reply to a proposal can arrive before the resulting state, especially with many groups. Evaluating the old state would then
+//! repeat the proposal, and each duplicate entry would delay the new state further.
 
 use crate::time::MonoTime;
 
-/// Which of a group's two proposals an answer is for.
+/// The stage that made a proposal. Each stage may have one in flight per group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proposer {
-    /// What is recorded, and the opening of a failover.
+    /// The decide stage, which records observations and opens failovers.
     Judge,
-    /// The steps of a failover.
+    /// The reconcile stage, which commits the steps of a failover.
     Reconciler,
 }
 
-/// A proposal without an answer, or whose effect is not seen, for this long is made again.
+/// How long to wait for a proposal's reply, or for the resulting state, before proposing again.
 const PATIENCE_MS: u64 = 2_500;
-/// A refused or lost proposal is made again, if it still makes sense, after a moment.
+/// The pause after a refused or lost proposal.
 const RETRY_MS: u64 = 50;
 
-/// See the module's description.
+/// The state of one stage's proposal for one group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Proposing {
-    /// Until when nothing else is proposed; `None` = idle.
+    /// Until when nothing else is proposed; `None` if idle.
     until: Option<MonoTime>,
-    /// The log index at which it was applied, as long as this core has not seen a state from then.
+    /// The log index of the applied proposal, until the engine has seen a state that includes it.
     applied: Option<u64>,
 }
 
 impl Proposing {
-    /// One was sent at `now`.
     pub(crate) fn sent(now: MonoTime) -> Self {
         Self {
             until: Some(now.plus(PATIENCE_MS)),
@@ -42,7 +41,7 @@ impl Proposing {
         }
     }
 
-    /// It was answered: applied at that index, `None` = refused or lost. `seen` is the index of the state at hand.
+    /// `answer` is the proposal's log index, or `None` if it was refused or lost. `seen` is the index of the engine's state.
     pub(crate) fn answered(answer: Option<u64>, seen: u64, now: MonoTime) -> Self {
         match answer {
             Some(index) if index <= seen => Self::default(),
@@ -57,7 +56,7 @@ impl Proposing {
         }
     }
 
-    /// The state of this index is at hand; returns whether that is what was waited for.
+    /// Notes that the engine's state has reached index `seen`. Returns whether that ends the wait.
     pub(crate) fn see(&mut self, seen: u64) -> bool {
         let arrived = self.applied.is_some_and(|index| index <= seen);
         if arrived {
@@ -66,7 +65,7 @@ impl Proposing {
         arrived
     }
 
-    /// Until when nothing may be proposed; `None` = it may.
+    /// Until when nothing may be proposed; `None` if a proposal is allowed now.
     pub(crate) fn busy(&self, now: MonoTime) -> Option<MonoTime> {
         self.until.filter(|until| *until > now)
     }
@@ -77,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_before_its_state_keeps_it_busy_until_that_is_seen() {
+    fn stays_busy_until_the_resulting_state_arrives() {
         let now = MonoTime(1_000);
         let mut proposing = Proposing::answered(Some(7), 5, now);
         assert!(proposing.busy(now).is_some());
@@ -87,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn no_answer_no_state_and_a_refusal_end_by_themselves() {
+    fn every_wait_times_out() {
         let now = MonoTime(1_000);
         assert_eq!(Proposing::sent(now).busy(now.plus(PATIENCE_MS)), None);
         let unseen = Proposing::answered(Some(7), 5, now);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sentinel_proto::types::{HostPort, SentinelId};
 
-/// Foreign sentinels warned of per group.
+/// The limit on warnings about foreign sentinels, per group.
 const MAX_WARNINGS: usize = 64;
 
 /// Each `note_` method returns whether its event is new.

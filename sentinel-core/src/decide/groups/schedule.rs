@@ -1,7 +1,7 @@
-//! When each group is to be looked at again: the passing of time costs what is due, however many groups there are.
+//! Schedules each group's next evaluation, so that a timer tick handles only the groups that are due.
 //!
-//! Nothing is suspected of most groups, and what their monitors tell repeats itself. Those are looked at once in a while, for
-//! what depends on time alone, each at another moment.
+//! Most groups are healthy and unchanged. They are evaluated only occasionally, at staggered times, for the rules that depend on
+//! time alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,21 +10,21 @@ use sentinel_proto::types::MasterName;
 use crate::observe::monitor::MANY_GROUPS;
 use crate::time::{MonoTime, spread};
 
-/// Without any news a group is looked at this often, in milliseconds. Whatever is due before that asks for it.
+/// The evaluation period of an unchanged group. Anything that is due earlier requests its own time.
 const CALM_MS: u64 = 3_000;
-/// ... and in a crowd this often: about as often as INFO says something new of it.
+/// The period above `MANY_GROUPS` groups, which is about how often INFO is read.
 const CROWD_CALM_MS: u64 = 9_000;
-/// ... and up to a fifth more often, so that groups that once were looked at together are not for ever.
+/// Periods are shortened by up to a fifth, so that groups that were evaluated together drift apart.
 const SPREAD: u64 = 5;
-/// With more groups than this the looks at calm ones were a fourteenth of all CPU.
+/// Periods are longer still above this many groups, where evaluating idle ones would take a fourteenth of all CPU time.
 const THRONG: usize = 1_000;
-/// Each of them has its own period, from ... to ... milliseconds. So positions are recorded with every other look, within the minute that
-/// they may be old, and not those of all groups in the same few seconds.
+/// The range of periods above `THRONG` groups. Every second evaluation then records the group's offsets, within the minute that
+/// they may be old, and the groups do not all record in the same few seconds.
 const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
-/// In a crowd, at times that many have in common.
+/// With many groups, times are rounded down to this grid so that groups share wake-ups.
 const GRID_MS: u64 = 200;
 
-/// At most one time for each group.
+/// The next evaluation time of each group.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     due: BTreeSet<(MonoTime, MasterName)>,
@@ -32,7 +32,7 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    /// The group was looked at: next at `at`, if that is before its turn comes anyway.
+    /// Reschedules a group that was just evaluated: at `at` or after its regular period, whichever is earlier.
     pub(crate) fn evaluated_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
         let between = |(least, most): (u64, u64)| {
             now.plus(most.saturating_sub(spread(name, most.saturating_sub(least))))
@@ -58,19 +58,18 @@ impl Schedule {
         }
     }
 
-    /// The group is gone.
     pub(crate) fn forget(&mut self, name: &MasterName) {
         if let Some(at) = self.by_name.remove(name) {
             self.due.remove(&(at, name.clone()));
         }
     }
 
-    /// The earliest time.
+    /// When the next group is due.
     pub(crate) fn next(&self) -> Option<MonoTime> {
         self.due.first().map(|(at, _)| *at)
     }
 
-    /// Who is due. Each has to be looked at, or forgotten, before the next call.
+    /// The groups that are due. Each must be rescheduled or forgotten before the next call.
     pub(crate) fn due(&self, now: MonoTime) -> Vec<MasterName> {
         let due = self.due.iter().take_while(|(at, _)| *at <= now);
         due.map(|(_, name)| name.clone()).collect()
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn the_more_groups_there_are_the_longer_a_calm_one_waits() {
+    fn the_idle_period_grows_with_the_number_of_groups() {
         for (count, calm_ms) in [
             (MANY_GROUPS, CALM_MS),
             (THRONG, CROWD_CALM_MS),

@@ -1,9 +1,9 @@
-//! TILT: this process did not run for a while, so what it believes is out of date.
+//! Detects TILT: this process did not run for a while, so its observations are out of date.
 //!
-//! Entered when a wake-up comes later than asked for by [`TiltTimes::trigger_ms`]; each further one begins the period
-//! anew. Meanwhile this node finds nothing down, changes no verdict and opens no failover.
+//! TILT begins when a wake-up is more than [`TiltTimes::trigger_ms`] late, and each further late wake-up restarts the period.
+//! Meanwhile this node marks no server down, changes no verdict and opens no failover.
 //!
-//! Deviation from Sentinel (30 s): by default it is over as soon as every monitor has probed again.
+//! Redis Sentinel stays in TILT for 30 s. Here the default is only long enough for every monitor to probe again.
 
 use sentinel_proto::event::Event;
 
@@ -13,7 +13,7 @@ use crate::time::MonoTime;
 /// When TILT begins and ends, in milliseconds (`SENTINEL DEBUG TILT-TRIGGER`, `TILT-PERIOD`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TiltTimes {
-    /// A gap of more than this much between wake-up and deadline is TILT (Sentinel's trigger).
+    /// A wake-up that is later than this triggers TILT.
     pub trigger_ms: u64,
     /// TILT ends this long after the last trigger.
     pub period_ms: u64,

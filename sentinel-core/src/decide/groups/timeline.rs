@@ -1,5 +1,5 @@
-//! The steps of a failover that nobody commits, as this node saw them. For people only: nothing is decided by them, so they cost no
-//! entry of the log, and end with the process.
+//! Records when this node saw the steps of a failover that are not in the Raft log. They are only displayed and no decision uses
+//! them, so they are kept in memory and lost on a restart.
 
 use sentinel_proto::types::WallTime;
 
@@ -7,23 +7,23 @@ use crate::commit::{Group, Phase, Plan};
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
 
-/// A write that comes later than this after a switch says that nobody wanted to write, not that nobody could.
+/// A first write that comes later than this after a switch indicates idle clients, not an outage.
 const FIRST_WRITE_WITHIN_S: u64 = 60;
 /// An idle master sends this much to its replicas every 10 seconds.
 const PING_BYTES: u64 = 14;
 
-/// What this node saw of one failover, by its own clock; `None` = not seen.
+/// What this node saw of one failover, by its own clock. A step that it did not see is `None`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Observed {
     failover_epoch: u64,
     first_miss: Option<WallTime>,
     switched: Option<MonoTime>,
     first_write: Option<WallTime>,
-    /// Bytes, and since when the log says so.
+    /// The lost bytes, and when that figure appeared in the log.
     loss: Option<(u64, WallTime)>,
 }
 
-/// Of the failovers that the log remembers, those that this node saw open.
+/// The failovers in the log's history that this node saw in progress.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Timeline(Vec<Observed>);
 
@@ -44,7 +44,7 @@ impl Timeline {
         steps.filter_map(|(name, at)| Some((name, at?)))
     }
 
-    /// Takes in what the log says now; `master`: the facts of the committed one.
+    /// Takes a new committed state. `master` has the facts of the committed master.
     pub(crate) fn follow(
         &mut self,
         group: &Group,
@@ -74,7 +74,7 @@ impl Timeline {
             Some(seen) if seen.failover_epoch == plan.failover_epoch => {
                 seen.switched = seen.switched.or(is_switched.then_some(now));
             }
-            // Who learns of it this late has not seen it.
+            // This node learned of the failover only after the switch, so it saw none of the steps.
             _ if is_switched => {}
             _ => self.0.push(Observed {
                 failover_epoch: plan.failover_epoch,
@@ -84,16 +84,16 @@ impl Timeline {
         }
     }
 
-    /// Whether the facts of the new master are of interest.
+    /// Whether the first write to a new master is still expected.
     pub(crate) fn awaits_write(&self, now: MonoTime) -> bool {
         let last = self.0.last().filter(|seen| seen.first_write.is_none());
         last.and_then(|seen| seen.switched)
             .is_some_and(|at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S)
     }
 
-    /// Takes them in: its stream has more than PINGs beyond the place where it was promoted.
+    /// Records the first write once the new master's stream has grown by more than PINGs since its promotion.
     pub(crate) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
-        // What it showed as a replica has the fork of an earlier failover.
+        // A snapshot from its time as a replica has the fork of an earlier failover.
         let promoted = master
             .snapshot
             .as_ref()

@@ -1,4 +1,4 @@
-//! Inputs, effects and the soft state of a group.
+//! Defines the inputs that the node passes to the engine, and the effects that it runs for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,67 +18,67 @@ use crate::operation::{
 };
 use crate::time::MonoTime;
 
-/// What the core is told.
+/// An input to the engine.
 #[derive(Debug, Clone)]
 pub enum GroupsInput {
-    /// This node is another one to Raft: it entered, left or founded a group. Comes before the first state of that.
+    /// This node has a new Raft ID, because it joined, left or bootstrapped a cluster. Precedes that cluster's first state.
     Identity(NodeId),
-    /// A newer applied state; or, with another gid, that of another group of sentinels.
+    /// A newer applied state or, if the cluster ID differs, the state of another cluster.
     State(Arc<State>),
-    /// Facts of one of this node's monitors.
+    /// New facts from one of this node's monitors.
     Instance(MasterName, Arc<InstanceFacts>),
-    /// ... and all that is new of them, for instances that go on as they did.
+    /// The new offset and timestamps of an otherwise unchanged server.
     WentOn(MasterName, HostPort, Progress),
-    /// That monitor ended.
+    /// This server's monitor has stopped.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.
     Listed(MasterName, HostPort, Listing),
-    /// A classic sentinel says this of a group: on one of its servers, or directly to us.
+    /// A Redis Sentinel's hello about a group, published on one of its servers or sent directly to this node.
     Hello(MasterName, Hello),
     /// Opinions of another sentinel.
     Opinions(NodeId, Vec<Opinion>),
-    /// Its digest of all opinions.
+    /// Another sentinel's digest of all opinions.
     Digest(NodeId, Digest),
     /// Raft role of this node.
     Raft {
-        /// Who leads; a lone node leads itself. `None` = not known.
+        /// The Raft leader, if known. A node that has not joined a cluster is its own leader.
         raft_leader: Option<NodeId>,
-        /// In touch with a majority; also a lone node, which records what it finds in its own settings, and may act on nothing.
+        /// This node reaches a majority. Also true before it has joined: it then records what it discovers locally, but cannot act.
         has_majority: bool,
     },
     /// Sentinels that this node is connected to.
     Peers(BTreeSet<NodeId>),
     /// New measurements of the sentinels' links and disks.
     Infrastructure(crate::observe::infrastructure::Infrastructure),
-    /// A proposal for this group got its answer: applied at this log index, `None` = refused or lost.
+    /// The result of a proposal: its log index, or `None` if it was refused or lost.
     Proposed(MasterName, Proposer, Option<u64>),
     /// An operation ended. It counts once, and only while its guard holds.
     Operated {
-        /// Its number.
+        /// The number from `Execute`.
         operation: u64,
         /// The instance it was sent to.
         instance: HostPort,
-        /// What it was asked for under: group, plan, generation, chosen replica.
+        /// The guard from `Execute`.
         guard: Guard,
-        /// Result.
+        /// The outcome.
         result: OperationResult,
     },
-    /// A client wants a failover: whom would this node promote? Answered with [`GroupsEffect::Answer`].
+    /// Asks how a client's failover request would begin. Answered with [`GroupsEffect::Answer`].
     Ask {
         /// Number to be repeated in the answer.
         number: u64,
-        /// What it wants.
+        /// The client's request.
         requested: FailoverRequest,
     },
     /// The proxies have drained for the [`GroupsEffect::ProxyHold`] with this failover epoch.
     Drained(MasterName, u64),
-    /// What the latest survey of a `sync` group found, and whether the guarantee was in force then.
+    /// The latest preflight survey of a `durability sync` group: whether the guarantee was in force, and the findings.
     Surveyed(MasterName, bool, Vec<crate::observe::preflight::Finding>),
-    /// Replaces the armed crashes.
+    /// Replaces the crashes armed by `SENTINEL SIMULATE-FAILURE`.
     Arm(BTreeSet<Crash>),
-    /// `SENTINEL DEBUG` changed them.
+    /// New timing values from `SENTINEL DEBUG`.
     Times(Times),
-    /// The deadline passed.
+    /// The time from `poll_timeout` has been reached.
     Timer,
 }
 
@@ -100,54 +100,54 @@ impl Default for Times {
     }
 }
 
-/// What it asks for.
+/// An action that the engine asks the node to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupsEffect {
     /// Send to all peers at once.
     Broadcast(Vec<Opinion>),
     /// Send to all peers that can read it.
     Digest(Digest),
-    /// The calm opinions of this sentinel were still its own at that time.
+    /// This sentinel's opinions about healthy masters were still current at this time.
     Confirmed(NodeId, MonoTime),
-    /// Look so closely at all instances of this group.
+    /// Set the probe level of all servers of this group.
     ProbeLevel(MasterName, ProbeLevel),
-    /// Publish.
+    /// Publish this event.
     Event(Event),
-    /// Propose; answer with `Proposed`.
+    /// Propose this entry, and answer with `Proposed`.
     Propose(MasterName, Proposer, Command),
-    /// Propose; nobody waits for what becomes of it.
+    /// Propose this entry without reporting the result.
     Note(Command),
-    /// The soft state of this group changed.
+    /// The observations of this group changed.
     Changed(MasterName),
-    /// TILT since then; `None` = over.
+    /// TILT began at this time, or has ended if `None`.
     Tilt(Option<MonoTime>),
-    /// Do this; answer with `Operated`.
+    /// Run an operation on a server, and answer with `Operated`.
     Execute {
         /// Number to be repeated in the answer.
         operation: u64,
-        /// Instance.
+        /// The server's address.
         instance: HostPort,
         /// What to do.
         what: Operation,
         /// What must hold when it is sent.
         guard: Guard,
     },
-    /// `reconf_sent`, `reconf_inprog`, `reconf_done` of a replica; `None` = none.
+    /// Set a replica's `reconf_sent`, `reconf_inprog` or `reconf_done` flag, or clear it if `None`.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),
     /// The answer to [`GroupsInput::Ask`].
     Answer {
-        /// Its number.
+        /// The number from `Ask`.
         number: u64,
-        /// Who would promote whom now.
+        /// The failover leader and replica, or the reason for refusing.
         answer: Result<FailoverPreview, NoChoice>,
     },
     /// Ask the master's proxies to hold their clients; answer with `Drained` if they all do.
     ProxyHold {
         /// The group.
         master: MasterName,
-        /// Of the plan.
+        /// The epoch of this failover.
         failover_epoch: u64,
-        /// Of the master that is to be replaced.
+        /// The config epoch of the master that is being replaced.
         config_epoch: u64,
     },
     /// End the hold. The proxies send nothing more to a master older than this config epoch.
@@ -156,7 +156,7 @@ pub enum GroupsEffect {
     Crash(Crash),
 }
 
-/// The failover that this node executes, as clients see it.
+/// The failover that this node leads, as clients see it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Executing {
     /// Sentinel's name of the state (`failover-state`).

@@ -1,4 +1,5 @@
-//! How many servers take no connection. Each is tried ten times a second, which nobody can afford for hundreds.
+//! Counts the servers that accept no connections, to detect a mass outage. Each is normally retried ten times a second, which is
+//! too expensive for hundreds.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +9,10 @@ use sentinel_proto::types::MasterName;
 use super::GroupObservations;
 use crate::model::instance::InstanceFacts;
 
-/// More than this are many, until half of them are left.
+/// A mass outage begins above this many servers, and ends at half as many.
 const MANY: usize = 32;
 
-/// Who goes is counted at once, who comes back with the next count of all.
+/// A server that becomes unreachable is counted at once. One that returns is noticed at the next full count.
 #[derive(Debug, Default)]
 pub(crate) struct Unreachable {
     servers: usize,
@@ -59,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_many_at_once_and_until_half_of_them_are_back() {
+    fn a_mass_outage_begins_at_once_and_ends_at_half_the_threshold() {
         let mut unreachable = Unreachable::default();
         for port in 0..32 {
             unreachable.note(None, &refusing(port));

@@ -1,4 +1,5 @@
-//! Replicas that have not had the time yet to say whether they receive from a master that the sentinels do not hear.
+//! Detects replicas that have not yet had time to show whether they receive data from a master that the sentinels cannot reach.
+//! A failover waits briefly for them, because such data would prove that the master works.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::HostPort;
@@ -7,8 +8,8 @@ use super::open::RETURN_NOTICED_MS;
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::time::MonoTime;
 
-/// Whether a replica has stood still until a moment ago, and may still be linked to the master: it has not read yet what came on that
-/// link meanwhile. One that woke before the master fell `silent` has missed nothing that would speak for it.
+/// Whether a linked replica has just resumed after a stall, and may not have read the master's pending data yet. One that resumed
+/// before the master fell `silent` has missed no evidence.
 pub(super) fn is_waking(
     replica: &InstanceFacts,
     master: &HostPort,
@@ -22,7 +23,7 @@ pub(super) fn is_waking(
     replica.connected && is_linked && is_back && Some(replica.class_since) >= silent
 }
 
-/// Whether a replica was made one a moment ago, and `after` that time: it has not had the time to receive anything.
+/// Whether a server has just become a replica, later than `after`, and so has had no time to receive anything.
 pub(super) fn is_attaching(
     replica: &InstanceFacts,
     master: &HostPort,
@@ -36,7 +37,7 @@ pub(super) fn is_attaching(
     })
 }
 
-/// Whether a replica was started a moment ago, or has woken, and `after` that time: it dials its master within a second.
+/// Whether an unlinked replica has just started or resumed, later than `after`. It connects to its master within a second.
 pub(super) fn is_dialling(
     replica: &InstanceFacts,
     master: &HostPort,

@@ -1,11 +1,11 @@
-//! Which servers a group has: replicas that the log does not know yet, and second names of servers that it knows.
+//! Keeps the log's list of a group's replicas up to date.
 //!
-//! * A new replica is one that the master lists.
-//! * A second name is one that resolves to an address of the log ([`crate::observe::monitor`]), or one at which the very process answers
-//!   that answers at another address of the log: a server with two IPs, a virtual IP beside the real one. The master's address
-//!   stays, then the one that the master lists, then an IP.
-//! * With `forget-replicas-after` a replica is forgotten that nobody has reached for so long, and that a master which is well does not
-//!   list, either. If it comes back, it is one again as soon as it follows the master.
+//! * A replica is added when the master lists it.
+//! * An alias is removed. It either resolves to another address in the log ([`crate::observe::monitor`]), or reaches the same
+//!   process as one, as with a second or virtual IP. The master's address is preferred, then the one that the master lists,
+//!   then an IP.
+//! * A replica is removed once it has been unreachable for `forget-replicas-after`, if the master is healthy and does not list it.
+//!   It is added again as soon as it replicates from the master.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Instances};
 use crate::time::MonoTime;
 
-/// Proposes replicas that the master lists and the log does not know, and to forget second names of its servers.
+/// Proposes to add new replicas, or else to remove aliases and expired replicas.
 pub(super) fn discover(
     core: &mut GroupsCore,
     name: &MasterName,
@@ -73,7 +73,7 @@ pub(super) fn discover(
     observations.propose(name, command, now, effects);
 }
 
-/// Replicas that have been away for too long, while the master is well and has none of that address.
+/// Replicas that have been unreachable for too long, and that the healthy master does not list.
 fn gone<'a>(group: &'a Group, observations: &GroupObservations, now: MonoTime) -> Vec<&'a HostPort> {
     let is_well = |m: &InstanceFacts| m.connected && m.sdown_since.is_none() && m.silent_since.is_none();
     let listing = observations
@@ -107,7 +107,7 @@ fn unreachable<'a>(
     })
 }
 
-/// When the next replica is to be forgotten: nothing else may happen until then.
+/// When the next replica expires. This needs a timer, because there may be no other input until then.
 pub(crate) fn next_to_forget(
     group: &Group,
     observations: &GroupObservations,
@@ -119,7 +119,7 @@ pub(crate) fn next_to_forget(
         .min()
 }
 
-/// What the log would not take is not proposed again and again.
+/// The listed replicas that the log lacks. Those beyond the log's limits are skipped, or they would be proposed endlessly.
 fn unknown(group: &Group, listed: &[HostPort]) -> Vec<HostPort> {
     let room = MAX_REPLICAS.saturating_sub(group.replicas.len());
     let is_new = |r: &&HostPort| **r != group.address && !group.replicas.contains_key(*r);
@@ -128,14 +128,14 @@ fn unknown(group: &Group, listed: &[HostPort]) -> Vec<HostPort> {
     new.cloned().collect()
 }
 
-/// Replicas of the log at which a process answers that has another address there already.
+/// Replica addresses that reach the same process as another address of the group.
 fn same_process(group: &Group, instances: &Instances, listed: &[HostPort]) -> Vec<HostPort> {
     let mut replicas: Vec<&HostPort> = group.replicas.keys().collect();
     replicas.sort_by_key(|replica| (!listed.contains(replica), replica.ip().is_none()));
     let mut taken = BTreeSet::new();
     let mut second = Vec::new();
     for address in std::iter::once(&group.address).chain(replicas) {
-        // Of who does not answer it is not known whether the process is still the one of then.
+        // The last `run_id` of a server that does not reply may be out of date.
         let answers = |facts: &&InstanceFacts| facts.connected && facts.sdown_since.is_none();
         let run_id = instances.get(address).filter(answers).map(|facts| &facts.run_id);
         let Some(run_id) = run_id.filter(|run_id| !run_id.is_empty()) else {

@@ -1,4 +1,5 @@
-//! Opinions, and what follows from them.
+//! Evaluates one group: forms this node's opinion on whether the master is down, counts the sentinels' opinions for ODOWN, and
+//! runs the steps that propose log entries.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::peer::Opinion;
@@ -17,7 +18,7 @@ use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_i
 use crate::time::MonoTime;
 
 impl GroupsCore {
-    /// Returns the groups to be looked at because of them.
+    /// Stores a peer's opinions, and returns the groups that must be evaluated.
     pub(crate) fn take_opinions(
         &mut self,
         now: MonoTime,
@@ -50,7 +51,7 @@ impl GroupsCore {
         touched
     }
 
-    /// Forms this node's opinion of a group, counts all, and has the log know what it should.
+    /// Forms this node's opinion of a group, counts all opinions, and makes any proposals that are due.
     pub(crate) fn judge(
         &mut self,
         group: &Group,
@@ -85,7 +86,7 @@ impl GroupsCore {
                 effects.push(GroupsEffect::Changed(name.clone()));
             }
         }
-        // A stalled node changes no verdict until it has looked again.
+        // After a stall, no verdict changes until the servers have been probed again.
         if tilt {
             return attend(
                 group,
@@ -121,7 +122,7 @@ impl GroupsCore {
     /// Whether this node records what the group's servers report, and repairs them between failovers.
     pub(crate) fn records(&self, name: &MasterName) -> bool {
         let repairer = repairer(&self.state, self.me, self.raft_leader, &self.connected, name);
-        // Nothing is applied any more after a dissolution.
+        // A dissolved cluster applies no more entries.
         let takes = self.has_majority && self.state.membership.dissolved.is_none();
         let stands_in = |repairer| {
             let opinions = self.groups.get(name).map(|observations| &observations.opinions);
@@ -133,7 +134,7 @@ impl GroupsCore {
 }
 
 impl GroupObservations {
-    /// Proposes what the log is to know, or to open a failover.
+    /// Proposes an entry for the decide stage, and marks it as in flight.
     pub(super) fn propose(
         &mut self,
         name: &MasterName,
@@ -145,12 +146,12 @@ impl GroupObservations {
         effects.push(GroupsEffect::Propose(name.clone(), Proposer::Judge, command));
     }
 
-    /// It is suspect, and looked at with all that is said of it, also what is no news.
+    /// Whether the group is suspect and probed fast. It is then evaluated on every input, even an unchanged one.
     pub(crate) fn is_attended(&self) -> bool {
         self.is_suspect() && !self.probing.is_put_off()
     }
 
-    /// When time alone may change something, if that is soon.
+    /// The next time at which the group needs an evaluation without any input, apart from its regular schedule.
     pub(crate) fn next_look(&self, leads: bool, is_at_rest: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
             (leads && self.odown.since().is_some() && !self.probing.is_put_off()).then(|| now.plus(50)),
@@ -158,7 +159,7 @@ impl GroupObservations {
             self.odown.reached_since().map(|t| t.plus(OUTVOTED_MS)),
         ];
         let times = times.into_iter().flatten().filter(|_| self.is_suspect());
-        // Where something is under way, the rest is looked at once a second.
+        // A busy group is evaluated once a second, which covers its remaining timers.
         let is_busy = self.is_suspect() || !is_at_rest;
         let turn = is_busy.then(|| now.plus(BUSY_TURN_MS));
         let due = recording::next_due(self).into_iter().chain(turn);
@@ -166,8 +167,8 @@ impl GroupObservations {
         times.filter(|t| *t > now).min()
     }
 
-    /// Whether this node's opinion may be another one now. What the others say does not change it, and while nothing is
-    /// suspected time alone does so slowly.
+    /// Whether this node must form its opinion again. Peers' opinions do not affect it, and in a healthy group it changes only
+    /// slowly with time.
     fn is_to_look(&self, me: NodeId, now: MonoTime) -> bool {
         let rest_ms = if self.is_suspect() {
             SUSPECT_REST_MS
@@ -178,16 +179,16 @@ impl GroupObservations {
     }
 }
 
-/// While something is suspected, what time alone changes about an opinion is looked at this often. What is new is at once.
+/// How often the opinion of a suspect group is formed again without new facts. New facts take effect at once.
 const SUSPECT_REST_MS: u64 = 25;
 
-/// A group that is not calm is looked at this often at least.
+/// The longest time between evaluations of a suspect or busy group.
 const BUSY_TURN_MS: u64 = 1_000;
 
-/// How long the others must agree before a node that does not see it is outvoted.
+/// How long the other sentinels must agree before a node that disagrees accepts ODOWN.
 const OUTVOTED_MS: u64 = 1_000;
 
-/// `me`: this node, if it watches the group; else it goes by what the others say, and publishes nothing about it.
+/// Updates ODOWN. `me` is `None` if this node does not monitor the group; it then relies on its peers and publishes no events.
 fn judge(
     group: &Group,
     observations: &mut GroupObservations,
@@ -216,10 +217,10 @@ fn judge(
         .odown
         .reached_since()
         .is_some_and(|since| now.ms_since(since) >= OUTVOTED_MS);
-    // A committed plan says so too: a node that is slower than the failover still shows what it is about.
+    // A committed automatic failover implies ODOWN, so a node that is slower than the failover still publishes its cause.
     let committed = open::committed_agreement(group);
     let odown = count.reached && (mine || outvoted) || committed.is_some();
-    // Who speaks of a later epoch knows of a switch that is still on its way here: that ends this, with its own events.
+    // An opinion with a later config epoch means that a switch will be applied here soon. That ends ODOWN with its own events.
     let overtaken = observations
         .opinions
         .values()

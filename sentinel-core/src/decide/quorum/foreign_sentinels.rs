@@ -1,9 +1,11 @@
-//! Sentinels that are not of this group and watch the same master.
+//! Handles hellos from Redis Sentinels, which are outside this cluster but monitor the same master.
 //!
-//! A hello alone changes nothing. But they may fail the master over by themselves, as a chart's stop script makes the last one do
-//! during a migration. Such a failover is followed once the promoted replica confirms it, and every node
-//! warns of each sentinel once. The hellos of ours have other fields, so one of this kind is always foreign, also with the `myid` of a
-//! member: that is a classic sentinel that was left running when its file was taken over.
+//! A hello alone changes nothing. But a Redis Sentinel may run its own failover, as a Helm chart's stop script makes the last one
+//! do during a migration. The cluster adopts that failover once the promoted replica confirms it. Every node warns of each such
+//! sentinel once.
+//!
+//! Our own hellos have different fields, so a hello in this format is foreign even if it has a member's `myid`. It then comes from
+//! a Redis Sentinel that was left running when its configuration file was taken over.
 
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::hello::Hello;

@@ -1,6 +1,8 @@
-//! For how long candidates are held, or a master is parked, for the sake of what may come back (`data-grace`): summed in the log, so that neither a new
-//! raft_leader nor a candidate that goes and comes starts it again. Time without a candidate does not count: whoever comes back
-//! first after an outage of hours is not promoted because the outage was long.
+//! Records how much of `data-grace` has been spent waiting for unreachable servers, with a candidate held back or the master
+//! parked (read-only).
+//!
+//! The total is in the log, so neither a new Raft leader nor a flapping candidate restarts it. Time without a candidate does not
+//! count; otherwise the first server to return from a long outage would be promoted at once.
 
 use sentinel_proto::types::MasterName;
 
@@ -11,12 +13,12 @@ use crate::decide::groups::HeldClock;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
-/// So much is forgotten at most when the raft_leader changes.
+/// The recording interval, and so the most time that a change of Raft leader loses.
 const STEP_MS: u64 = 1_000;
-/// A master that has served for this long is back.
+/// The total is reset once the master has served for this long.
 const BACK_MS: u64 = 10_000;
 
-/// The raft_leader has in the log what it counted.
+/// On the Raft leader, proposes the time that it has counted.
 pub(super) fn record(
     core: &mut GroupsCore,
     name: &MasterName,
@@ -47,7 +49,7 @@ pub(super) fn record(
     observations.propose(name, command, now, effects);
 }
 
-/// What the log should say, if that is something else.
+/// The new total, if the log is due for an update.
 fn unrecorded(group: &Group, observations: &mut GroupObservations, now: MonoTime) -> Option<u64> {
     let is_down = observations.odown.since().is_some();
     let holds = matches!(

@@ -1,9 +1,9 @@
-//! For how long a candidate is held, over changes of the raft_leader and interruptions.
+//! Tests how `data-grace` is counted across interruptions and changes of the Raft leader.
 
 use super::*;
 use crate::model::history::Record;
 
-/// The master and one replica that held as much are away; the other replica came back with an older copy.
+/// The master and one in-sync replica are unreachable. The other replica has restarted with older data.
 fn stale_one_is_back() -> World {
     let mut world = World::new();
     let record = |was_master: bool, offset: u64| Record {
@@ -59,7 +59,7 @@ impl World {
         });
     }
 
-    /// Time goes by, everything is as it is; what is proposed is applied.
+    /// Advances time with unchanged servers, applying each `RecordHeld` proposal.
     fn live(&mut self, ms: u64) {
         for _ in 0..ms / 500 {
             self.now = self.now.plus(500);
@@ -112,7 +112,7 @@ fn the_time_is_summed_in_the_log_and_ends_the_hold() {
 }
 
 #[test]
-fn a_new_raft_leader_goes_on_where_the_former_one_was() {
+fn a_new_raft_leader_continues_from_the_recorded_time() {
     let mut world = stale_one_is_back();
     world.live(25_500);
     let state = world.state.clone();
@@ -144,7 +144,7 @@ fn time_without_a_candidate_does_not_count() {
 }
 
 #[test]
-fn once_the_master_is_back_it_begins_anew() {
+fn the_time_is_reset_after_the_master_recovers() {
     let mut world = stale_one_is_back();
     world.live(6_000);
     assert_eq!(world.held_ms(), 6_000);

@@ -1,22 +1,23 @@
-//! From facts and opinions to ODOWN, and from ODOWN to the proposal of a failover. One per node, for all groups.
+//! Decides when a master is objectively down (ODOWN), and when to propose a failover. An *opinion* is one sentinel's view of a
+//! master. Opinions go directly to peers, and expire.
 //!
 //! ```text
 //! facts of own monitors --> own opinion --(on change, and each second)--> peers
-//! own + peers' opinions --tally--> ODOWN (every node) --raft_leader only--> propose OpenFailover
+//! own + peers' opinions --tally--> ODOWN (every node) --Raft leader only--> propose OpenFailover
 //! ```
 //!
-//! * ODOWN is soft: evaluated on every input, ends when the opinions do. It needs the agreement of this node too, or
-//!   that the others have agreed for a while without it (a node that is alone with its view is outvoted).
-//! * Only members that watch a name are counted for it, see [`crate::observe::delegation`]; what others say is not even kept.
-//! * Only the raft_leader, in touch with a majority, proposes. At most one plan per group is open; failed attempts back
-//!   off from 0.1 to 5 s. Nothing waits 2 x failover-timeout (sentinel.c `sentinelStartFailoverIfNeeded` does). One that does
-//!   not watch the name goes by what the watchers say, and names one of them as executor.
-//! * Nothing is opened for a name that may not be acted on, see [`crate::commit::disabled`].
-//! * A failover is held back, with a reason that the admin API shows, while a replica certainly still receives from
-//!   the master, or while nobody sees a replica that could be promoted.
-//! * Whoever asks is told what holds a failover back, or would, and whom it would promote, by the same rules (`why.rs`).
-//! * Replicas that the master lists and the log does not know are proposed, until it knows them, by the raft_leader or, where it
-//!   does not watch the name, by another watcher.
+//! * ODOWN is not committed. It is evaluated on every input, and ends when the opinions do. It also needs this node's agreement,
+//!   unless the others have agreed for a while without it.
+//! * Only members that monitor a master count (see [`crate::observe::delegation`]). Other opinions are discarded.
+//! * Only a Raft leader with a majority opens a failover. If it does not monitor the master, it relies on the sentinels that do,
+//!   and names one of them as failover leader.
+//! * A group has at most one open failover. Failed attempts back off from 0.1 to 5 s, whereas sentinel.c
+//!   `sentinelStartFailoverIfNeeded` waits twice `failover-timeout`.
+//! * No failover is opened while failover is disabled for the master (see [`crate::commit::disabled`]).
+//! * A failover is delayed while a replica certainly still receives data from the master, or while no sentinel sees a promotable
+//!   replica. The admin API shows the reason, and `operators/why.rs` makes its forecasts by the same rules.
+//! * Newly listed replicas are proposed until the log has them: by the Raft leader or, if that does not monitor the master, by a
+//!   sentinel that does.
 
 mod connecting_replicas;
 mod discovery;

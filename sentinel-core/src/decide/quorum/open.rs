@@ -1,4 +1,7 @@
-//! The raft_leader's decision to open a failover.
+//! Decides, on the Raft leader, whether to open a failover for an ODOWN master or to delay it.
+//!
+//! `OpenFailover` commits a *plan*, which names the failover leader and, if possible, the replica. A *witness* is a replica that
+//! still receives data from the master, and so blocks the failover (data rule 6, in `decide/data/witness.rs`).
 
 use std::collections::BTreeSet;
 
@@ -31,7 +34,7 @@ use crate::time::MonoTime;
 /// How long to wait for the fresh report of a replica that seems reachable before going on without it.
 pub(crate) const REPORT_PATIENCE_MS: u64 = 150;
 
-/// Proposes `OpenFailover` when everything speaks for it; else records what holds it back.
+/// Proposes `OpenFailover` if all conditions are met, and otherwise records the reason for the delay.
 pub(crate) fn consider(
     core: &mut GroupsCore,
     name: &MasterName,
@@ -108,7 +111,7 @@ fn is_bar(hold: &Delay) -> bool {
     )
 }
 
-/// What keeps everybody from opening a failover; `Some(None)` = there is a plan, nothing holds.
+/// What rules out a new failover regardless of the replicas. `Some(None)` means that one is already open, which is not a delay.
 fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Delay>> {
     // Under `durability sync`, only a plan can make a restarted master serve again.
     let restores = || {
@@ -131,7 +134,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
     }
 }
 
-/// Whether rule 6 applies.
+/// Whether a witness can block the failover.
 fn heeds_witnesses(group: &Group, observations: &GroupObservations) -> bool {
     let own = observations
         .instances
@@ -143,14 +146,14 @@ fn heeds_witnesses(group: &Group, observations: &GroupObservations) -> bool {
         .values()
         .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
         .map(|(o, _)| o.class);
-    // See `own_opinion`: a sentinel that the master answers has found it cut off from its replicas.
+    // A sentinel that reaches the master has found it cut off from its replicas: see `own_opinion`.
     let is_cut_off = observations.opinions.values().any(|(o, _)| {
         o.class == EvidenceClass::Unreachable && o.is_calm() && o.config_epoch == group.config_epoch
     });
     group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
 }
 
-/// A replica that received from the master after that fell silent for this node.
+/// A replica that received data after the master stopped replying to this node.
 pub(crate) fn witness<'a>(
     group: &Group,
     observations: &'a GroupObservations,
@@ -163,18 +166,18 @@ pub(crate) fn witness<'a>(
     wanted.then(|| witness_against(&observations.replicas(group), &group.address, silent, recent))?
 }
 
-/// Whether another sentinel hears the master.
+/// Whether any sentinel still gets replies from the master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Heard {
-    /// Nobody does, or somebody says that it is another process, or no master.
+    /// None does, or one reports that the master is another process or has the wrong role.
     No,
-    /// Who did last may not have noticed yet. It answers at once when others say that the master is down.
+    /// One did, but may not have noticed the failure yet. It responds at once when others report the master down.
     Asked,
-    /// A majority that does not hear it may itself be cut off.
+    /// One does, so the majority that reports it down may itself be cut off.
     Yes,
 }
 
-/// What others said before this node had not heard the master for a while does not count: they may not have noticed yet.
+/// A peer's opinion counts only if it arrived a while after the master fell silent here, so that the peer had time to notice.
 fn hearing(
     group: &Group,
     observations: &GroupObservations,
@@ -189,12 +192,12 @@ fn hearing(
     }
     let master = observations.instances.get(&group.address);
     let noticed_ms = (group.options.down_after_ms / 2).min(NOTICED_MS);
-    // Who heard it long after others had lost it knows that they are cut off, as long as its own answers are late only.
+    // If this node got replies long after the others lost the master, they are cut off, unless this node reaches SDOWN too.
     let lost = |(o, at): &(Opinion, MonoTime)| at.0.saturating_sub(o.silent_ms.unwrap_or(0));
     let last_lost = opinions().filter(|(o, _)| o.down).map(lost).max();
     let heard_later =
         |silent: MonoTime| last_lost.is_some_and(|lost| silent.0 > lost.saturating_add(RETURN_NOTICED_MS));
-    // An answer of its own that is late by less is no silence yet.
+    // A reply that is late by less than `noticed_ms` does not count as silence yet.
     let answered = |m: &InstanceFacts| {
         let is_late = m
             .silent_since
@@ -222,13 +225,13 @@ fn hearing(
     heard.max().unwrap_or(Heard::No)
 }
 
-/// Whether this node hears a master that others call down, and a replica is linked to it: who cannot reach them has no reason to have
-/// this node promote somebody.
+/// Whether others report down a master that this node sees serving. Sentinels that are merely cut off must not be able to make
+/// this node promote a replica.
 fn is_outvoted(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     observations.opinions.values().any(|(o, _)| o.down) && is_seen_serving(group, observations, now)
 }
 
-/// Whether this node hears the master, and a replica is linked to it.
+/// Whether the master replies to this node, and a replica is linked to it.
 pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let hears = |m: &InstanceFacts| {
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
@@ -239,7 +242,7 @@ pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, n
         && linked_replica(&observations.replicas(group), &group.address, true, recent).is_some()
 }
 
-/// Whether the master answers some sentinel again, and did not a moment ago.
+/// Whether the master has only just resumed replying to some sentinel.
 pub(crate) fn is_just_back(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let since = |class, age_ms| {
         matches!(class, EvidenceClass::Alive | EvidenceClass::Loading) && age_ms < RETURN_NOTICED_MS
@@ -251,16 +254,16 @@ pub(crate) fn is_just_back(group: &Group, observations: &GroupObservations, now:
     mine || others.any(|(o, at)| since(o.class, o.class_age_ms.saturating_add(now.ms_since(*at))))
 }
 
-/// How long to wait for the word of a sentinel that is asked.
+/// How long to wait for a peer's fresh opinion.
 const WORD_PATIENCE_MS: u64 = 50;
 
-/// How long to wait until a replica that lost the master has said how far it got: INFO is asked for once a second.
+/// How long to wait for the final offset of a replica that has lost its master. INFO is requested once a second.
 pub(crate) const PLACE_PATIENCE_MS: u64 = 1_000;
 
-/// Without a suspicion replicas are probed once a second.
+/// The maximum age of a recent report. The replicas of a healthy group are probed once a second.
 pub(crate) const RECENT_REPORT_MS: u64 = 2_000;
 
-/// Within this time every sentinel that can notices that a master is back.
+/// Within this time, every sentinel that can reach a recovered master notices it.
 pub(crate) const RETURN_NOTICED_MS: u64 = 1_000;
 
 /// Within this time every sentinel notices that a master does not answer.
@@ -272,7 +275,7 @@ pub(crate) type Decision = (NodeId, Option<Selection>);
 pub(crate) struct Sentinels<'a> {
     pub(crate) state: &'a State,
     pub(crate) me: NodeId,
-    /// This node watches the group.
+    /// This node monitors the group.
     pub(crate) monitors: bool,
     pub(crate) connected: &'a BTreeSet<NodeId>,
     pub(crate) presence: Presence,
@@ -290,7 +293,7 @@ pub(crate) fn decide(
     if observations.backoff.not_before().is_some_and(|t| t > now) {
         return Err(Delay::Backoff);
     }
-    // Reports are waited for from when they were asked for.
+    // The wait for reports starts when fast probing does.
     let odown_since = match observations.probing.turn() {
         Turn::AtOnce => odown_since,
         Turn::Awaited => return Err(Delay::Reports),
@@ -301,7 +304,7 @@ pub(crate) fn decide(
     }
     let replicas = observations.replicas(group);
     let view = observations.view(group, now, wall);
-    // No file is needed to explain a master that a Redis Sentinel promoted, or that the old master replicates from.
+    // No configuration file need confirm a master that a Redis Sentinel promoted, or that the old master replicates from.
     let report = observations
         .instances
         .get(&group.address)
@@ -318,8 +321,7 @@ pub(crate) fn decide(
         }
     }
     heed_witnesses(group, observations, sentinels, odown_since, now)?;
-    // It has just come back, not all have heard of it, and nothing says that it is not to stay: nobody is promoted in its place for
-    // that moment.
+    // Do not replace a master that has just recovered and is fit to stay, merely because some sentinels have not noticed yet.
     if is_just_back(group, observations, now)
         && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
     {
@@ -336,7 +338,7 @@ pub(crate) fn decide(
     if selection.chosen.is_some() && sentinels.monitors {
         return Ok((sentinels.me, Some(selection)));
     }
-    // This node sees nobody to promote; another one may.
+    // This node sees no promotable replica, but another sentinel may.
     let own = observations
         .opinions
         .get(&sentinels.me)
@@ -359,7 +361,7 @@ pub(crate) fn decide(
     }
 }
 
-/// Whether a replica that receives from the master speaks against the failover, or may do so in a moment.
+/// Delays the failover if there is a witness, or if one may appear in a moment.
 pub(crate) fn heed_witnesses(
     group: &Group,
     observations: &GroupObservations,
@@ -381,7 +383,7 @@ pub(crate) fn heed_witnesses(
         && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(sentinels.round_trip_ms);
     let master = observations.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
-    // A master that does not refuse connections may be out of the sentinels' reach only. At a start all roles are new.
+    // Unless the master has crashed, it may be unreachable only for the sentinels. The margin is for startup, when all roles are new.
     let doubted = silent.filter(|_| master.is_some_and(|m| !m.has_crashed()));
     let doubted = doubted.map(|since| since.plus(RETURN_NOTICED_MS));
     let is_early = |r: &&InstanceFacts| {
@@ -396,7 +398,7 @@ pub(crate) fn heed_witnesses(
     }
 }
 
-/// Why nobody can be promoted: the one on which somebody works comes to mind first.
+/// Why no replica can be promoted. A replica in downtime is reported in preference to the general reason.
 fn nobody(selection: &Selection) -> Delay {
     let mut refused = selection.refused.iter();
     let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
@@ -405,7 +407,7 @@ fn nobody(selection: &Selection) -> Delay {
     })
 }
 
-/// What slow links add to the wait for a report: it is asked for once the previous one has arrived.
+/// What slow links add to the wait for a report: two round trips, as it is requested only after the previous one has arrived.
 pub(crate) fn report_delay_ms(observations: &GroupObservations) -> u64 {
     observations.round_trip_ms().saturating_mul(2)
 }
@@ -421,18 +423,18 @@ fn is_early(
     let odown_ms = now.ms_since(odown_since.plus(report_delay_ms(observations)));
     let mut refused = selection.refused.iter();
     let is_stale = refused.any(|r| r.reason == RefusalReason::StaleReport);
-    // It has lost the master, and what it said it holds is of before that.
+    // The replica has lost its link, but its snapshot predates that.
     let has_old_place = |f: &&InstanceFacts| {
         let lost = f.report.as_ref().is_some_and(|r| r.link != ReplicationLink::Up);
         f.connected && lost && f.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_linked)
     };
-    // Who has had to wait for its turn is judged by a node that is busy.
+    // If the failover had to queue, this node is busy and reports take longer.
     let patience_ms = if observations.probing.turn() == Turn::AtOnce {
         REPORT_PATIENCE_MS
     } else {
         TURN_MS
     };
-    // An order has closed the connection on which the master said that it is a replica: it may have been the order to serve again.
+    // A command has closed the connection on which the master reported the replica role. That command may have promoted it again.
     let has_old_role = |f: &InstanceFacts| {
         f.connected
             && f.snapshot.is_some()
@@ -449,7 +451,7 @@ fn is_early(
         || selection.is_early(&observations.view(group, now, wall))
 }
 
-/// Another sentinel sees a candidate, and holds it.
+/// Whether another sentinel sees a candidate, but is delaying its promotion.
 fn held_by_others(observations: &GroupObservations, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
     let mut held = observations
         .opinions
@@ -458,7 +460,7 @@ fn held_by_others(observations: &GroupObservations, group: &Group, counts: impl 
     held.any(|(node, _)| counts(*node))
 }
 
-/// Whether a candidate that this node sees is held for the sake of what may come back.
+/// Whether this node would delay a promotion, for a witness or for an unreachable server that may have more data.
 pub(crate) fn holds(
     group: &Group,
     observations: &GroupObservations,
@@ -473,7 +475,7 @@ pub(crate) fn holds(
     may_be && !selected().awaited.is_empty()
 }
 
-/// Replicas that this node could promote, by reports of the last probes.
+/// How many replicas this node could promote, according to the latest probes.
 pub(crate) fn promotable(
     group: &Group,
     observations: &GroupObservations,
@@ -497,7 +499,7 @@ fn select_by_reports(view: &GroupView<'_>, within_ms: u64, now: MonoTime) -> Sel
     )
 }
 
-/// Sentinels that agreed when the open plan was committed, until it switches.
+/// How many sentinels agreed to the open automatic failover; `None` once it has switched.
 pub(crate) fn committed_agreement(group: &Group) -> Option<u32> {
     let plan = group
         .plan

@@ -1,4 +1,4 @@
-//! The opinion of this node about a group's master, and when others hear of one.
+//! Forms this node's opinion on whether a master is down, and decides when peers must be sent it.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -14,7 +14,7 @@ use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
-/// What this node says about the group's master; in TILT never that it is down. `None` = it has not looked yet.
+/// This node's opinion of the master, which is never "down" in TILT. `None` if there are no current facts yet.
 pub(super) fn own_opinion(
     group: &Group,
     observations: &GroupObservations,
@@ -26,25 +26,25 @@ pub(super) fn own_opinion(
     if is_of_before_the_switch(group, observations, facts) {
         return None;
     }
-    // Another process than the one that was judged: what it does to the others' data decides, without down-after.
+    // A restarted master is judged by its data, without waiting for `down-after-milliseconds`.
     let view = observations.view(group, now, wall);
     let is_alive = facts.class == EvidenceClass::Alive;
-    // What it said before it was away is no word of now.
+    // A report from before the master was unreachable is out of date.
     let said = facts
         .report
         .as_ref()
         .filter(|report| report.at >= facts.class_since);
-    // One that follows itself is to be compared, or is parked: it may be let serve in a moment.
+    // A replica of itself was fenced by the sentinels, for an offset comparison or by `data-park`, and may serve again shortly.
     let says_replica = said.is_some_and(|report| report.role == ReportedRole::Replica)
         && !facts.follows_itself()
         && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
     let replaced = verdict(&view).is_some_and(Verdict::replaces)
         || super::sync::cannot_confirm(group, observations, now, wall);
-    // In TILT nobody looks whether it is still down: what is left of that does not count when it is over.
+    // SDOWN is not updated in TILT, so a leftover flag must not count afterwards.
     let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
     let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
-    // This only withdraws the objection of rule 6. The others still need their quorum.
+    // This only stops linked replicas from blocking the failover (data rule 6). The others still need their ODOWN quorum.
     let is_cut_off = observations.odown.reached_since().is_some()
         && is_cut_off(
             facts,
@@ -72,7 +72,8 @@ pub(super) fn own_opinion(
     })
 }
 
-/// In a planned failover the monitors keep still ([`crate::observe::monitor::probe_pause_ms`]): that the new master is a replica is no news for anybody.
+/// Whether the new master's last report still shows it as a replica, because probes pause during a planned failover
+/// ([`crate::observe::monitor::probe_pause_ms`]).
 fn is_of_before_the_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
     let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
     let is_old =
@@ -80,12 +81,12 @@ fn is_of_before_the_switch(group: &Group, observations: &GroupObservations, mast
     is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
 }
 
-/// Readers see how old each opinion is: one that only repeats the last is news, too.
+/// Marks the opinions' groups as changed. Readers see each opinion's age, so even a repeated one is a change.
 pub(crate) fn show(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
     effects.extend(opinions.iter().map(|o| GroupsEffect::Changed(o.master.clone())));
 }
 
-/// Whether peers must hear of it at once; ages alone can wait for the refresh.
+/// Whether the change must be sent to peers at once. Ages alone can wait for the refresh.
 pub(super) fn differs(a: &Opinion, b: &Opinion) -> bool {
     gist(a) != gist(b)
 }

@@ -1,5 +1,5 @@
-//! Making a master harmless that came back with less than servers that are away may hold (`data-park yes`), and letting it serve
-//! again. Both are in the log: each raft_leader releases what it cannot justify.
+//! Implements `data-park yes`: a restarted master is parked (made read-only and impossible to copy) while an unreachable server may
+//! have more data. Parking and release are both committed, so any later Raft leader releases a master once the reason is gone.
 
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;
@@ -10,7 +10,7 @@ use crate::decide::groups::GroupsCore;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
-/// Proposes what has to change.
+/// Proposes to park or release the master, if needed.
 pub(super) fn decide(
     core: &mut GroupsCore,
     name: &MasterName,
@@ -40,7 +40,7 @@ pub(super) fn decide(
     observations.propose(name, command, now, effects);
 }
 
-/// The process to park, if any; `None` leaves things as they are.
+/// `Some(Some(run_id))` parks that process, `Some(None)` releases the master, and `None` changes nothing.
 fn wanted(
     group: &Group,
     observations: &GroupObservations,
@@ -51,7 +51,7 @@ fn wanted(
     let run_id = &view.snapshot(&group.address)?.run_id;
     match verdict(&view) {
         Some(Verdict::Park) => Some(Some(run_id.clone())),
-        // Writes that it took while its successor waits for others would be lost.
+        // Writes that the master accepts while the failover waits for unreachable servers would be lost.
         Some(Verdict::Stale) if group.options.data_park && observations.awaits_others(group, now, wall) => {
             Some(Some(run_id.clone()))
         }

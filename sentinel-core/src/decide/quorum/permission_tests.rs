@@ -1,4 +1,4 @@
-//! What is opened, and whose word counts: only for names that may be acted on, only of members that watch them.
+//! Tests that a failover opens only where failover is enabled, and that only the members that monitor a master count.
 
 use super::*;
 use crate::commit::Group;
@@ -38,7 +38,7 @@ impl World {
 }
 
 #[test]
-fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
+fn exhaustive_a_failover_opens_only_if_enabled_and_its_leader_monitors_the_master() {
     let mut opened = 0;
     for membership in every_membership() {
         for watchers in EVERY_SET {
@@ -90,7 +90,7 @@ fn exhaustive_a_failover_is_opened_only_where_one_may_be_and_by_who_watches() {
 }
 
 #[test]
-fn what_strangers_and_non_watchers_say_is_not_even_kept() {
+fn opinions_of_non_members_and_non_monitoring_members_are_discarded() {
     let mut world = World::new();
     monitored_by(&mut world.state, &[1, 2]);
     world.adopt();
@@ -103,14 +103,14 @@ fn what_strangers_and_non_watchers_say_is_not_even_kept() {
     assert!(world.opened().is_empty());
     world.hear(2, |_| {});
     assert_eq!(world.opened().len(), 1);
-    // Who stops watching is forgotten at once.
+    // The opinion of a sentinel that stops monitoring is dropped at once.
     monitored_by(&mut world.state, &[1]);
     world.adopt();
     assert_eq!(world.core.groups()[&name()].opinions.len(), 1);
 }
 
 #[test]
-fn a_raft_leader_that_does_not_watch_opens_at_once_with_the_watcher_that_sees_most() {
+fn a_non_monitoring_raft_leader_delegates_to_the_sentinel_with_most_candidates() {
     let mut world = World::new();
     monitored_by(&mut world.state, &[2, 3]);
     world.forget_instances();
@@ -138,7 +138,7 @@ fn a_raft_leader_that_does_not_watch_opens_at_once_with_the_watcher_that_sees_mo
 }
 
 #[test]
-fn the_first_watcher_records_what_the_raft_leader_cannot_see() {
+fn the_first_monitoring_sentinel_records_for_a_non_monitoring_raft_leader() {
     for (watchers, leader, has_majority, records) in [
         (&[1, 2, 3][..], 1, true, true),
         (&[1, 2, 3], 3, true, false),
@@ -159,7 +159,7 @@ fn the_first_watcher_records_what_the_raft_leader_cannot_see() {
 }
 
 #[test]
-fn a_lone_node_records_what_it_finds_and_opens_nothing() {
+fn an_unjoined_node_records_replicas_but_opens_no_failover() {
     let mut world = World::new();
     let options = crate::commit::OptionChange::OdownQuorum(1);
     let set = Command::SetOptions {
@@ -183,7 +183,7 @@ fn a_lone_node_records_what_it_finds_and_opens_nothing() {
 }
 
 #[test]
-fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes() {
+fn enabling_failover_clears_the_delay_and_fails_over_a_down_master() {
     let mut world = World::new();
     Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.everybody_sees_it_down();
@@ -206,7 +206,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
     world.adopt();
     assert_eq!(world.opened().len(), 1);
     assert_eq!(hold(&world), None);
-    // What is open when the group is suspended stays open, with the reason beside it.
+    // An open failover stays open when the master is suspended, and the reason is reported.
     let open = world.opened()[0].clone();
     apply(&mut world.state, 7, &open);
     let suspend = Command::Suspend {
@@ -225,7 +225,7 @@ fn once_it_is_settled_a_master_that_is_down_is_failed_over_and_the_reason_goes()
 }
 
 #[test]
-fn a_dissolved_group_records_nothing_any_more() {
+fn a_dissolved_cluster_records_nothing() {
     let mut world = World::new();
     Arc::make_mut(&mut world.state.membership).dissolved = Some(9);
     world.adopt();
@@ -236,9 +236,9 @@ fn a_dissolved_group_records_nothing_any_more() {
     assert_eq!(outcome, Outcome::Rejected(Rejection::Dissolved));
 }
 
-/// Lone, then in a group: the same master under another incarnation.
+/// After a node joins a cluster, it sees the same master under another incarnation.
 #[test]
-fn in_another_group_facts_stay_and_opinions_go() {
+fn changing_cluster_keeps_facts_and_drops_opinions() {
     for (address, same) in [(at(6379), true), (at(6380), false)] {
         let mut world = World::new();
         world.see_master_down();
@@ -275,7 +275,7 @@ fn in_another_group_facts_stay_and_opinions_go() {
             vec![]
         };
         assert_eq!(ended, said);
-        // It may be said and done again in the new group, by those who are in it.
+        // The members of the new cluster can reach ODOWN again, and open a failover.
         world.input(GroupsInput::Raft {
             raft_leader: Some(me),
             has_majority: true,

@@ -1,4 +1,4 @@
-//! When to propose what [`crate::decide::data::recording`] wants the Raft log to remember.
+//! Decides when to propose the replication IDs and server records that [`crate::decide::data::recording`] finds missing from the log.
 
 use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
@@ -11,7 +11,7 @@ use crate::model::instance::InstanceFacts;
 use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
 
-/// News that can wait is gathered for this long.
+/// Changes that are not urgent are batched for this long.
 const GATHER_MS: u64 = 1_000;
 /// A replica is no longer in sync once the master has served without it for this long.
 const LEAVE_MS: u64 = 10_000;
@@ -85,7 +85,7 @@ pub(super) fn record(
     }
 }
 
-/// The new records of replicas that have been away for too long.
+/// The new records of replicas whose link has been down for too long.
 fn out_of_sync(
     group: &Group,
     observations: &GroupObservations,

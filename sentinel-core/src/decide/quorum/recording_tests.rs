@@ -1,4 +1,4 @@
-//! What is recorded of a group's line and in-sync set, and another process in the master's place.
+//! Tests the recording of a group's replication history and in-sync set, including after the master's process is replaced.
 
 use super::*;
 use crate::commit::Outcome;
@@ -6,7 +6,7 @@ use crate::fixture::snapshot;
 use crate::model::history::{Branch, Fork, Position, Record};
 use sentinel_proto::types::HostPort;
 
-/// A process as `run`, which shows this.
+/// Makes a server report the run ID `run` and these `INFO` lines.
 fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&mut InstanceFacts) {
     move |facts| {
         let role = if follows.is_some() {
@@ -37,7 +37,7 @@ fn known() -> World {
     world
 }
 
-/// Time goes by without a stall.
+/// Advances time in steps that are too short to trigger TILT.
 fn pass(world: &mut World, ms: u64) {
     for _ in 0..ms / 500 {
         world.pass(500);
@@ -60,7 +60,7 @@ fn branch(id: &str, fork: Option<(&str, u64)>) -> Branch {
 
 type Unrecorded = (Vec<Branch>, Vec<(HostPort, Record)>);
 
-/// The last command, if it is a record, applied.
+/// Applies the last proposal, which must be a `RecordLineage`, and returns its contents.
 fn recorded(world: &mut World) -> Option<Unrecorded> {
     let command = world.proposals().into_iter().last().cloned()?;
     let index = world.state.last_applied + 1;
@@ -77,7 +77,7 @@ fn recorded(world: &mut World) -> Option<Unrecorded> {
 }
 
 #[test]
-fn news_are_gathered_and_recorded_in_one_command() {
+fn changes_are_batched_into_one_entry() {
     let mut world = known();
     assert_eq!(world.proposals(), Vec::<&Command>::new());
     world.pass(1_000);
@@ -94,7 +94,7 @@ fn news_are_gathered_and_recorded_in_one_command() {
 }
 
 #[test]
-fn positions_follow_where_clients_write_and_not_for_pings() {
+fn offsets_are_recorded_after_writes_but_not_after_pings() {
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();
@@ -111,7 +111,7 @@ fn positions_follow_where_clients_write_and_not_for_pings() {
     );
 }
 
-/// Half a minute after the first record, in a group that understands the short form. Returns that.
+/// Advances to half a minute after the first record, in a cluster that supports `RecordPositions`, and returns that entry.
 fn advanced() -> (World, Command) {
     let mut world = known();
     world.state.understood = sentinel_proto::peer::POSITIONS_SINCE;
@@ -134,14 +134,14 @@ fn recorded_place(state: &State) -> (u64, u64) {
 }
 
 #[test]
-fn positions_alone_are_said_in_short_where_all_understand_that() {
+fn offsets_use_the_compact_entry_if_all_members_support_it() {
     let (mut world, note) = advanced();
     assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
     assert_eq!(recorded_place(&world.state), (999, 6));
 }
 
 #[test]
-fn positions_that_come_late_do_not_count_for_a_later_record() {
+fn late_offsets_do_not_overwrite_a_newer_record() {
     let changes: [fn(&mut crate::commit::Group, &mut Record); 3] = [
         |_, record| (record.run_id, record.seen.0) = ("later".into(), record.seen.0 + 1),
         |_, record| record.in_sync = false,
@@ -171,11 +171,11 @@ fn the_id_of_a_promotion_is_recorded_at_once() {
 }
 
 #[test]
-fn an_id_of_the_masters_without_a_known_past_is_recorded_at_once() {
+fn a_master_id_with_an_unknown_parent_is_recorded_at_once() {
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();
-    // Whoever was promoted had copied a master that came back empty, and whose new id nobody had recorded.
+    // The promoted replica had copied a master that restarted empty, whose new ID was never recorded.
     let unknown =
         "master_replid:cccc\nmaster_replid2:bbbb\nsecond_repl_offset:91\nmaster_repl_offset:120\nkeys:5";
     world.see(6379, showing("m", unknown.to_owned(), None));
@@ -210,7 +210,7 @@ fn a_server_leaves_the_set_when_the_master_has_served_without_it() {
 }
 
 #[test]
-fn a_foreign_server_in_the_masters_place_is_down_while_a_replica_holds_the_data() {
+fn an_unrelated_server_at_the_masters_address_is_down_if_a_replica_has_the_data() {
     for (keys, down) in [(5, true), (0, false)] {
         let mut world = known();
         world.pass(1_000);
@@ -237,7 +237,7 @@ fn a_foreign_server_in_the_masters_place_is_down_while_a_replica_holds_the_data(
 }
 
 #[test]
-fn the_end_of_what_a_master_wrote_is_noted_when_it_comes_back_from_a_snapshot() {
+fn a_restart_from_a_snapshot_marks_the_end_of_the_old_id() {
     for (aof, is_noted) in [(0, true), (1, false)] {
         let mut world = known();
         world.pass(1_000);
@@ -259,9 +259,9 @@ fn the_end_of_what_a_master_wrote_is_noted_when_it_comes_back_from_a_snapshot() 
     }
 }
 
-/// It has more than a master that came back from an older snapshot, and only this node knows that it may be promoted.
+/// A replica has more data than a master that restarted from an older snapshot, but only this node sees it as promotable.
 #[test]
-fn too_few_who_want_a_returned_master_replaced_do_not_keep_it_from_being_recorded_for_ever() {
+fn without_odown_a_restarted_master_is_recorded_after_data_grace() {
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();

@@ -1,4 +1,4 @@
-//! What operators are told about the opening of a failover: its evidence, or what holds it back.
+//! Reports to operators why a failover is delayed, and collects the evidence that is committed when one opens.
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::{MasterName, NodeId};
@@ -7,7 +7,7 @@ use crate::commit::{EvidenceNote, Group};
 use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
-/// Says what an operator should know of a hold, once for each ODOWN and reason.
+/// Publishes the event for a delay, once for each ODOWN and reason.
 pub(super) fn announce(
     hold: &Delay,
     observations: &mut GroupObservations,
@@ -27,7 +27,7 @@ pub(super) fn announce(
     }
 }
 
-/// Says once for each ODOWN that no replica can be promoted.
+/// Publishes `-failover-abort-no-good-slave`, once for each ODOWN.
 fn announce_no_good_replica(
     observations: &mut GroupObservations,
     name: &MasterName,

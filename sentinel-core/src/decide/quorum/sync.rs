@@ -1,4 +1,6 @@
-//! Whether a `sync` group can fail over, and whether its guarantee holds.
+//! Decides whether a group under `durability sync` can fail over, and reports whether its guarantee holds.
+//!
+//! `model::durability` defines the terms ledger, floor and parked. A *survey* is the regular check in `observe::preflight::sync`.
 
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
@@ -14,10 +16,10 @@ use crate::time::MonoTime;
 
 use super::open::{Decision, Sentinels, heed_witnesses, is_just_back};
 
-/// A master that cannot confirm is not replaced sooner than this after the previous plan, since the replacement may be cut off too.
+/// A master that cannot confirm writes is not replaced this soon after a failover, since its replacement may be cut off too.
 const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
 
-/// Whether the last survey found that the master's replicas are well, but none acknowledges its writes.
+/// Whether the last survey found that the master's replicas are healthy, but none acknowledges its writes.
 pub(crate) fn cannot_confirm(
     group: &Group,
     observations: &GroupObservations,
@@ -35,7 +37,7 @@ pub(crate) fn cannot_confirm(
             .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
 }
 
-/// Whether no server is left to bring back.
+/// Whether every server replies, so that waiting cannot remove the blocker.
 pub(crate) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker) -> bool {
     !matches!(blocker, Blocker::Unreachable(_))
         && group.servers().all(|server| view.snapshot(server).is_some())
@@ -82,7 +84,7 @@ pub(crate) fn announce(
     }
 }
 
-/// A plan is opened only if it is likely to succeed: parking some replicas in vain could stop a live master's confirmations.
+/// A failover is opened only if it is likely to succeed: parking some replicas in vain could stop a live master's confirmations.
 pub(crate) fn decide(
     group: &Group,
     ledger: &Ledger,
@@ -101,7 +103,7 @@ pub(crate) fn decide(
     let Err(blocker) = sync::forecast(&view, ledger) else {
         return Ok((sentinels.me, None));
     };
-    // Another sentinel may reach more servers. What it said while the master was up does not count.
+    // Another sentinel may reach more servers. Its opinion counts only if it has seen the master down.
     let is_eligible = |node| {
         let is_informed = observations
             .opinions
@@ -134,7 +136,7 @@ pub enum Level {
 }
 
 impl Level {
-    /// For programs and metrics.
+    /// The machine-readable name, also used in metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -172,7 +174,7 @@ pub struct SyncHealth {
     pub replicas: Vec<HostPort>,
 }
 
-/// `None` for an `async` group.
+/// The state of a group's guarantee; `None` for an `async` group.
 pub(crate) fn sync_health(
     state: &crate::commit::State,
     group: &Group,

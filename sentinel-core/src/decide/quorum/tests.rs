@@ -128,7 +128,7 @@ impl World {
 }
 
 #[test]
-fn a_raft_leader_that_notices_last_looks_whether_it_may_agree() {
+fn a_raft_leader_that_notices_last_raises_its_probe_level_to_agreed() {
     let mut world = World::new();
     let now = world.now;
     world.see(6379, |f| {
@@ -147,7 +147,7 @@ fn a_raft_leader_that_notices_last_looks_whether_it_may_agree() {
 }
 
 #[test]
-fn two_of_three_opinions_open_a_failover_at_once_with_the_choice_at_hand() {
+fn two_of_three_opinions_open_a_failover_with_the_replica_already_chosen() {
     let mut world = World::new();
     world.see_master_down();
     assert_eq!(
@@ -195,7 +195,7 @@ fn only_a_raft_leader_with_a_majority_proposes() {
 }
 
 #[test]
-fn opinions_about_another_address_or_epoch_or_of_long_ago_do_not_count() {
+fn expired_opinions_and_those_about_another_address_or_epoch_do_not_count() {
     let mut world = World::new();
     world.see_master_down();
     world.hear(2, |o| o.config_epoch = 7);
@@ -231,9 +231,9 @@ fn a_node_that_sees_the_master_alone_is_outvoted_after_a_while() {
 
 /// Two sentinels are cut off from a master that this one, the replicas and the clients still reach.
 #[test]
-fn a_majority_that_is_cut_off_replaces_nobody() {
+fn a_majority_that_is_cut_off_from_the_master_opens_no_failover() {
     let linked = |f: &mut InstanceFacts| f.report.as_mut().unwrap().link = ReplicationLink::Up;
-    // Also where the master answers late just then, or very late: the others had lost it long before.
+    // This holds even if the master's reply is late just then, because the others lost it long before.
     for late_ms in [None, Some(100), Some(700)] {
         let mut world = World::new();
         for _ in 0..10 {
@@ -250,7 +250,7 @@ fn a_majority_that_is_cut_off_replaces_nobody() {
         let hold = world.core.groups()[&name()].hold.clone();
         assert!(matches!(hold, Some(Delay::Witness(_))), "{late_ms:?}: {hold:?}");
     }
-    // This one, too, but the third says that it hears the master.
+    // This node is cut off too, but the third sentinel still gets replies from the master.
     let mut cut_off = World::new();
     for port in [6380, 6381] {
         cut_off.see(port, linked);
@@ -316,7 +316,7 @@ fn a_node_that_is_slower_than_the_failover_still_shows_odown() {
 }
 
 #[test]
-fn a_witness_holds_the_failover_back_unless_told_otherwise() {
+fn a_replica_that_still_receives_data_blocks_the_failover() {
     let mut world = World::new();
     (0..10).for_each(|_| world.pass(1_000));
     let now = world.now;
@@ -337,9 +337,9 @@ fn a_witness_holds_the_failover_back_unless_told_otherwise() {
     assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Witness(at(6380))));
 }
 
-/// It has not read yet what the master sent it while it stood still.
+/// The replica has not yet read what the master sent during the stall.
 #[test]
-fn a_replica_that_stood_still_until_now_is_heard_once_more() {
+fn a_failover_waits_for_a_replica_that_has_just_resumed() {
     let mut world = World::new();
     (0..10).for_each(|_| world.pass(1_000));
     let now = world.now;
@@ -354,7 +354,7 @@ fn a_replica_that_stood_still_until_now_is_heard_once_more() {
 }
 
 #[test]
-fn an_executor_that_sees_replicas_is_preferred_to_a_blind_raft_leader() {
+fn a_raft_leader_that_reaches_no_replica_delegates_the_failover() {
     let mut world = World::new();
     for port in [6380, 6381] {
         world.see(port, |f| f.connected = false);
@@ -373,9 +373,9 @@ fn an_executor_that_sees_replicas_is_preferred_to_a_blind_raft_leader() {
     }
 }
 
-/// The file that named the true master has not come yet: its replica must not be promoted in its stead.
+/// The configuration file that names the true master has not been imported yet, so no other server may be promoted.
 #[test]
-fn a_replica_that_is_a_master_holds_a_new_group_back() {
+fn a_second_master_delays_the_failover_of_a_new_group() {
     let mut world = World::new();
     world.see(6380, |f| f.report.as_mut().unwrap().role = ReportedRole::Master);
     world.see_master_down();
@@ -396,9 +396,9 @@ fn a_replica_that_is_a_master_holds_a_new_group_back() {
     assert_eq!(world.proposals().len(), 1);
 }
 
-/// So it is started after an outage; what it holds is compared before anybody takes its place.
+/// A master starts parked after an outage, so that its data can be compared before it is replaced.
 #[test]
-fn a_master_that_follows_itself_is_not_down() {
+fn a_parked_master_is_not_down() {
     let mut world = World::new();
     let now = world.now;
     world.see(6379, |f| {
@@ -413,7 +413,7 @@ fn a_master_that_follows_itself_is_not_down() {
 }
 
 #[test]
-fn a_replica_that_the_master_itself_follows_needs_no_other_file() {
+fn a_second_master_causes_no_delay_if_the_old_one_replicates_from_it() {
     let mut world = World::new();
     world.see(6380, |f| f.report.as_mut().unwrap().role = ReportedRole::Master);
     let now = world.now;
@@ -436,13 +436,13 @@ fn a_replica_that_the_master_itself_follows_needs_no_other_file() {
 }
 
 #[test]
-fn no_good_replica_is_said_once_and_nothing_is_opened() {
+fn no_good_replica_is_published_once_and_no_failover_opens() {
     let mut world = World::new();
     for port in [6380, 6381] {
         world.see(port, |f| f.priority = 0);
     }
     world.see_master_down();
-    // Others see no better: a replica without a priority is no reason to let them try.
+    // A priority-0 replica is not counted as promotable, so the failover is not delegated either.
     let own = world.effects.iter().rev().find_map(|effect| match effect {
         GroupsEffect::Broadcast(opinions) => opinions.first(),
         _ => None,
@@ -479,7 +479,7 @@ fn replicas_that_the_log_does_not_know_are_proposed_until_it_does() {
 }
 
 #[test]
-fn a_replica_that_has_been_gone_for_long_is_forgotten_if_the_master_has_none_there() {
+fn a_long_unreachable_replica_is_forgotten_unless_the_master_lists_it() {
     for listed in [false, true] {
         let mut world = World::new();
         let group = world.state.groups.get_mut(&name()).unwrap();
@@ -526,7 +526,7 @@ fn without_auto_failover_only_an_operator_replaces_a_master() {
 }
 
 #[test]
-fn a_second_name_of_a_server_is_proposed_to_be_forgotten_once() {
+fn the_removal_of_an_alias_is_proposed_once() {
     let mut world = World::new();
     let listing = Listing {
         misnamed: None,
@@ -544,7 +544,7 @@ fn a_second_name_of_a_server_is_proposed_to_be_forgotten_once() {
     assert_eq!(world.proposals(), [&forget]);
 }
 
-/// A server with two IPs, and the master's own one beside a virtual one: only the process tells.
+/// Only the run ID reveals a server with two IPs, or a master with a virtual IP beside its own.
 #[test]
 fn a_second_address_of_a_process_is_proposed_to_be_forgotten() {
     let process = |id: &'static str| move |facts: &mut InstanceFacts| facts.run_id = id.into();
@@ -580,7 +580,7 @@ fn a_second_address_of_a_process_is_proposed_to_be_forgotten() {
 }
 
 #[test]
-fn an_answer_that_comes_before_its_state_proposes_nothing_again() {
+fn a_proposal_is_not_repeated_while_its_state_is_pending() {
     let mut world = World::new();
     world.input(GroupsInput::Listed(name(), at(6379), vec![at(6399)].into()));
     let add = world.proposals()[0].clone();
@@ -634,7 +634,7 @@ fn opinions_are_pushed_on_change_and_refreshed_each_second() {
 }
 
 #[test]
-fn readers_are_told_of_each_opinion_also_of_one_that_only_repeats_the_last() {
+fn readers_are_notified_even_of_a_repeated_opinion() {
     let mut world = World::new();
     for _ in 0..2 {
         world.effects.clear();
@@ -679,7 +679,7 @@ fn a_long_gap_is_tilt_and_nothing_is_opened_in_it() {
     );
 }
 
-/// Of a master that returned, and of a replica that it lost.
+/// Reports a master that has been back `since` then and an unlinked replica, while both peers still report the master down.
 fn see_it_back(world: &mut World, since: MonoTime) {
     let seen = |role: &str, follows: Option<u16>| {
         let lines = format!(
@@ -700,7 +700,7 @@ fn see_it_back(world: &mut World, since: MonoTime) {
 }
 
 #[test]
-fn a_master_that_is_just_back_is_not_replaced_while_others_have_not_heard_of_it() {
+fn a_recovered_master_is_not_replaced_before_peers_can_notice() {
     let mut world = World::new();
     let record = crate::model::history::Record {
         in_sync: true,

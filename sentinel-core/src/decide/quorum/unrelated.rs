@@ -1,4 +1,4 @@
-//! Publishing `+foreign-instance`, once for each appearance of an unrelated server.
+//! Publishes `+foreign-instance` once each time that a server of another deployment appears at one of a group's addresses.
 
 use sentinel_proto::event::{Event, InstanceRef};
 use sentinel_proto::{HostPort, WallTime};

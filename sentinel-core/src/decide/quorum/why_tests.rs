@@ -1,4 +1,4 @@
-//! Each reason is made with the facts that cause it, and the forecast is compared with what then happens.
+//! Tests the explanations of `why`: each obstacle is produced from its cause, and forecasts are compared with the real decision.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ impl World {
         self.explain().obstacle.as_ref().map(Obstacle::name)
     }
 
-    /// The log says something else from now on.
+    /// Changes the applied state.
     fn amend(&mut self, change: impl FnOnce(&mut State)) {
         change(&mut self.state);
         self.state.last_applied += 1;
@@ -27,7 +27,7 @@ impl World {
 }
 
 #[test]
-fn who_would_take_over_is_who_does() {
+fn the_forecast_replica_is_the_one_chosen() {
     let mut world = World::new();
     world.see(6381, |f| f.report.as_mut().unwrap().offset = 9);
     let before = world.explain();
@@ -64,7 +64,7 @@ fn who_would_take_over_is_who_does() {
     assert_eq!((down.stage, down.agreeing), (Stage::Down, 2));
 }
 
-/// Replicas of a master that is well are seldom asked for their offset.
+/// The replicas of a healthy master are seldom asked for their offset.
 #[test]
 fn reports_of_seconds_ago_are_no_obstacle() {
     let mut world = World::new();
@@ -72,9 +72,9 @@ fn reports_of_seconds_ago_are_no_obstacle() {
     assert_eq!(world.obstacle(), None, "{:?}", world.explain());
 }
 
-/// Where a replica stands is waited for a moment longer than the rest: not in a forecast.
+/// A real failover waits longer for a replica's final offset than for other reports. A forecast must skip that wait too.
 #[test]
-fn what_replicas_showed_while_the_master_was_well_is_no_obstacle() {
+fn snapshots_from_before_the_failure_are_no_obstacle() {
     let mut world = World::new();
     world.see(6380, |f| {
         let lines =
@@ -84,12 +84,12 @@ fn what_replicas_showed_while_the_master_was_well_is_no_obstacle() {
     assert_ne!(world.obstacle(), Some("reports"), "{:?}", world.explain());
 }
 
-/// A replica of a master that is written to, as a probe found it `ago_ms` ago.
+/// Reports a server of a group that takes writes, as a probe found it `ago_ms` ago.
 fn see_stream(world: &mut World, (port, priority): (u16, u32), offset: u64, ago_ms: u64) {
     let (asked, follows) = (world.now.0 - ago_ms, (port != 6379).then(|| at(6379)));
     world.see(port, |f| {
         let role = if port == 6379 { "master" } else { "slave" };
-        // INFO is old: what it said of the stream is, too.
+        // The last INFO is old, and so is its offset.
         let lines = format!(
             "run_id:{port}\nrole:{role}\nmaster_link_status:up\nmaster_replid:aa\nmaster_repl_offset:1000\nkeys:9"
         );
@@ -102,20 +102,20 @@ fn see_stream(world: &mut World, (port, priority): (u16, u32), offset: u64, ago_
 
 /// Replicas are asked one after the other, and clients write meanwhile.
 #[test]
-fn who_was_asked_earlier_is_not_behind() {
+fn a_replica_does_not_lag_merely_because_it_was_probed_earlier() {
     let mut world = World::new();
     see_stream(&mut world, (6380, 10), 20_000, 900);
     see_stream(&mut world, (6381, 20), 90_000, 10);
     see_stream(&mut world, (6379, 30), 60_000, 400);
     let explained = world.explain();
     assert_eq!(explained.forecast.target, Some(at(6380)), "{explained:?}");
-    // Before it was asked the master had said that it was further.
+    // Now the master reported a higher offset before that replica was probed, so the replica really lags.
     see_stream(&mut world, (6379, 30), 60_000, 901);
     assert_eq!(world.explain().forecast.target, Some(at(6381)));
 }
 
 #[test]
-fn asking_changes_nothing() {
+fn explaining_changes_no_state() {
     let world = World::new();
     let before = format!("{:?}", world.core);
     world.explain();
@@ -124,7 +124,7 @@ fn asking_changes_nothing() {
     assert_eq!(world.core.explain(&nobody, world.now, WallTime(1)), None);
 }
 
-/// Brings something about.
+/// Sets up the cause of an obstacle.
 type Cause = fn(&mut World);
 
 #[test]
@@ -206,7 +206,7 @@ fn a_follower_names_what_holds_the_raft_leader_back() {
 }
 
 #[test]
-fn what_ends_by_itself_says_when() {
+fn a_timed_delay_reports_its_remaining_time() {
     let mut world = World::new();
     world.see_master_down();
     world.hear(2, |_| {});
@@ -223,7 +223,7 @@ fn what_ends_by_itself_says_when() {
 }
 
 #[test]
-fn every_standstill_has_a_name_and_a_remedy() {
+fn disabled_reasons_have_distinct_names() {
     let all = [
         DisabledReason::Unjoined,
         DisabledReason::Dissolved(1),
@@ -238,7 +238,7 @@ fn every_standstill_has_a_name_and_a_remedy() {
 }
 
 #[test]
-fn a_suspicion_that_passed_is_not_where_the_next_failover_begins() {
+fn a_cleared_suspicion_does_not_start_the_next_timeline() {
     let mut world = World::new();
     world.hear(2, |_| {});
     world.hear(2, |opinion| opinion.down = false);
@@ -251,7 +251,7 @@ fn a_suspicion_that_passed_is_not_where_the_next_failover_begins() {
 }
 
 #[test]
-fn no_loss_is_promised_only_of_a_master_that_answers() {
+fn zero_loss_is_forecast_only_if_the_master_replies() {
     let mut world = World::new();
     world.see(6379, |_| {});
     assert_eq!(world.explain().loss_if_asked(None, false), Some(0));

@@ -1,4 +1,4 @@
-//! Bringing the addresses that the instance reports into the spelling of the log.
+//! Translates the addresses that a server reports into the form that the Raft log uses, and finds aliases among a master's replicas.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -20,7 +20,7 @@ pub(super) struct Addresses {
     followed_raw: Option<HostPort>,
     /// Host names that were reported in this step, and must be looked up.
     reported_hosts: BTreeSet<String>,
-    /// The last report had such a name.
+    /// The last report contained a host name that is not in the log.
     reports_a_host: bool,
 }
 
@@ -70,7 +70,7 @@ impl Addresses {
         forgets
     }
 
-    /// What names resolve to changed: what was reported may be another address of the group now.
+    /// Takes new lookup results, under which a reported address may match another server of the group.
     pub(super) fn take_names(
         &mut self,
         server: &mut Server,
@@ -89,7 +89,7 @@ impl Addresses {
         self.list(server, listed, effects);
     }
 
-    /// The master that is followed; `None` for a master, and while its name has not been looked up.
+    /// Records a replica's master and returns it in the log's form. `None` for a master, or until the name has been looked up.
     pub(super) fn followed(&mut self, server: &Server, follows: Option<HostPort>) -> Option<HostPort> {
         (self.followed_raw, self.reports_a_host) = (follows, false);
         let raw = self.followed_raw.clone()?;
@@ -97,7 +97,7 @@ impl Addresses {
         self.canonicalized(server, &raw)
     }
 
-    /// A parked server is shown as a replica of itself, server: &Server, in whichever way it was parked.
+    /// The log's form of an address. A parked (fenced) server appears as a replica of itself, however it was parked.
     fn canonicalized(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
         if *address == HostPort::nowhere() {
             return Some(server.facts.address.clone());
@@ -109,7 +109,7 @@ impl Addresses {
         }
     }
 
-    /// A name that is not one of the log's has to be looked up for its own sake.
+    /// Requests a lookup for a host name that is not in the log, since nothing else would resolve it.
     fn report_host(&mut self, server: &Server, address: &HostPort) {
         if address.ip().is_none() && !server.assignment.group.contains(address) {
             self.reports_a_host = true;
@@ -117,8 +117,7 @@ impl Addresses {
         }
     }
 
-    /// The replicas that a master lists. One whose name does not resolve (yet) is left out: it might be one that is
-    /// known already.
+    /// Takes a master's list of replicas. An unresolved name is left out, because it may be an alias of a known replica.
     pub(super) fn list(
         &mut self,
         server: &Server,
@@ -133,7 +132,7 @@ impl Addresses {
         replicas
             .iter()
             .for_each(|replica| self.report_host(server, replica));
-        // What it is compared with is as before, too: who changes that has them listed anew.
+        // The group's addresses and the lookups are unchanged too, because `take_names` forces a new listing.
         if replicas == self.listed_raw && self.listed.is_some() {
             return;
         }
@@ -168,7 +167,7 @@ impl Addresses {
             aliases,
             misnamed,
         };
-        // That the last one is gone is news, too.
+        // A listing that has become empty is a change too.
         let some = Some(&listing).filter(|listing| **listing != Listing::default());
         if some != self.listed.as_deref() {
             self.listed = some.cloned().map(Box::new);
@@ -186,8 +185,8 @@ impl Addresses {
                 && self.names.ips(&master.host).is_some_and(is_elsewhere)
     }
 
-    /// Replicas of the log that are this master, or one and the same server, under other names. Of several names for a
-    /// replica that which the master uses stays, else an IP.
+    /// The log's replicas that are aliases of this master or of another replica. Of several addresses for one replica, the one that
+    /// the master lists is kept, or else an IP.
     fn aliases(&self, server: &Server, listed: &[HostPort]) -> Vec<HostPort> {
         let own = &server.assignment.master_address;
         let mut known: Vec<&HostPort> = server.assignment.group.iter().filter(|a| *a != own).collect();
@@ -264,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_names_its_master_otherwise_follows_it_nevertheless() {
+    fn a_master_reported_under_an_alias_is_recognised() {
         let mut core = monitor("10.0.0.2:1", ReportedRole::Replica, &["10.0.0.1:1", "10.0.0.2:1"]);
         let info = InstanceReport::parse(
             "role:slave\r\nmaster_host:db1\r\nmaster_port:1\r\nmaster_link_status:up\r\n",
@@ -329,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn that_a_master_has_no_replica_any_more_is_told() {
+    fn a_listing_that_becomes_empty_is_published() {
         let mut core = monitor("10.0.0.1:1", ReportedRole::Master, &["10.0.0.1:1", "10.0.0.2:1"]);
         let mut listed = |text: &str| {
             let info = MonitorInput::Info(Box::new(InstanceReport::parse(text)));
@@ -344,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_known_replica_is_listed_once_in_the_spelling_of_the_log() {
+    fn a_known_replica_is_listed_once_under_its_committed_address() {
         let mut core = monitor("db1:1", ReportedRole::Master, &["db1:1", "db2:1"]);
         let text =
             "role:master\nslave0:ip=10.0.0.2,port=1\nslave1:ip=10.0.0.3,port=1\nslave2:ip=db4,port=1\n";
@@ -362,7 +361,7 @@ mod tests {
         let known: &[(&str, &[&str])] = &[("db1", &["10.0.0.1"]), ("db2", &["10.0.0.2"])];
         let effects = step(&mut core, names(known));
         assert_eq!(listed(&effects).as_deref(), Some("[10.0.0.3:1, db2:1]"));
-        // A name that never resolved is text; one that a replica announces has to resolve.
+        // A name that never resolved is compared as text, and a newly announced name is listed only once it resolves.
         let known: &[(&str, &[&str])] = &[("db1", &["10.0.0.1"]), ("db2", &[]), ("db4", &[])];
         let effects = step(&mut core, names(known));
         assert_eq!(listed(&effects).as_deref(), Some("[10.0.0.2:1, 10.0.0.3:1]"));

@@ -349,31 +349,31 @@ impl MonitorCore {
 
 /// Queries.
 impl MonitorCore {
-    /// What [`Self::poll_timeout`] said at the end of the last step.
+    /// The result of [`Self::poll_timeout`] at the end of the last step.
     #[must_use]
     pub fn next_wake(&self) -> Option<MonoTime> {
         self.stalls.expected_wake()
     }
 
-    /// The last [`MonitorEffect::Changed`] was for when, and for how far a stream has come: the instance is well, as before.
+    /// Whether the last [`MonitorEffect::Changed`] was routine: the server is still healthy, and only times and counters moved.
     #[must_use]
     pub fn repeats_itself(&self) -> bool {
         self.publication.repeats_itself
     }
 
-    /// The names in use, to notice that there are newer ones.
+    /// The host name lookups in use, so that the caller can detect newer ones.
     #[must_use]
     pub fn names(&self) -> &Arc<Hostnames> {
         self.reports.addresses.names()
     }
 
-    /// The master that the instance follows, as it says it.
+    /// The server's master, exactly as the server reports it.
     #[must_use]
     pub fn followed_raw(&self) -> Option<&HostPort> {
         self.reports.addresses.followed_raw()
     }
 
-    /// Everything known.
+    /// Everything observed about the server.
     #[must_use]
     pub fn facts(&self) -> &InstanceFacts {
         &self.server.facts
@@ -385,13 +385,13 @@ impl MonitorCore {
         &self.server.assignment
     }
 
-    /// When the first PING without an acceptable answer was sent, or was tried to be.
+    /// When the first PING without an acceptable reply was sent or attempted.
     #[must_use]
     pub fn ping_sent_at(&self) -> Option<MonoTime> {
         self.link.unanswered().since()
     }
 
-    /// When the last probe that was answered acceptably was sent; `None` = none in the present role.
+    /// When the last acceptably answered probe was sent; `None` if there was none in the current role.
     #[must_use]
     pub fn answered_probe(&self) -> Option<MonoTime> {
         self.reports.answered_probe()
@@ -403,13 +403,13 @@ impl MonitorCore {
         self.reports.no_hand_over_after()
     }
 
-    /// Requests without any answer.
+    /// The number of requests without a reply.
     #[must_use]
     pub fn unanswered_count(&self) -> u32 {
         self.link.unanswered().count()
     }
 
-    /// Last reply of any kind.
+    /// When the last reply of any kind arrived.
     #[must_use]
     pub fn last_reply(&self) -> MonoTime {
         self.silence.last_reply()

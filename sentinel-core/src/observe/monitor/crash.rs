@@ -20,7 +20,7 @@ pub(super) enum CrashEvidence {
     Complete,
 }
 
-/// The time in which a living master would accept a connection.
+/// The time in which a running master would accept a connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limit {
     pub(super) crash_down_after_ms: u64,
@@ -28,7 +28,6 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// What is left of it after `elapsed_ms`.
     fn left_ms(self, elapsed_ms: u64) -> u64 {
         self.crash_down_after_ms
             .saturating_add(self.slack_ms())

@@ -1,21 +1,21 @@
-//! Which errors to the first commands over a connection end it.
+//! Decides which error replies to the handshake make a new connection fail.
 //!
-//! A server without a password answers AUTH with an error, and serves the connection all the same, as in the middle of a roll-out of a
-//! password. So that error is a hint, and the next command decides (sentinel.c `sentinelSendAuthIfNeeded` discards the answer).
+//! A server without a password rejects AUTH but still serves the connection, as happens while a password is being rolled out. So
+//! the reply to the next command decides (sentinel.c `sentinelSendAuthIfNeeded` also discards the reply to AUTH).
 
 use super::types::LinkFailure;
 
-/// The commands, in their order.
+/// The handshake's commands, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Greeting {
     /// AUTH, where a password is configured.
     Auth,
-    /// CLIENT SETNAME. A user without the right to it still may probe.
+    /// CLIENT SETNAME. A user without permission for it can still probe.
     Name,
 }
 
 impl Greeting {
-    /// What an error means, by its code (`None` = no Redis server sent it) and its text. `None` = the connection serves.
+    /// Classifies an error, whose `code` is `None` if it did not come from Redis. Returns `None` if the connection is usable.
     #[must_use]
     pub fn failure(self, code: Option<&str>, text: &str) -> Option<LinkFailure> {
         match code {

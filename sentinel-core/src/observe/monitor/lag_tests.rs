@@ -1,8 +1,8 @@
 use super::*;
 
-/// More groups than this process has time for: every queue is long, and each answer passes several.
+/// In an overloaded process every queue is long, and each reply passes through several.
 #[test]
-fn who_is_late_itself_calls_nobody_down_for_it() {
+fn local_lag_does_not_cause_sdown() {
     for pass_ms in [100, 300, 700, 1_200] {
         let mut world = World::new(assignment(3_000));
         world.run(3_000);
@@ -15,7 +15,7 @@ fn who_is_late_itself_calls_nobody_down_for_it() {
 }
 
 #[test]
-fn who_is_late_itself_still_finds_a_dead_master_and_is_as_quick_as_before_afterwards() {
+fn a_dead_master_is_detected_despite_local_lag_and_promptly_after_it() {
     for pass_ms in [100, 300, 500] {
         let mut world = World::new(assignment(3_000));
         world.pass_ms = pass_ms;

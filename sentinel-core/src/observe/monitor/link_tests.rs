@@ -1,4 +1,4 @@
-//! What a link that cannot be made says of the server, and what is shown of requests without an answer.
+//! Tests how failed connections count as evidence, and how unanswered requests are reported.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn asked(world: &World) -> (u32, Option<u64>) {
 }
 
 #[test]
-fn of_a_server_that_is_killed_the_ping_is_unanswered_from_the_first_attempt_to_send_it() {
+fn a_ping_to_a_killed_server_is_pending_from_the_first_connection_attempt() {
     let mut world = World::new(assignment(2_000));
     world.run(5_000);
     assert_eq!(asked(&world), (0, None), "answered");
@@ -22,14 +22,14 @@ fn of_a_server_that_is_killed_the_ping_is_unanswered_from_the_first_attempt_to_s
         assert_eq!(asked(&world), (2, Some(ms)), "its name and a PING");
         assert!(world.core.last_reply() >= replied && world.now.ms_since(world.core.last_reply()) >= ms);
         world.mode = Mode::Fine;
-        // Not to the very moment of a probe.
+        // Avoid stopping at the moment when a probe is in flight.
         world.run(1_010);
         assert_eq!(asked(&world), (0, None));
     }
 }
 
 #[test]
-fn of_a_server_that_hangs_or_says_no_the_ping_stays_unanswered() {
+fn a_ping_stays_pending_if_the_server_hangs_or_returns_an_error() {
     let mut world = World::new(assignment(2_000));
     world.run(3_000);
     world.mode = Mode::Stopped;
@@ -61,7 +61,7 @@ fn of_a_server_that_hangs_or_says_no_the_ping_stays_unanswered() {
 }
 
 #[test]
-fn another_role_begins_with_an_answer_as_in_sentinel() {
+fn a_new_config_epoch_resets_the_reply_times() {
     let mut world = World::new(assignment(2_000));
     world.become_dead();
     world.run(5_000);
@@ -74,7 +74,7 @@ fn another_role_begins_with_an_answer_as_in_sentinel() {
 }
 
 #[test]
-fn who_cannot_connect_by_its_own_fault_calls_nobody_down_and_takes_nothing_back() {
+fn a_local_connection_fault_neither_sets_nor_clears_sdown() {
     let mut world = World::new(assignment(1_000));
     world.run(3_000);
     world.lose_link(Mode::Barred);
@@ -98,7 +98,7 @@ fn who_cannot_connect_by_its_own_fault_calls_nobody_down_and_takes_nothing_back(
 }
 
 #[test]
-fn the_time_in_which_a_server_could_not_be_asked_is_the_only_one_that_is_forgiven() {
+fn only_the_duration_of_a_local_fault_is_discounted() {
     for (barred, then) in [
         (3_000, Mode::Dead),
         (3_000, Mode::Stopped),

@@ -1,4 +1,4 @@
-//! The probe link comes and goes: when it is made again, and what its failing says of the server.
+//! Manages the connection on which a server is probed: when to reconnect, and whether its failures indicate a crash.
 
 use sentinel_proto::event::Event;
 use sentinel_proto::info::ReportedRole;
@@ -10,15 +10,15 @@ use super::unanswered::Unanswered;
 use crate::observe::infrastructure::{RoundTrip, coarse_ms};
 use crate::time::MonoTime;
 
-/// Pause between connects to an instance that went away less than a minute ago.
+/// The pause between connection attempts to a server that has been unreachable for less than a minute.
 pub(super) const RECONNECT_MS: u64 = 100;
-/// ... and to one that has been away for longer.
+/// The pause after that minute.
 const RECONNECT_SLOW_MS: u64 = 250;
 const RECONNECT_SLOW_AFTER_MS: u64 = 60_000;
-/// A wrong password does not become right by hurry.
+/// Retrying quickly does not help with a wrong password.
 const RECONNECT_AUTH_MS: u64 = 1_000;
 
-/// Between two connects to an instance that went away a moment ago.
+/// The pause between connection attempts to a server that has just become unreachable.
 pub(super) fn refusal_period_ms(crash_down_after_ms: u64) -> u64 {
     match crash_down_after_ms {
         0 => RECONNECT_MS,
@@ -190,7 +190,7 @@ impl Link {
         if !matches!(self.state, State::Waiting { retry_at } if retry_at <= now) {
             return;
         }
-        // After the verdict, an answer could be too old to say anything about the server.
+        // After SDOWN, a reply on the old link could be too old to say anything about the server.
         let is_down = server.facts.sdown_since.is_some();
         let down_after_ms = server.assignment.down_after_ms;
         let is_too_old = |link: &mut Overdue| is_down && now.ms_since(link.sent) >= down_after_ms;
@@ -251,7 +251,7 @@ impl Link {
         };
     }
 
-    /// Sentinel's debug event, once until the link is up again.
+    /// Emits Redis Sentinel's debug event `-cmd-link-reconnection`, once until the link is up again.
     pub(super) fn announce_failure(
         &mut self,
         server: &Server,
@@ -281,9 +281,9 @@ fn reconnect_ms(server: &Server, now: MonoTime) -> u64 {
             server.assignment.crash_down_after_ms,
         ) {
             (false, _) => return MAX_PROBE_PERIOD_MS,
-            // It may be back before it is called down.
+            // Keep trying at the probe rate, because the master may return before SDOWN.
             (true, 0) => return server.assignment.period_ms().max(RECONNECT_MS),
-            // Its verdict counts the refusals.
+            // Crash detection counts refused connections, so it needs the full rate.
             (true, _) => {}
         }
     }

@@ -1,9 +1,9 @@
-//! Watches one instance: when to connect, probe and ask for INFO, what the answers mean, and whether the instance is
-//! subjectively down.
+//! Monitors one Redis server: decides when to connect, probe and request INFO, interprets the replies, and determines whether the
+//! server is subjectively down (SDOWN).
 //!
 //! ```text
-//!            Connect             LinkUp              SendProbe / Probe
-//!   Waiting ---------> Connecting ------> Up (probe every down-after/10, at most 1 s apart)
+//!            Connect             LinkUp              SendProbe / Probed
+//!   Waiting ---------> Connecting ------> Up (a master is probed every down-after/6, at most 1 s apart)
 //!      ^  retry 0, 100 ms ..   | failed     | closed, or a probe unanswered for down-after/2
 //!      +-----------------------+------------+
 //! ```
@@ -11,19 +11,19 @@
 //! * The silence clock runs from the first probe without an acceptable answer, or, with no probe pending on a broken
 //!   link, from the last acceptable answer (sentinel.c `sentinelCheckSubjectivelyDown`). SDOWN fires at the exact
 //!   deadline, not at a tick.
-//! * When it began is known to within one probe period: each sentinel counts from a probe of its own. Once as many as the quorum
-//!   asks for call a master down, one that does not hear it either joins them up to that period earlier
-//!   ([`ProbeLevel::Agreed`]): else the raft_leader, if it is the last to notice, keeps the failover waiting.
-//! * Evidence starts afresh when the instance's committed role or config epoch changes, so a new master is never
-//!   judged by what was seen of it before.
-//! * Time during which this process itself did not run is not silence of the instance: the clock is moved by the gap.
-//! * Addresses that the instance reports are brought into the spelling of the log: see [`crate::model::hostnames`].
-//! * A connection that cannot be made by fault of this host (no descriptor, no port, forbidden) is no evidence: the clock
-//!   stands still, and no verdict changes.
-//! * `auth` evidence never counts as down, and silence is counted from the last refusal: who refuses is there;
-//!   `busy` has a deadline of its own; an early SDOWN by `refused` needs `crash-down-after-milliseconds`.
+//! * Each sentinel counts from its own probe, so it knows the start of a silence only to within one probe period. Once an ODOWN
+//!   quorum reports a master down, a sentinel that gets no reply either agrees up to that period early ([`ProbeLevel::Agreed`]).
+//!   Otherwise a Raft leader that noticed last would delay the failover.
+//! * Evidence is reset when the server's committed role or config epoch changes, so a new master is never judged by earlier
+//!   observations.
+//! * Time during which this process did not run does not count as silence.
+//! * Reported addresses are translated to the form that the log uses: see [`crate::model::hostnames`].
+//! * A connection that fails because of this host (no descriptor, no port, forbidden) is no evidence: the clock stops, and no
+//!   verdict changes.
+//! * A server that rejects our credentials is running, so it is not down, and silence counts from the last rejection.
+//! * `-BUSY` has its own deadline. Refused connections cause an early SDOWN only with `crash-down-after-milliseconds`.
 //!
-//! Deviation from Sentinel: probes carry ROLE beside PING, so that a role change is seen at once, not by the next INFO.
+//! Unlike in Redis Sentinel, probes send ROLE with PING, so a role change is seen without waiting for the next INFO.
 
 mod addresses;
 mod core;

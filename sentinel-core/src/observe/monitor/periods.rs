@@ -1,30 +1,29 @@
-//! How often an instance is asked.
+//! Computes how often a server is probed and asked for INFO, and aligns those times so that many monitors share a wake-up.
 
 use sentinel_proto::info::ReportedRole;
 
 use super::types::{Assignment, MAX_PROBE_PERIOD_MS, ProbeLevel, SUSPECT_PROBE_PERIOD_MS, probe_period_ms};
 use crate::time::MonoTime;
 
-/// Probes are sent at multiples of an eighth of their period, but of no less ...
+/// Probes are sent on a time grid whose step is an eighth of their period. This is the smallest step.
 const MIN_GRID_MS: u64 = 5;
-/// ... and no more.
+/// The largest step of that grid. It doubles when the node is throttled.
 const MAX_GRID_MS: u64 = 50;
 
-/// More groups than this are a crowd.
+/// Above this many groups, a node batches and spreads its periodic work.
 pub const MANY_GROUPS: usize = 32;
 
-/// So many groups that follow each other have the same slot. What is kept of them lies side by side, here and in the kernel, and finding it
-/// in memory is most of what a probe costs. They take some 5 ms; with 16 a node needed a sixth more.
+/// How many consecutive groups share a slot. Their state is adjacent in memory, here and in the kernel, and cache misses are most
+/// of a probe's cost. One batch takes about 5 ms; batches of 16 need a sixth more CPU.
 const TOGETHER: u32 = 128;
 
-/// A healthy instance is asked for its role, and the others are told of it, this often at most: it is no news that nothing changed,
-/// and they reckon with reports that are two seconds old. Somewhat less than the second between two probes of a replica, which would
-/// else wait for the one after.
+/// The shortest interval at which a healthy server is asked for its role and its facts are published. Consumers tolerate reports
+/// that are two seconds old. This is just under a replica's probe period of one second, or every second probe would be skipped.
 const REPEAT_MS: u64 = 900;
 
-/// For how many milliseconds the monitors of a group keep still when its clients are about to wait for a planned failover. Each of its
-/// steps is news, and what three sentinels then ask of three servers, and tell each other, took longer than the steps. The executor asks
-/// by itself. Too short to count as a stall, or to move a verdict.
+/// How long a group's monitors pause when a planned failover is about to block clients. Each step would otherwise trigger probes
+/// and opinions from every sentinel, which take longer than the steps. The failover leader queries the servers itself. The pause
+/// is too short to count as a stall, or to change a verdict.
 #[must_use]
 pub fn probe_pause_ms(down_after_ms: u64) -> u64 {
     (down_after_ms / 20).min(25)
@@ -40,7 +39,7 @@ pub struct Periods {
 }
 
 impl Default for Periods {
-    /// Sentinel's.
+    /// Redis Sentinel's defaults.
     fn default() -> Self {
         Self {
             info_ms: 10_000,
@@ -49,35 +48,34 @@ impl Default for Periods {
     }
 }
 
-/// How this node is, whatever the instance.
+/// The node-wide conditions that affect every monitor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Conditions {
-    /// How often to ask.
+    /// The probe and INFO periods.
     pub periods: Periods,
     /// In TILT nothing becomes, or ceases to be, subjectively down.
     pub in_tilt: bool,
-    /// This node has too much to do ([`crate::observe::overload`]), or starts with hundreds of masters: those that are well are probed half as often,
-    /// but once a second, and at half as many moments; INFO is asked for half as often, and all of it only once a minute.
+    /// This node is overloaded ([`crate::observe::overload`]), or is starting with hundreds of masters. Healthy servers are probed
+    /// half as often, though at least once a second, on a coarser grid. INFO is read half as often, and in full once a minute.
     pub is_throttled: bool,
-    /// It watches so many groups ([`MANY_GROUPS`]) that wake-ups are what watching costs: each group has its slot on the grid, and INFO
-    /// goes with a probe.
+    /// This node monitors more than [`MANY_GROUPS`] groups, so wake-ups dominate the cost. Each group gets a slot on the grid, and
+    /// INFO is sent together with a probe.
     pub has_many_groups: bool,
-    /// Dozens of servers take no connection: those of groups that are not looked at closely are tried once a second, as Sentinel does,
-    /// and replicas that wait for one of them are asked for INFO no more often than others.
+    /// Dozens of servers accept no connections. Unless their group is probed fast, they are retried once a second, as in Redis
+    /// Sentinel, and their replicas are asked for INFO at the normal rate.
     pub many_are_unreachable: bool,
 }
 
 impl Conditions {
-    /// Whether a hello that is meant for all replicas is said on all, and not on one in turn. At a start with thousands of names hellos cost
-    /// more than probes, and whoever listens does so on all servers.
+    /// Whether a hello is published on every replica, instead of on one in rotation. At a start with thousands of masters, hellos
+    /// cost more than probes, and listeners subscribe on all servers anyway.
     #[must_use]
     pub fn says_hellos_everywhere(&self) -> bool {
         !self.is_throttled
     }
 }
 
-/// The times at which an instance may be probed. A process that is woken for many instances at once has much less to do than one that is
-/// woken for each: so they are times that many have in common.
+/// The times at which a server may be probed. Many servers share them, because one wake-up for many is much cheaper than one each.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Slots {
     pub(super) period_ms: u64,
@@ -91,13 +89,13 @@ impl Slots {
         self.until(now.plus(self.period_ms)).max(now.plus(1))
     }
 
-    /// The last one within so many milliseconds; their end, if there is none.
+    /// The last slot in the next `within_ms`, or the end of that interval if it has none.
     pub(super) fn with_a_probe(self, within_ms: u64, now: MonoTime) -> MonoTime {
         let at = now.plus(within_ms);
         Some(self.until(at)).filter(|slot| *slot > now).unwrap_or(at)
     }
 
-    /// The last one up to `at`.
+    /// The last slot at or before `at`.
     fn until(self, at: MonoTime) -> MonoTime {
         let beyond = at.0.saturating_sub(self.phase_ms).checked_rem(self.apart_ms);
         MonoTime(at.0.saturating_sub(beyond.unwrap_or(0)))
@@ -113,13 +111,13 @@ impl Assignment {
         let down_after_ms = self.down_after_ms;
         let period = match self.role {
             ReportedRole::Master => probe_period_ms(down_after_ms),
-            // As in Sentinel. Nobody waits for the verdict on a replica: once its master is suspect it is asked often.
+            // As in Redis Sentinel. A replica's SDOWN is not urgent, and it is probed fast once its master is suspect.
             ReportedRole::Replica => down_after_ms.clamp(1, MAX_PROBE_PERIOD_MS),
         };
         let period = period.min(self.conditions.periods.probe_ms);
         match self.is_probing_fast() {
             true => period.min(SUSPECT_PROBE_PERIOD_MS),
-            // What is said of replicas rests on reports of the last second or two.
+            // Still at least once a second, because opinions need replica reports from the last two seconds.
             false if self.conditions.is_throttled => {
                 period.saturating_mul(2).min(MAX_PROBE_PERIOD_MS.max(period))
             }
@@ -127,8 +125,8 @@ impl Assignment {
         }
     }
 
-    /// When to ask for it at the latest after the periods have changed. That happens to all at once, and would have them asked at once
-    /// from then on.
+    /// The deadline for the next INFO after the periods have changed. It is staggered, because all monitors get the change at once
+    /// and would otherwise stay in step.
     pub(super) fn retimed_info(&self, period_ms: u64, now: MonoTime) -> MonoTime {
         let tenths = u64::from((self.number / TOGETHER).wrapping_mul(3) % 8);
         let sooner_ms = (period_ms / 10).saturating_mul(tenths);
@@ -163,7 +161,7 @@ impl Assignment {
         }
     }
 
-    /// How long nobody needs to hear again that all goes on as it was. A slot comes early after a probe that was late.
+    /// The shortest interval between reports of an unchanged server. Halved for slots, as one comes early after a late probe.
     pub(super) fn repeat_ms(&self) -> u64 {
         match self.has_a_slot() && self.period_ms() >= REPEAT_MS {
             true => REPEAT_MS / 2,

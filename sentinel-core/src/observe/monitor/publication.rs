@@ -1,18 +1,17 @@
-//! What the others have not been told of an instance yet, and when they are to hear of it.
+//! Decides when a monitor publishes its facts to the engine. Significant changes go at once, and routine ones are rate-limited.
 
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
 
-/// How facts differ from those of before.
+/// How much the facts have changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Change {
-    /// Not at all.
     None,
-    /// In their [`crate::model::instance::Progress`].
+    /// Only their [`crate::model::instance::Progress`] changed.
     Progress,
-    /// In more, and all goes on as it did: counts of keys, rates.
+    /// Details such as key counts or rates changed too, and the server is still healthy.
     Details,
-    /// An opinion may be another one for it.
+    /// The change may affect this node's opinion of the master.
     Significant,
 }
 
@@ -26,18 +25,18 @@ impl Change {
     }
 }
 
-/// See the module's description.
+/// When the facts were last published, and what has changed since.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Publication {
     at: MonoTime,
-    /// The greatest since then.
+    /// The largest change since `at`.
     unpublished: Change,
-    /// What was last told only said that all goes on.
+    /// The last publication was routine.
     pub(super) repeats_itself: bool,
 }
 
 impl Publication {
-    /// Everybody begins with the facts of that time.
+    /// The initial facts count as published.
     pub(super) fn new(now: MonoTime) -> Self {
         Self {
             at: now,
@@ -46,8 +45,8 @@ impl Publication {
         }
     }
 
-    /// Takes in what a step changed. Returns how much is to be told now, which then counts as told: of an instance that is well and goes
-    /// on, nothing within `repeat_ms`.
+    /// Takes a step's change, and returns what to publish now, which then counts as published. Routine changes of a healthy server
+    /// are published at most once in `repeat_ms`.
     pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {
         self.unpublished = self.unpublished.max(change);
         let goes_on = is_well && self.unpublished < Change::Significant;
@@ -59,7 +58,7 @@ impl Publication {
         self.at = now;
         match (goes_on, repeated) {
             (false, _) => Change::Significant,
-            // News are told twice: whoever did not know the group yet has dropped them.
+            // Full facts are sent once more after a significant change, because the engine drops those of a group it does not know yet.
             (true, false) => Change::Details,
             (true, true) => unpublished,
         }

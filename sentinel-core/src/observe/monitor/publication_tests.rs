@@ -1,10 +1,10 @@
-//! What the owner of the groups is told of an instance that is well.
+//! Tests what a monitor publishes to the engine about a healthy server.
 
 use sentinel_proto::info::InstanceReport;
 
 use super::*;
 
-/// A replica in its place, and the facts that its group has from what was told.
+/// The monitor of a healthy replica, and the facts that the engine would have from its publications.
 struct Listener {
     core: MonitorCore,
     now: MonoTime,
@@ -62,7 +62,7 @@ impl Listener {
 }
 
 #[test]
-fn of_a_stream_that_goes_on_only_the_progress_is_told_and_nothing_is_missing() {
+fn progress_alone_keeps_the_facts_of_a_healthy_replica_complete() {
     let mut replica = Listener::at_rest();
     for (offset, has_received) in [(9, true), (9, false), (30, true)] {
         let before = replica.now;
@@ -74,9 +74,9 @@ fn of_a_stream_that_goes_on_only_the_progress_is_told_and_nothing_is_missing() {
     }
 }
 
-/// Else it would be a witness of a master that hung in between, for as long as its link stays up.
+/// Otherwise the replica would block the failover of a master that hung in between, for as long as its link stays up.
 #[test]
-fn an_answer_that_is_read_late_does_not_say_that_the_replica_received_after_that() {
+fn received_after_uses_the_time_of_the_request_not_the_reply() {
     for by_info in [false, true] {
         let mut replica = Listener::at_rest();
         replica.now = replica.now.plus(1_000);
@@ -96,7 +96,7 @@ fn an_answer_that_is_read_late_does_not_say_that_the_replica_received_after_that
 }
 
 #[test]
-fn another_master_or_a_link_that_is_down_is_told_whole() {
+fn a_new_master_or_a_broken_link_publishes_all_facts() {
     for (port, link) in [(6381, ReplicaLink::Connected), (6380, ReplicaLink::Connect)] {
         let told = Listener::at_rest().a_second_later(port, link, 9);
         assert_eq!(told, Some(MonitorEffect::Changed));
@@ -104,7 +104,7 @@ fn another_master_or_a_link_that_is_down_is_told_whole() {
 }
 
 #[test]
-fn in_a_crowd_a_suspicion_is_worth_no_second_connection() {
+fn with_many_groups_a_suspicion_opens_no_command_connection() {
     let expects = |probe_level, has_many_groups| {
         let mut assignment = assignment(1_000);
         (assignment.probe_level, assignment.conditions.has_many_groups) = (probe_level, has_many_groups);

@@ -1,4 +1,4 @@
-//! Taking in what an instance says about itself.
+//! Updates a server's facts from its replies to `ROLE` and `INFO`, and classifies its replies to `PING`.
 
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl Reports {
         self.role_taken = role;
     }
 
-    /// A role that differs from the one last heard, or from the one that it was given since.
+    /// Publishes a role-change event if the role differs from the one last reported or assigned.
     pub(super) fn announce_role(&mut self, server: &Server, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
         let Some(report) = server.facts.report.as_ref().filter(|r| r.at == now) else {
             return;
@@ -97,7 +97,7 @@ impl Reports {
         }
     }
 
-    /// Whether an input may say more than that time passes, that somebody answers, and how far a stream has come.
+    /// Whether an input may change more than timestamps, liveness and the offset.
     pub(super) fn may_change_facts(&self, server: &Server, input: &MonitorInput) -> bool {
         let MonitorInput::Probed { role, .. } = input else {
             return !matches!(input, MonitorInput::Timer);
@@ -109,7 +109,7 @@ impl Reports {
         }
     }
 
-    /// The offset in a ROLE that says what the last one said, of a server of the group that is in its place.
+    /// The offset in a ROLE reply, if nothing else has changed and the server has its assigned role.
     fn offset_if_the_same(&self, server: &Server, role: &RoleReport) -> Option<u64> {
         let last = self.report_in_place(server)?;
         let (is_same, offset) = match role {
@@ -128,8 +128,8 @@ impl Reports {
         u64::try_from(*offset).ok().filter(|_| is_same)
     }
 
-    /// The last report, if nothing follows from hearing it again. Host names that the log does not have are never the same: they are
-    /// looked up again when they are reported.
+    /// The last report, if receiving it again would have no effect. That excludes a report with a host name that is not in the
+    /// log, which must be looked up again.
     pub(super) fn report_in_place<'a>(&self, server: &'a Server) -> Option<&'a Report> {
         let last = server.facts.report.as_ref()?;
         let is_at_rest = match last.role {
@@ -150,13 +150,13 @@ impl Reports {
         }
     }
 
-    /// A report has come: the server made it after it had the last probe that it answered. Returns that time of the one before.
+    /// Dates a new report by the last answered probe, which was sent before the report was made. Returns the previous report's date.
     fn next_report(&mut self) -> MonoTime {
         let asked = self.answered_probe.unwrap_or(self.report_asked);
         std::mem::replace(&mut self.report_asked, asked)
     }
 
-    /// ROLE.
+    /// Takes a `ROLE` reply.
     pub(super) fn role_seen(
         &mut self,
         server: &mut Server,
@@ -198,7 +198,7 @@ impl Reports {
         }
     }
 
-    /// INFO.
+    /// Takes an `INFO` reply.
     pub(super) fn informed(
         &mut self,
         server: &mut Server,
@@ -234,8 +234,8 @@ impl Reports {
             Some(ReportedRole::Replica) => self.informed_replica(server, schedule, info, now),
             None => {}
         }
-        // Whatever it says that it is (a replica of its own replica, after a change by hand; `active-replica` of other
-        // servers): who replicates from the committed master may replace it (sentinel.c `sentinelRefreshInstanceInfo`).
+        // Any replica of the committed master may replace it, whatever role that master reports: it may have been demoted manually,
+        // or be an `active-replica` (sentinel.c `sentinelRefreshInstanceInfo`).
         self.addresses.list(server, info.replicas.clone(), effects);
     }
 
@@ -255,7 +255,7 @@ impl Reports {
             (Some(host), Some(port)) => Some(HostPort::new(host.clone(), port)),
             _ => None,
         };
-        // What a server does not say excludes it from nothing (Pika, Redis 2.6): it is compared by the rest.
+        // A missing offset (Pika, Redis 2.6) does not disqualify a server; it is compared by the other fields.
         let offset = info.slave_repl_offset.or(info.master_repl_offset).unwrap_or(0);
         self.report(
             server,
@@ -293,7 +293,7 @@ impl Reports {
         let before = server.facts.report.as_ref();
         let same = before.filter(|r| r.role == role);
         if same.is_none_or(|r| r.follows != follows) {
-            // What it holds is to be known before anything is done about it.
+            // Decisions about a server with a new role or master need the current state of its data.
             schedule.ask_full_info(now);
         }
         let streams = |r: &&Report| {
@@ -302,7 +302,7 @@ impl Reports {
         let moved = same
             .filter(streams)
             .filter(|r| offset.is_some_and(|o| o > r.offset));
-        // A link that has come up was made with a master that lives.
+        // A link that has just come up proves that the master is alive.
         let up = |r: &&Report| {
             r.link != ReplicationLink::Up && link == ReplicationLink::Up && r.follows == follows
         };
@@ -316,7 +316,7 @@ impl Reports {
             .or_else(|| same.filter(streams).and_then(|r| r.received_after));
         let offset_at = match (offset, same) {
             (Some(_), _) => now,
-            // What was known while the link was up is not the last word.
+            // An offset read while the link was up is not final, so it becomes stale when the link changes.
             (None, Some(r)) if r.link == link => r.offset_at,
             (None, _) => MonoTime::default(),
         };

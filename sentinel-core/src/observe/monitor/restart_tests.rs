@@ -1,4 +1,4 @@
-//! Reboots, busy servers, TILT.
+//! Tests how a monitor handles restarts, busy scripts and TILT.
 
 use sentinel_proto::info::InstanceReport;
 
@@ -42,7 +42,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_down_until_it_answer
 }
 
 #[test]
-fn without_the_option_or_with_a_quick_start_a_reboot_is_only_told() {
+fn without_the_option_or_with_a_quick_start_a_reboot_causes_no_sdown() {
     let mut off = rebooting(0);
     off.run(10_000);
     let mut quick = rebooting(3_000);
@@ -146,7 +146,7 @@ fn in_tilt_no_verdict_changes() {
 }
 
 #[test]
-fn a_refused_connect_is_said_once_until_the_link_is_up_again() {
+fn a_refused_connection_is_reported_once_until_the_link_is_up_again() {
     let mut core = MonitorCore::new(at(6379), assignment(1_000), START);
     let mut said = 0;
     let mut give = |core: &mut MonitorCore, input: MonitorInput| {

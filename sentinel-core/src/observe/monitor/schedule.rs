@@ -1,4 +1,4 @@
-//! When the next probe and the next `INFO` are due, and how much they ask for.
+//! Schedules a monitor's next probe and next `INFO`, and decides whether they include `ROLE` and all sections.
 
 use sentinel_proto::info::ReportedRole;
 
@@ -9,7 +9,7 @@ use crate::time::MonoTime;
 
 /// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
 const INFO_WATCH_PERIOD_MS: u64 = 1_000;
-/// A sparing node asks a healthy instance for all of INFO with the first question after so many of its usual periods.
+/// A throttled node requests all sections of a healthy server's INFO only after this many normal periods.
 const SPARING_INFO_PERIODS: u64 = 5;
 
 #[derive(Debug)]
@@ -106,10 +106,10 @@ impl Schedule {
         Some(MonitorEffect::SendInfo { full })
     }
 
-    /// Whether time alone asks for all sections of INFO.
+    /// Whether a full INFO is due because of its age.
     pub(super) fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
         let usual_ms = server.assignment.conditions.periods.info_ms;
-        // Only all sections tell that a load is over, or that there are keys now: decisions wait for both.
+        // Only a full INFO shows that loading has finished or that keys exist, and decisions wait for both.
         let is_filled = |snapshot: &ServerSnapshot| !snapshot.is_loading && snapshot.keys != Some(0);
         let can_wait = server.assignment.conditions.is_throttled
             && server.facts.snapshot.as_deref().is_some_and(is_filled);
@@ -129,7 +129,7 @@ impl Schedule {
         self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
     }
 
-    /// Whether a probe is to ask for the role.
+    /// Whether the next probe includes `ROLE`.
     pub(super) fn wants_role(&self, server: &Server, is_silent: bool, now: MonoTime) -> bool {
         let is_recent = |report: &&Report| now.ms_since(report.at) < server.assignment.repeat_ms();
         let recent = server.facts.report.as_ref().filter(is_recent);
@@ -149,7 +149,7 @@ impl Schedule {
                 .report
                 .as_ref()
                 .is_none_or(|r| r.link != ReplicationLink::Up);
-        // Where it stands does not change without a master, and ROLE tells when it has one again.
+        // An unlinked replica's offset cannot change, and ROLE shows when its link is back.
         let has_said_where = server.facts.has_current_snapshot
             && server
                 .facts

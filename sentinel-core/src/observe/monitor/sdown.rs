@@ -1,4 +1,4 @@
-//! The verdict on one instance.
+//! Decides from a server's facts whether it is subjectively down (SDOWN).
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -8,7 +8,7 @@ use super::types::{Assignment, ProbeLevel, probe_period_ms};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
-/// `-BUSY` means that the server works: it gets at least this long (three times Redis's default busy threshold) ...
+/// A server that replies `-BUSY` is running, so it gets at least this long: three times Redis's default busy threshold.
 const BUSY_PATIENCE_MS: u64 = 15_000;
 /// Refused connects needed for an early SDOWN.
 pub(super) const CRASH_REFUSED_COUNT: u32 = 3;
@@ -20,7 +20,7 @@ pub enum Cause {
     Silence,
     /// It has refused connections for crash-down-after, or closed them and accepted none.
     Crash,
-    /// A master that reports to be a replica for down-after.
+    /// A master has reported the replica role for down-after.
     WrongRole,
     /// A master that restarted and is not ready after `master-reboot-down-after-period`.
     Reboot,
@@ -29,14 +29,13 @@ pub enum Cause {
 /// A verdict, and when it could change by the passing of time alone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Judgement {
-    /// `Some` = subjectively down.
+    /// Why the server is down; `None` if it is up.
     pub down: Option<Cause>,
-    /// The next deadline; `None` = only an input can change the verdict.
+    /// The next deadline; `None` if only an input can change the verdict.
     pub next: Option<MonoTime>,
 }
 
-/// Judges by the facts. Total; changes nothing. Silence counts `own_delay_ms` later: so long an answer may take within this
-/// process.
+/// Computes the verdict. The deadline for silence is extended by `own_delay_ms`, the time that a reply may wait in this process.
 #[must_use]
 pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, now: MonoTime) -> Judgement {
     if facts.class == EvidenceClass::OurFault && facts.sdown_since.is_none() {
@@ -45,7 +44,7 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
             next: None,
         };
     }
-    // When it began is known to within the time between two looks. Verdicts do not change back when the others fall silent.
+    // A failure's start is known only to within one probe period, so assume the earliest if a quorum agrees, and keep to that.
     let agreed = assignment.probe_level == ProbeLevel::Agreed && assignment.role == ReportedRole::Master;
     let joins = agreed || facts.sdown_since.is_some();
     let unsure = |period_ms: u64| if joins { period_ms } else { 0 };
@@ -77,7 +76,7 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
         {
             reboot = Some((since.plus(assignment.reboot_down_after_ms), Cause::Reboot));
         }
-        // Who follows itself is parked (`data-park`), nobody else's replica.
+        // A replica of itself was parked by the sentinels (`data-park`), which is not a wrong role.
         let is_replica =
             |r: &&Report| r.role == ReportedRole::Replica && r.follows.as_ref() != Some(&facts.address);
         if let Some(report) = facts.report.as_ref().filter(is_replica) {

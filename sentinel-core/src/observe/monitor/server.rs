@@ -1,4 +1,4 @@
-//! The monitored server: what the log assigns to it, and what is known of the process that answers at its address.
+//! Holds the state that a monitor's parts share: the server's assignment from the log, and the facts about its process.
 
 use std::sync::Arc;
 
@@ -38,16 +38,16 @@ impl Server {
         usual_ms.clamp(50, self.assignment.down_after_ms.max(50))
     }
 
-    /// The master answers as a process that the log does not have: whether that may stay is judged by what it shows, which has to
-    /// be as new as what the others show.
+    /// Whether the master is a different process from the recorded one. Its INFO decides whether it stays the master, and so must
+    /// be as fresh as that of the replicas.
     pub(super) fn is_new_master(&self) -> bool {
         let recorded = self.assignment.lineage.servers.get(&self.facts.address);
         let is_other = recorded.is_some_and(|r| !r.run_id.is_empty() && r.run_id != self.facts.run_id);
         self.assignment.role == ReportedRole::Master && is_other
     }
 
-    /// The first replica of a master without a backlog begins a new replication id, which the log has to know before the master is
-    /// lost: else nobody can tell that it was of this group.
+    /// A master without a backlog gets a new replication ID when its first replica attaches. The log must record that ID before the
+    /// master fails, or the ID cannot be linked to the group.
     pub(super) fn is_about_to_change_its_id(&self) -> bool {
         let snapshot = self.facts.snapshot.as_ref();
         let has_none = snapshot.is_some_and(|snapshot| snapshot.has_backlog == Some(false));

@@ -52,7 +52,7 @@ impl Silence {
     }
 
     pub(super) fn observe(&mut self, facts: &mut InstanceFacts, class: EvidenceClass, now: MonoTime) {
-        // Between two refusals nothing was asked: what comes after the last one starts a new silence.
+        // No probe is sent between authentication failures, so a new silence starts after the last one.
         if [class, facts.class].contains(&EvidenceClass::Auth) {
             self.last_sign = now;
         }

@@ -18,7 +18,7 @@ struct World {
     probes: u64,
     connects: u64,
     kills: u64,
-    /// What one pass of this process's queue takes: none here is idle for long.
+    /// The delay of one pass through this process's queues.
     pass_ms: u64,
 }
 
@@ -194,7 +194,7 @@ impl World {
 }
 
 #[test]
-fn who_does_not_hear_it_either_joins_those_who_agree_up_to_a_probe_period_earlier() {
+fn sdown_comes_up_to_a_probe_period_earlier_once_a_quorum_agrees() {
     let agreed = || Assignment {
         probe_level: ProbeLevel::Agreed,
         ..assignment(1_000)
@@ -292,7 +292,7 @@ fn a_killed_instance_is_reconnected_at_once_then_every_100_ms_and_down_at_the_de
 }
 
 #[test]
-fn refused_counts_early_only_when_asked_for() {
+fn refused_connections_cause_an_early_sdown_only_if_configured() {
     let mut fast = assignment(30_000);
     fast.crash_down_after_ms = 200;
     let mut world = World::new(fast);
@@ -333,7 +333,7 @@ fn error_replies_count_as_sentinel_counts_them() {
 }
 
 #[test]
-fn the_time_of_wrong_credentials_is_no_silence_when_they_are_put_right() {
+fn time_with_wrong_credentials_does_not_count_as_silence() {
     for refusal in [
         Mode::Denies,
         Mode::Says("WRONGPASS invalid username-password pair"),
@@ -346,7 +346,7 @@ fn the_time_of_wrong_credentials_is_no_silence_when_they_are_put_right() {
         world.mode = refusal;
         cut(&mut world);
         world.run(5_000);
-        // New credentials cut the link; the next one is not made at once.
+        // New credentials close the link, and reconnecting takes a while.
         world.mode = Mode::Stopped;
         cut(&mut world);
         world.run(400);
@@ -354,7 +354,7 @@ fn the_time_of_wrong_credentials_is_no_silence_when_they_are_put_right() {
         world.mode = Mode::Fine;
         world.run(3_000);
         assert_eq!(world.events, vec![], "{refusal:?}");
-        // A server that dies after it refused us is down as any other.
+        // A server that dies after rejecting our credentials is detected as usual.
         world.mode = refusal;
         cut(&mut world);
         world.run(5_000);
@@ -388,9 +388,9 @@ fn evidence_starts_afresh_when_the_role_changes() {
     );
 }
 
-/// A server without room for clients, or no Redis server at all.
+/// A server that has reached `maxclients`, or is not Redis at all.
 #[test]
-fn who_hangs_up_at_each_request_is_not_besieged() {
+fn reconnects_are_rate_limited_if_the_server_closes_every_connection() {
     let mut world = World::new(assignment(2_000));
     world.run(5_000);
     world.mode = Mode::HangsUp;
@@ -401,9 +401,9 @@ fn who_hangs_up_at_each_request_is_not_besieged() {
     assert!(world.sdown_after(0).is_some());
 }
 
-/// Measured on redis-sentinel 7.0: its entries are new after a switch, so a former master that returns as one is said.
+/// As observed on Redis Sentinel 7.0: a switch recreates its entries, so a former master that returns as a master is reported.
 #[test]
-fn a_role_is_compared_with_the_one_that_was_given() {
+fn a_reported_role_is_compared_with_the_assigned_one() {
     let mut world = World::new(assignment(1_000));
     let mut replica = assignment(1_000);
     replica.role = ReportedRole::Replica;
@@ -435,10 +435,10 @@ fn a_stall_of_this_process_is_not_silence_of_the_instance() {
     assert!(world.sdown_after(0).is_some(), "but the clock goes on");
 }
 
-/// Who is suspect is asked more often, and is suspect sooner for that. Were it not suspect any more as soon as it is asked less
-/// often, the two would follow each other round and round.
+/// A suspect server is probed more often, which lowers the threshold for suspicion. If slower probing cleared the suspicion, the
+/// state would oscillate.
 #[test]
-fn who_is_suspect_stays_so_until_it_answers() {
+fn a_server_stays_suspect_until_it_replies() {
     let mut world = World::new(assignment(10_000));
     let with = |probe_level| {
         MonitorInput::Assigned(Assignment {
@@ -502,7 +502,7 @@ fn a_master_that_says_it_is_a_replica_is_down_after_down_after() {
     assert_eq!(names, ["-role-change", "+sdown"]);
 }
 
-/// ROLE says -1 for a replica whose link is down: taken for 0, it would make the most complete replica look empty.
+/// ROLE returns -1 for a replica whose link is down. Reading that as 0 would make the most complete replica look empty.
 #[test]
 fn the_offset_of_a_replica_whose_link_is_down_is_what_info_says() {
     use sentinel_proto::info::InstanceReport;
@@ -539,9 +539,9 @@ fn the_offset_of_a_replica_whose_link_is_down_is_what_info_says() {
     assert_eq!((fresh.offset, world.now.ms_since(fresh.offset_at)), (4_157, 10));
 }
 
-/// Pika says no `slave_repl_offset`, Redis 2.6 no offset at all.
+/// Pika reports no `slave_repl_offset`, and Redis 2.6 no offset at all.
 #[test]
-fn an_offset_that_is_not_said_makes_no_report_stale() {
+fn a_missing_offset_does_not_make_a_report_stale() {
     use sentinel_proto::info::InstanceReport;
     for (said, offset) in [("master_repl_offset:4157\n", 4_157), ("", 0)] {
         let mut replica = assignment(1_000);
@@ -554,7 +554,7 @@ fn an_offset_that_is_not_said_makes_no_report_stale() {
     }
 }
 
-/// As after SIGSTOP of this process right after a link was lost: nobody was there to see it come back.
+/// Models a SIGSTOP of this process just after it lost a link, so that it could not notice the reconnection.
 #[test]
 fn a_stall_while_connecting_is_not_silence_either() {
     let mut world = World::new(assignment(1_000));
@@ -580,7 +580,7 @@ mod restarts;
 mod told;
 
 #[test]
-fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_its_end() {
+fn an_overloaded_node_probes_half_as_often_and_still_detects_a_hang() {
     let probes_in_two_seconds = |is_throttled| {
         let mut world = World::new(assignment(1_200));
         world.under(|node| node.is_throttled = is_throttled);
@@ -601,7 +601,7 @@ fn an_overloaded_node_probes_a_healthy_master_half_as_often_and_still_notices_it
 }
 
 #[test]
-fn where_many_are_away_a_dead_master_is_called_down_as_ever_and_tried_once_a_second() {
+fn a_mass_outage_slows_reconnects_but_not_sdown() {
     let end_of_one = |many_are_unreachable| {
         let mut world = World::new(assignment(2_000));
         world.under(|node| node.many_are_unreachable = many_are_unreachable);
@@ -621,7 +621,7 @@ fn where_many_are_away_a_dead_master_is_called_down_as_ever_and_tried_once_a_sec
 }
 
 #[test]
-fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
+fn with_many_groups_probes_are_staggered_and_info_shares_their_slot() {
     let mut first_slots = std::collections::BTreeSet::new();
     for n in 0..100 {
         let mut assignment = assignment(2_400);
@@ -644,7 +644,7 @@ fn in_a_crowd_groups_take_turns_and_info_goes_with_a_probe() {
 }
 
 #[test]
-fn an_overloaded_node_asks_for_all_of_info_once_a_minute_unless_it_waits_for_news() {
+fn an_overloaded_node_reads_full_info_once_a_minute_unless_the_server_is_loading_or_empty() {
     let keys = "db0:keys=7,expires=0,avg_ttl=0\n";
     for (loading, keys, is_spared) in [(0, keys, true), (1, keys, false), (0, "", false)] {
         let mut world = World::new(assignment(1_200));

@@ -1,4 +1,4 @@
-//! Inputs and effects of a monitor.
+//! Defines the inputs and effects of the state machine that monitors one server.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,38 +16,38 @@ use crate::operation::OperationResult;
 
 /// Probes are at most this far apart, in milliseconds (Sentinel's ping period).
 pub(super) const MAX_PROBE_PERIOD_MS: u64 = 1_000;
-/// ... and, while something is suspect, this far.
+/// The longest probe period in a suspect group.
 pub(super) const SUSPECT_PROBE_PERIOD_MS: u64 = 100;
-/// Never faster: a probe costs about 0.1 ms of CPU at both ends.
+/// The shortest probe period. A probe costs about 0.1 ms of CPU at both ends.
 const MIN_PROBE_PERIOD_MS: u64 = 10;
 
-/// Milliseconds between probes of a master for a `down-after-milliseconds`: a sixth. When a hang began is known to within this
-/// time, and it is taken to have begun in the middle: so it is noticed after 0.92 to 1.08 of down-after.
+/// A master's probe period: a sixth of `down-after-milliseconds`. A hang is assumed to have begun halfway between two probes, so
+/// it is detected after 0.92 to 1.08 times that setting.
 #[must_use]
 pub fn probe_period_ms(down_after_ms: u64) -> u64 {
     (down_after_ms / 6).clamp(MIN_PROBE_PERIOD_MS, MAX_PROBE_PERIOD_MS)
 }
 
-/// How closely to look at the instances of a group.
+/// How intensively a group's servers are probed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeLevel {
     /// Nothing is suspected.
     #[default]
     Calm,
-    /// Something is, or a plan is open: probe fast, and poll the state of the replication.
+    /// A failure is suspected, or a failover is in progress: probe fast, and poll the replication state.
     Suspect,
     /// A coordinated failover has not switched yet. Address queries wait for the master's `INFO`, so poll that too.
     Coordinated,
-    /// As many sentinels as the quorum asks for call the master down.
+    /// An ODOWN quorum reports the master down.
     Agreed,
 }
 
-/// What the committed state says about the instance, and how closely to look.
+/// A monitor's settings: what the committed state says about its server, and how often to probe it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// Group.
+    /// The master's name.
     pub master: MasterName,
-    /// Of the groups of this node in the order in which it began to watch them.
+    /// The group's sequence number, in the order in which this node began to monitor its groups.
     pub number: u32,
     /// The group's committed master.
     pub master_address: HostPort,
@@ -61,21 +61,21 @@ pub struct Assignment {
     pub crash_down_after_ms: u64,
     /// `master-reboot-down-after-period`; 0 = off.
     pub reboot_down_after_ms: u64,
-    /// All addresses of the group as the log spells them, the master's among them.
+    /// All addresses of the group, including the master's, in the form that the log uses.
     pub group: Arc<Vec<HostPort>>,
-    /// How its servers are told from foreign ones.
+    /// The group's recorded replication history and processes.
     pub lineage: Arc<Lineage>,
-    /// The name is settled: nobody waits for the next hello about it.
+    /// Failover is enabled for the master, so hellos about it are no longer urgent.
     pub is_enabled: bool,
-    /// How closely to look.
+    /// How intensively to probe.
     pub probe_level: ProbeLevel,
-    /// How this node is.
+    /// The node-wide conditions.
     pub conditions: Conditions,
 }
 
 impl Assignment {
-    /// Whether the connection for orders is to be made before there is one. In a crowd a busy moment makes hundreds suspect, one
-    /// after the other, and each connection would stay for half a minute.
+    /// Whether to open the command connection in advance. With many groups a suspicion is not enough: a load spike makes hundreds
+    /// suspect in turn, and each connection would stay open for half a minute.
     #[must_use]
     pub fn expects_commands(&self) -> bool {
         match self.probe_level {
@@ -93,7 +93,7 @@ pub enum LinkFailure {
     Refused,
     /// EHOSTUNREACH, ENETUNREACH and the like.
     Unreachable,
-    /// This host has no descriptor, port or memory for it, or forbids it: says nothing of the server.
+    /// This host lacks a descriptor, port or memory, or forbids the connection. This says nothing about the server.
     OurFault,
     /// TCP did not connect within its deadline.
     ConnectTimeout,
@@ -108,7 +108,7 @@ pub enum LinkFailure {
 }
 
 impl LinkFailure {
-    /// The evidence it is.
+    /// The class of evidence that this failure provides.
     #[must_use]
     pub fn class(self) -> EvidenceClass {
         match self {
@@ -124,7 +124,7 @@ impl LinkFailure {
 }
 
 impl LinkFailure {
-    /// The system's text, when it refused to connect at once.
+    /// The operating system's error text, for a connection that failed immediately.
     #[must_use]
     pub fn at_once(self) -> Option<&'static str> {
         match self {
@@ -175,30 +175,30 @@ impl From<&OperationResult> for ScriptKill {
     }
 }
 
-/// What a monitor is told.
+/// An input to a monitor.
 #[derive(Debug, Clone)]
 pub enum MonitorInput {
-    /// The committed state, the attention or the conditions changed.
+    /// The committed state, the probe level or the node's conditions changed.
     Assigned(Assignment),
     /// The probe link is up, handshake done.
     LinkUp {
-        /// Of the `Connect`.
+        /// The generation from `Connect`.
         generation: u64,
     },
     /// The probe link failed or ended.
     LinkFailed {
-        /// Of the `Connect`.
+        /// The generation from `Connect`.
         generation: u64,
-        /// Why.
+        /// The cause.
         failure: LinkFailure,
     },
     /// A probe was answered.
     Probed {
-        /// Link it was sent on.
+        /// The generation of the link that carried the probe.
         generation: u64,
-        /// PING.
+        /// The reply to PING.
         ping: PingAnswer,
-        /// ROLE.
+        /// The reply to ROLE.
         role: RoleAnswer,
     },
     /// `INFO replication` arrived (on the command link, or with an operation).
@@ -209,7 +209,7 @@ pub enum MonitorInput {
     Disconnected,
     /// The host name no longer resolves to the IP of the probe link, so its replies were those of another server.
     Moved,
-    /// What host names resolve to changed.
+    /// New results of host name lookups.
     Hostnames(Arc<Hostnames>),
     /// ROLE arrived with an operation.
     RoleSeen(RoleReport),
@@ -219,12 +219,12 @@ pub enum MonitorInput {
     Timer,
 }
 
-/// What a master says of its replicas, in the spelling of the log.
+/// A master's list of replicas, with addresses in the form that the log uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listing {
-    /// Those that it lists.
+    /// The listed replicas.
     pub replicas: Vec<HostPort>,
-    /// Replicas of the log that are other names of a server that it has already.
+    /// Replicas in the log that are aliases of another server in the log.
     pub aliases: Vec<HostPort>,
     /// An address that it lists, but which cannot be that replica's own.
     pub misnamed: Option<HostPort>,
@@ -239,12 +239,12 @@ impl From<Vec<HostPort>> for Listing {
     }
 }
 
-/// What a monitor asks for.
+/// An action that a monitor asks the node to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MonitorEffect {
     /// Connect the probe link; answer with `LinkUp` or `LinkFailed`. An existing link stays open until the new one is up.
     Connect {
-        /// To be repeated in the answers.
+        /// Identifies this connection in later inputs.
         generation: u64,
         /// Deadline for the TCP connection, in milliseconds.
         timeout_ms: u64,
@@ -253,26 +253,26 @@ pub enum MonitorEffect {
     Disconnect,
     /// Send PING and, when `with_role`, ROLE. This cancels any attempt to replace the link.
     SendProbe {
-        /// Of the link.
+        /// The generation of the link to use.
         generation: u64,
         /// Ask for the role too.
         with_role: bool,
     },
-    /// Ask for INFO; `full` = all sections, else `replication` only.
+    /// Request INFO.
     SendInfo {
-        /// All sections.
+        /// Request all sections, instead of only `replication`.
         full: bool,
     },
-    /// Send SCRIPT KILL, as long as a majority stands behind this node; answer with `ScriptKill`.
+    /// Send SCRIPT KILL if this node reaches a Raft majority; answer with `ScriptKill`.
     KillScript,
-    /// Publish.
+    /// Publish this event.
     Event(Event),
-    /// The facts changed in a way that others decide on.
+    /// The facts have changed, and must be published in full.
     Changed,
-    /// ... in nothing but their [`crate::model::instance::Progress`].
+    /// Only the facts' [`crate::model::instance::Progress`] has changed.
     WentOn,
     /// The master lists these replicas.
     ReplicasListed(Listing),
-    /// Look up this host name, or again when that was long ago: the instance reported it.
+    /// Look up a host name that the server reported, unless that was done recently.
     LookUp(String),
 }

@@ -1,17 +1,15 @@
-//! Requests without an answer, as clients are shown them (sentinel.c `act_ping_time`, `pending_commands`). Nothing is judged
-//! by them: exporters alert on them.
+//! Tracks unanswered requests for display to clients (sentinel.c `act_ping_time`, `pending_commands`). No decision uses these
+//! values, but exporters alert on them.
 //!
-//! A server that cannot be connected to was asked all the same: the first things said over a new link are its name and a
-//! PING, so from the first attempt on both are unanswered.
+//! A new link begins with `CLIENT SETNAME` and `PING`, so both count as unanswered from the first attempt to connect.
 
 use crate::time::MonoTime;
 
-/// Sentinel sends no more over one link (`SENTINEL_MAX_PENDING_COMMANDS`).
+/// Redis Sentinel's limit per link (`SENTINEL_MAX_PENDING_COMMANDS`).
 const MAX: u32 = 100;
-/// What a new link begins with: its name, and PING.
+/// The requests with which a new link begins.
 const GREETING: u32 = 2;
 
-/// See the module's description.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Unanswered {
     since: Option<MonoTime>,
@@ -19,40 +17,38 @@ pub(super) struct Unanswered {
 }
 
 impl Unanswered {
-    /// When the first PING without an acceptable answer was sent; `None` = the last one was answered.
+    /// When the first PING without an acceptable reply was sent; `None` if the last one was answered.
     pub(super) fn since(&self) -> Option<MonoTime> {
         self.since
     }
 
-    /// Requests over the present link.
+    /// The unanswered requests on the current link.
     pub(super) fn count(&self) -> u32 {
         self.count
     }
 
-    /// A link is being made.
     pub(super) fn connecting(&mut self, now: MonoTime) {
         self.since.get_or_insert(now);
         self.count = GREETING;
     }
 
-    /// It is there.
     pub(super) fn connected(&mut self) {
         self.count = 0;
     }
 
-    /// PING was sent, and other `requests`.
+    /// Counts a PING, plus `requests` other commands.
     pub(super) fn asked(&mut self, requests: u32, now: MonoTime) {
         self.since.get_or_insert(now);
         self.count = self.count.saturating_add(requests).saturating_add(1).min(MAX);
     }
 
-    /// All was answered; `acceptable`: as a server that works does.
+    /// All requests were answered. An error reply that is not `acceptable` leaves the PING's clock running.
     pub(super) fn answered(&mut self, acceptable: bool) {
         self.count = 0;
         self.since = self.since.filter(|_| !acceptable);
     }
 
-    /// Another role: in Sentinel a new instance.
+    /// Restarts the clock after a role change, for which Redis Sentinel creates a new instance.
     pub(super) fn begin_again(&mut self, now: MonoTime) {
         self.since = self.since.map(|_| now);
     }

@@ -1,4 +1,4 @@
-//! Faults of the deployment as a whole.
+//! Checks a deployment as a whole: the number and placement of servers and sentinels, and the master's options.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use sentinel_proto::types::HostPort;
 use super::{Finding, Surveyed};
 use crate::commit::{Group, State};
 
-/// An attempt that takes the usual time ends before that.
+/// A normal failover finishes within this time.
 const LEAST_FAILOVER_TIMEOUT_MS: u64 = 3_000;
 
 pub(super) fn findings(state: &State, group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
@@ -111,7 +111,7 @@ pub fn no_recovery_token(state: &State, group: &Group) -> Option<Finding> {
     })
 }
 
-/// The hosts, without those that are this machine: there everything is for a trial.
+/// Counts the addresses on each host. Loopback addresses are skipped, because they indicate a trial setup.
 fn by_host<'a>(addresses: impl Iterator<Item = &'a HostPort>) -> BTreeMap<&'a str, usize> {
     let mut hosts: BTreeMap<&str, usize> = BTreeMap::new();
     for address in addresses.filter(|address| !address.is_loopback()) {
@@ -136,7 +136,7 @@ fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
     })
 }
 
-/// A sentinel beside each data server is usual, and no fault as long as the others are enough.
+/// Running a sentinel on the master's host is common, and is a fault only if the others cannot reach the ODOWN quorum.
 fn watchers_beside_master(state: &State, group: &Group) -> Option<Finding> {
     let watchers = || {
         state

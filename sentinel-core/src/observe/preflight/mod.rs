@@ -1,7 +1,7 @@
-//! What would spoil a failover although all is well now: found before it happens.
+//! Finds the problems in a healthy deployment that would break a future failover.
 //!
 //! ```text
-//! answers of the servers (a survey) and of the sentinels, the log  ->  judge  ->  findings: what, why it matters, what to do
+//! the servers' replies (a survey), the sentinels' replies, the log  ->  preflight  ->  findings: problem, impact, remedy
 //! ```
 //!
 //! Invariants: a finding names its remedy, and never a password; a deployment without a fault has no finding.
@@ -23,18 +23,18 @@ use crate::commit::{Group, State};
 pub use deployment::no_recovery_token;
 pub use sentinels::Observer;
 
-/// How a server answered.
+/// Whether a server could be queried.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Access {
-    /// It lets this sentinel in.
+    /// It accepted this sentinel's login.
     Open,
-    /// Not with these credentials.
+    /// It rejected the credentials with this error.
     Denied(String),
-    /// It cannot be asked.
+    /// It could not be reached, for this reason.
     Failed(String),
 }
 
-/// What one server said.
+/// The survey's results for one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Surveyed {
     /// Its address in the log.
@@ -43,17 +43,17 @@ pub struct Surveyed {
     pub access: Access,
     /// Commands of a failover that it refused, with its error. None of them was carried out.
     pub refused: Vec<(String, String)>,
-    /// `CONFIG GET`, as far as it may be asked.
+    /// The results of `CONFIG GET`, if that is permitted.
     pub config: BTreeMap<String, String>,
-    /// Rights that the check itself lacks, as ACL names them.
+    /// The ACL permissions that the check itself lacks.
     pub withheld: Vec<&'static str>,
-    /// `redis_version` or `valkey_version`; empty = not known.
+    /// `redis_version` or `valkey_version`; empty if unknown.
     pub version: String,
-    /// It runs from a file, which can be rewritten.
+    /// It was started with a configuration file, which `CONFIG REWRITE` needs.
     pub has_config_file: bool,
     /// An estimate of the writes that it receives, in bytes a second.
     pub received_per_s: u64,
-    /// Its clock is ahead of ours by so many milliseconds, or behind.
+    /// How far its clock is ahead of this node's; negative if it is behind.
     pub clock_off_ms: i64,
     /// Its `INFO`.
     pub report: sentinel_proto::info::InstanceReport,
@@ -76,7 +76,7 @@ pub fn received_per_s(info: &str) -> u64 {
 }
 
 impl Surveyed {
-    /// A server that said nothing.
+    /// An entry without any results yet.
     #[must_use]
     pub fn new(address: HostPort, access: Access) -> Self {
         Self {
@@ -102,14 +102,14 @@ impl Surveyed {
     }
 }
 
-/// Something to be mended.
+/// A problem for an operator to fix.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Finding {
-    /// For programs.
+    /// The machine-readable kind of problem.
     pub code: &'static str,
     /// The server, or the name of the master.
     pub about: String,
-    /// What is the case.
+    /// A description of the problem.
     pub what: String,
     /// Why it matters.
     pub why: &'static str,
@@ -141,7 +141,7 @@ pub fn is_advice(code: &str) -> bool {
     matches!(code, "not-looked-at" | "small-backlog")
 }
 
-/// Judges one group by what its servers said. What is the matter with a server on which somebody works is no fault.
+/// Runs all checks on one group. The faults of a server in downtime are ignored.
 #[must_use]
 pub fn preflight(
     state: &State,

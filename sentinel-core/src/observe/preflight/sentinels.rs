@@ -1,4 +1,4 @@
-//! Faults that show only from another sentinel: what it does not reach, its clock, its version.
+//! Checks the sentinels' own reports for unreachable servers or peers, clock skew and mixed versions.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +9,10 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::servers::CLOCK_OFF_MS;
 use super::{Access, Finding, Surveyed};
 
-/// What a member said, this node included; `None` = it did not answer.
+/// The report of one member, which may be this node. The optional fields are `None` if it did not reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observer {
-    /// What it announces.
+    /// Its announced address.
     pub address: HostPort,
     /// The servers of the group, as it sees them.
     pub servers: Option<Reachability>,
@@ -20,9 +20,9 @@ pub struct Observer {
     pub sentinels: Option<Reachability>,
 }
 
-/// `surveyed`: what the servers told this node; `now`: when the answers were there.
+/// `surveyed` has the servers' replies to this node, and `now` is when the replies arrived.
 pub(super) fn findings(observers: &[Observer], surveyed: &[&Surveyed], now: WallTime) -> Vec<Finding> {
-    // Who answers nobody has a finding of its own.
+    // A server or sentinel that this node cannot reach either has its own finding.
     let serves = |seen: &&Seen| {
         surveyed
             .iter()
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_dead_is_no_fault_of_the_network() {
+    fn a_dead_process_is_not_reported_as_a_network_fault() {
         let missed = |[_, other]: &mut [Observer; 2]| other.servers = sight(6379, EvidenceClass::Refused);
         assert_eq!(found(Access::Open, missed), ["unreachable-from"]);
         assert_eq!(found(Access::Failed(String::new()), missed), [""; 0]);

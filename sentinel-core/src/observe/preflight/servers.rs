@@ -1,14 +1,15 @@
-//! Faults of one server.
+//! Checks one Redis server's permissions and configuration for problems that would affect a failover.
 
 use super::{Access, Finding, Surveyed};
 use crate::commit::Group;
 
-/// A replica that restarts is back within this time; what was written meanwhile has to be in the backlog.
+/// The assumed duration of a replica's restart. The backlog must hold the writes of that time.
 const RESTART_S: u64 = 60;
-/// Ages of evidence and the two minutes that tell servers apart (`crate::decide::data`) stand this.
+/// The tolerated clock skew. It is harmless for the ages of evidence, and for the two-minute margin by which
+/// `crate::decide::data` detects unrelated servers.
 pub(super) const CLOCK_OFF_MS: u64 = 10_000;
 
-/// Looks for one fault, among all servers.
+/// Checks one server for one fault. The slice has all servers of the group.
 type Check = fn(&Group, &Surveyed, &[Surveyed]) -> Option<Finding>;
 
 pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Vec<Finding> {
@@ -113,7 +114,7 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
     )
 }
 
-/// Silence must not pass for "all is well".
+/// Reports skipped checks, so that they are not mistaken for passed ones.
 fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
     let rights = server.withheld.join(" +");
     (!rights.is_empty()).then(|| {
@@ -168,7 +169,7 @@ fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<
 
 fn has_a_small_backlog(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
     let backlog = server.number("repl-backlog-size")?;
-    // Whoever is promoted gets the same writes.
+    // Any server would get the master's write rate after its promotion.
     let master = all.iter().find(|other| other.address == group.address)?;
     let needed = master.received_per_s.saturating_mul(RESTART_S);
     (backlog < needed).then(|| {
@@ -201,7 +202,7 @@ fn cannot_follow(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Findi
 
 fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
     let needed = server.number("min-replicas-to-write")?;
-    // The former master is away, one replica has taken its place.
+    // After a failover, the old master is down and one replica has been promoted.
     let left = u64::try_from(group.replicas.len().saturating_sub(1)).unwrap_or(u64::MAX);
     let is_on = !server.is("min-replicas-max-lag", "0");
     (is_on && needed > left && needed > 0).then(|| {

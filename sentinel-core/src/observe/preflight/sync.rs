@@ -1,4 +1,5 @@
-//! Whether a group meets the assumptions of `durability sync`, as far as they can be checked.
+//! Checks a survey of a group's servers against the assumptions of `durability sync`, and creates the first ledger of a suitable
+//! group. `model::durability` defines the terms ledger and stray.
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
@@ -97,7 +98,7 @@ pub(crate) const UNCONFIRMED: &str = "sync-unconfirmed";
 /// The findings about a server that only the monitors' old connections reach.
 pub(crate) const NO_CONNECTION: &str = "it accepts no new connections from this sentinel";
 const NO_LOGIN: &str = "it rejects new logins of the sentinels";
-/// A replica acknowledges once a second. This leaves time for a server that stalls.
+/// A replica counts as silent after this long. It acknowledges once a second, so this leaves time for a stall.
 pub const SILENT_S: i64 = 5;
 
 pub(crate) fn weakness(about: &impl ToString, what: impl Into<String>, remedy: impl Into<String>) -> Finding {

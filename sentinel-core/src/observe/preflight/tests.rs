@@ -69,7 +69,7 @@ fn a_good_deployment_has_no_finding() {
     assert_eq!(found(|_| {}), [""; 0]);
 }
 
-/// A fault, and the code of what is found.
+/// A fault, and the code of the expected finding.
 type Fault = (fn(&mut World), &'static str);
 
 #[test]
