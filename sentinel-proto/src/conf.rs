@@ -1,16 +1,16 @@
-//! The tokenizer of configuration files (`config.c: loadServerConfigFromString`). What the words mean is
-//! decided elsewhere.
+//! Splits a configuration file into lines and words, as Redis does (`config.c: loadServerConfigFromString`).
+//! The `sentinel-node` crate interprets the directives.
 
 use crate::resp::split_words;
 
-/// A line that says something.
+/// A line that is neither empty nor a comment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Line {
     /// Counted from 1.
     pub number: usize,
-    /// As written, without blanks at its ends: what error reports repeat.
+    /// The trimmed text of the line, for error messages.
     pub raw: String,
-    /// At least one; the first in lower case.
+    /// The words, of which there is at least one. The first is converted to lower case.
     pub words: Vec<String>,
 }
 
@@ -22,7 +22,7 @@ pub struct LineError {
     pub reason: &'static str,
     /// Counted from 1.
     pub number: usize,
-    /// As written, without blanks at its ends.
+    /// The trimmed text of the line.
     pub raw: String,
 }
 
@@ -55,7 +55,7 @@ pub fn tokenize(text: impl AsRef<[u8]>) -> Result<Vec<Line>, LineError> {
     Ok(lines)
 }
 
-/// The bytes that Redis trims: blank, tab, CR, LF.
+/// Trims the same bytes as Redis: space, tab, CR and LF.
 fn trim(mut line: &[u8]) -> &[u8] {
     let blank = |byte: &u8| matches!(byte, b' ' | b'\t' | b'\r' | b'\n');
     while let [first, rest @ ..] = line {
@@ -73,7 +73,7 @@ fn trim(mut line: &[u8]) -> &[u8] {
     line
 }
 
-/// A word in double quotes, so that blanks, quotes and control characters survive.
+/// Quotes and escapes a word, so that spaces, quotes and control characters survive tokenizing.
 #[must_use]
 pub fn quoted(word: &str) -> String {
     let mut out = String::with_capacity(word.len().saturating_add(2));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn open_quotes_name_their_line() {
+    fn unbalanced_quotes_are_reported_with_their_line() {
         let error = tokenize("port 1\n  user \"a\r\n").unwrap_err();
         assert_eq!((error.number, error.raw.as_str()), (2, "user \"a"));
         assert_eq!(error.to_string(), "Unbalanced quotes in configuration line");

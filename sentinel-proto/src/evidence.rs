@@ -1,10 +1,10 @@
-//! The classes of evidence that a node can hold about a Redis instance.
+//! Classifies the results of probing a Redis server.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What one observer last saw of an instance. Which classes count as down, and after which deadline,
+/// What one sentinel last observed of a server. Which classes count as down, and after which deadline,
 /// is decided in `sentinel-core`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EvidenceClass {
@@ -30,11 +30,11 @@ pub enum EvidenceClass {
     WrongRole,
     /// NOAUTH, WRONGPASS or NOPERM: never counts as down.
     Auth,
-    /// Another lineage answers at this address.
+    /// A server with an unrelated replication history answers at this address.
     Foreign,
     /// Any other error reply, or bytes that are not RESP.
     ErrorReply,
-    /// The observer could not connect by its own fault (no descriptor, no port, forbidden): never counts as down.
+    /// Connecting failed for a local reason (no file descriptor, free port or permission): never counts as down.
     OurFault,
 }
 

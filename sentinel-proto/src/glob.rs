@@ -1,9 +1,8 @@
-//! Redis's glob-style patterns (`util.c: stringmatchlen`): PSUBSCRIBE, RESET, CONFIG GET.
+//! Matches Redis's glob patterns (`util.c: stringmatchlen`), for PSUBSCRIBE, SENTINEL RESET and CONFIG GET.
 //!
-//! `*` any text, `?` any byte, `[abc]`, `[a-z]`, `[^...]` a set, `\x` the byte x. Bytes, not characters.
-//! Redis's recursion takes exponential time on patterns like `*a*a*a*b`; here only the last `*` is ever
-//! tried again, which is enough because what an earlier one could take the later one can take as well:
-//! time is at most pattern length times text length.
+//! Matching works on bytes. `*` matches any sequence and `?` any byte; `[abc]`, `[a-z]` and `[^...]` are sets; `\x` is a literal.
+//! Redis's recursion takes exponential time on patterns like `*a*a*a*b`. This matcher backtracks only to the last `*`, which
+//! can consume anything that an earlier one could. Its time is bounded by the pattern's length times the text's.
 
 /// True when the whole text matches.
 #[must_use]
@@ -11,14 +10,14 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     run(pattern, text, false)
 }
 
-/// The same, with ASCII letters compared without case.
+/// Like `matches`, but ignores ASCII case.
 #[must_use]
 pub fn matches_ignoring_case(pattern: &[u8], text: &[u8]) -> bool {
     run(pattern, text, true)
 }
 
 fn run(mut pattern: &[u8], mut text: &[u8], ignore_case: bool) -> bool {
-    // After the last `*`: the pattern behind it, and the text from where it is tried next.
+    // The backtracking point: the pattern after the last `*`, and the text at which it was last tried.
     let mut retry: Option<(&[u8], &[u8])> = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -47,7 +46,7 @@ fn run(mut pattern: &[u8], mut text: &[u8], ignore_case: bool) -> bool {
     }
 }
 
-/// Matches one byte against the first element of the pattern; the pattern behind it when it matches.
+/// Matches one byte against the pattern's first element, and returns the rest of the pattern on success.
 fn one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<&[u8]> {
     let same = |wanted: u8| {
         if ignore_case {
@@ -67,7 +66,7 @@ fn one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<&[u8]> {
     }
 }
 
-/// Matches a byte against a set whose `[` was read; the pattern behind its `]`. A set that is not closed
+/// Matches a byte against a set whose `[` was consumed, and also returns the pattern after its `]`. An unclosed set
 /// ends with the pattern, and `]` always closes it, as in Redis.
 fn set_member(mut set: &[u8], byte: u8, ignore_case: bool) -> (bool, &[u8]) {
     let fold = |byte: u8| {
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn pathologic_patterns_take_bounded_time() {
+    fn pathological_patterns_take_bounded_time() {
         let pattern = "*a".repeat(2000) + "b";
         assert!(!matches(pattern.as_bytes(), "a".repeat(20_000).as_bytes()));
     }

@@ -1,32 +1,34 @@
-//! The payloads of `__sentinel__:hello`: the eight fields of a classic sentinel (`sentinel.c: sentinelSendHello,
-//! sentinelProcessHelloMessage`), and the ten of ours, which a classic one drops because of their number.
+//! Parses and formats the discovery messages on `__sentinel__:hello`.
+//!
+//! Redis Sentinel's have eight fields (`sentinel.c: sentinelSendHello, sentinelProcessHelloMessage`). This project's have ten,
+//! which makes Redis Sentinel ignore them.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::types::{HostPort, KeyHash, MasterName, SentinelId};
 
-/// The channel on which stock sentinels find each other.
+/// The channel on which sentinels discover each other.
 pub const HELLO_CHANNEL: &str = "__sentinel__:hello";
 
-/// `ip,port,id,current-epoch,master-name,master-ip,master-port,config-epoch`.
+/// A Redis Sentinel's hello: `ip,port,id,current-epoch,master-name,master-ip,master-port,config-epoch`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Hello {
-    /// Where the speaker accepts connections.
+    /// Where the sender accepts connections.
     pub address: HostPort,
-    /// The speaker.
+    /// The sender's `myid`.
     pub id: SentinelId,
-    /// The highest epoch that the speaker knows.
+    /// The highest epoch that the sender knows.
     pub current_epoch: u64,
-    /// The group spoken about.
+    /// The master's name.
     pub master_name: MasterName,
-    /// Its master's address.
+    /// The master's address.
     pub master: HostPort,
     /// The epoch of that address.
     pub config_epoch: u64,
 }
 
-/// The text is not a hello: not eight fields, or a malformed one.
+/// A hello has the wrong number of fields, or a malformed one.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not a hello message of a sentinel")]
 pub struct HelloError;
@@ -90,25 +92,25 @@ impl FromStr for Hello {
     }
 }
 
-/// The hello of this build: `2,host,port,myid,keyhash,gid,rank,name,settled,quorum`. It has one effect: its speaker is
-/// remembered for some seconds, and dialled.
+/// This project's hello: `2,host,port,myid,keyhash,cluster-id,rank,master-name,failover-enabled,quorum`. A receiver only
+/// remembers the sender for a few seconds, and connects to it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterHello {
-    /// Where the speaker accepts connections.
+    /// Where the sender accepts connections.
     pub address: HostPort,
-    /// The speaker.
+    /// The sender's `myid`.
     pub id: SentinelId,
     /// Fingerprint of its key.
     pub key: KeyHash,
-    /// Its group; 0 = none.
+    /// The sender's cluster ID; 0 = not joined.
     pub cluster_id: u64,
-    /// The group's rank.
+    /// The cluster's precedence when two clusters meet: the smaller rank wins.
     pub rank: u64,
-    /// The master spoken about.
+    /// The master's name.
     pub master_name: MasterName,
-    /// The group may act on that master.
+    /// The cluster has enabled failover for this master.
     pub enabled: bool,
-    /// `quorum` argument.
+    /// The master's `quorum` setting.
     pub odown_quorum: u32,
 }
 
@@ -137,7 +139,7 @@ impl FromStr for ClusterHello {
     type Err = HelloError;
 
     fn from_str(text: &str) -> Result<Self, HelloError> {
-        // A name may hold commas; it stands before the last two fields.
+        // A master's name may contain commas, so the two fields after it are split off first.
         let (rest, odown_quorum) = text.rsplit_once(',').ok_or(HelloError)?;
         let (rest, enabled) = rest.rsplit_once(',').ok_or(HelloError)?;
         let fields: Vec<&str> = rest.splitn(8, ',').collect();
@@ -184,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hello_of_ours_round_trips_and_is_none_of_a_classic_sentinel() {
+    fn a_cluster_hello_round_trips_and_is_not_a_redis_sentinel_hello() {
         let id = "8c9ec52ac1a98be6e5a2eca98e9b880d2f39381d";
         let key = "00112233445566778899aabbccddeeff";
         for name in ["mymaster", "a,b"] {

@@ -1,14 +1,14 @@
-//! What a data node says about itself in `INFO` (`sentinel.c: sentinelRefreshInstanceInfo`).
+//! Parses a Redis server's `INFO` reply (`sentinel.c: sentinelRefreshInstanceInfo`).
 //!
-//! The text comes from another process: every field may be missing, malformed, huge or repeated (the last
-//! one counts). A field that does not parse is as good as missing; nothing here fails.
+//! The input is untrusted: any field may be missing, malformed, huge or repeated. Parsing never fails. A malformed field counts
+//! as missing, and the last of repeated fields wins.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::types::HostPort;
 
-/// The role that a data node reports.
+/// The role that a server reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReportedRole {
     /// `role:master`.
@@ -18,7 +18,7 @@ pub enum ReportedRole {
 }
 
 impl ReportedRole {
-    /// The spelling of the wire: `master` or `slave`.
+    /// The name used on the wire: `master` or `slave`.
     #[must_use]
     pub fn wire(self) -> &'static str {
         match self {
@@ -33,7 +33,7 @@ impl ReportedRole {
 pub struct AttachedReplica {
     /// The address that the replica announces to its master.
     pub address: HostPort,
-    /// `state=online`: it receives the stream. `None` = not said.
+    /// `state=online`: the replica receives the replication stream. `None` = not reported.
     pub online: Option<bool>,
     /// Acknowledged offset.
     pub offset: Option<i64>,
@@ -41,7 +41,7 @@ pub struct AttachedReplica {
     pub lag_s: Option<i64>,
 }
 
-/// Everything that is read from `INFO`. `None` = not said, or not readable.
+/// The fields read from `INFO`. `None` means that a field was missing or malformed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct InstanceReport {
     /// `run_id`: changes at each start of the process.
@@ -80,7 +80,7 @@ pub struct InstanceReport {
     pub slave_priority: Option<i64>,
     /// `slave_repl_offset`: what this replica has processed.
     pub slave_repl_offset: Option<i64>,
-    /// `slave_read_repl_offset`: what this replica has read from its master's socket. `[7.0]`
+    /// `slave_read_repl_offset`: what this replica has read from its master's socket. Since Redis 7.0.
     pub slave_read_repl_offset: Option<i64>,
     /// `slave_read_only`.
     pub slave_read_only: Option<bool>,
@@ -88,11 +88,11 @@ pub struct InstanceReport {
     pub replica_announced: Option<bool>,
     /// `master_repl_offset`: end of this node's own replication stream.
     pub master_repl_offset: Option<i64>,
-    /// `master_replid`: the lineage of its data.
+    /// `master_replid`: the current replication ID.
     pub replid: Option<SmolStr>,
-    /// `master_replid2`: the lineage before its last promotion.
+    /// `master_replid2`: the previous replication ID.
     pub replid2: Option<SmolStr>,
-    /// `second_repl_offset`: up to where `replid2` is valid; -1 = not.
+    /// `second_repl_offset`: the offset up to which `replid2` is valid; -1 = none.
     pub second_repl_offset: Option<i64>,
     /// `master_failover_state` (`no-failover`, `waiting-for-sync`, ...).
     pub failover_state: Option<String>,
@@ -102,9 +102,9 @@ pub struct InstanceReport {
     pub loading: Option<bool>,
     /// `rdb_changes_since_last_save`.
     pub rdb_changes_since_last_save: Option<u64>,
-    /// `rdb_last_save_time`, seconds of the server's clock; its start, if it did not save since then.
+    /// `rdb_last_save_time`, in Unix seconds on the server's clock. It is the start time until the first save.
     pub rdb_last_save_time: Option<i64>,
-    /// `rdb_last_load_keys_loaded`: keys of the snapshot that was last loaded. `[7.0]`
+    /// `rdb_last_load_keys_loaded`: the number of keys in the last RDB file loaded. Since Redis 7.0.
     pub rdb_last_load_keys_loaded: Option<u64>,
     /// `aof_base_size`: 0 if the process found no AOF at its start.
     pub aof_base_size: Option<u64>,
@@ -124,7 +124,7 @@ pub struct InstanceReport {
     pub keys: Option<u64>,
 }
 
-/// `slaveN:` lines taken from one text, at most: a bound on memory, far above any real master.
+/// The maximum number of `slaveN:` lines read from one reply. It bounds memory, and is far above any real count.
 const MAX_REPLICAS: usize = 10_000;
 
 impl InstanceReport {
@@ -148,7 +148,7 @@ impl InstanceReport {
         let (text, mut report) = (text.as_ref(), Self::default());
         match std::str::from_utf8(text) {
             Ok(text) => sections(text).for_each(|section| report.take_section(section)),
-            // Whatever is wrong with one line, the others count.
+            // Skip only the lines that are not UTF-8.
             Err(_) => {
                 let lines = text.split(|byte| *byte == b'\n');
                 let lines = lines.filter_map(|line| std::str::from_utf8(line).ok());
@@ -159,7 +159,7 @@ impl InstanceReport {
     }
 
     fn take_section(&mut self, section: &str) {
-        // One line is read of each of the two longest sections.
+        // The two longest sections each have only one useful line, so search for it directly.
         let wanted = [
             ("# Memory", "\nnumber_of_libraries:"),
             ("# Stats", "\nunexpected_error_replies:"),
@@ -172,7 +172,7 @@ impl InstanceReport {
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
             let line = section.get(start..end).unwrap_or_default();
-            // None of their lines is read.
+            // These sections have no useful lines.
             if start == 0 && matches!(line.trim_end(), "# Clients" | "# CPU") {
                 return;
             }
@@ -182,7 +182,7 @@ impl InstanceReport {
     }
 
     fn take_line(&mut self, line: &str) {
-        // A thousand masters are 60,000 lines a second.
+        // This is a hot path: a thousand masters produce 60,000 lines a second.
         let colon = memchr::memchr(b':', line.as_bytes());
         match colon.and_then(|at| line.get(..at).zip(line.get(at.saturating_add(1)..))) {
             Some((key, value)) => self.take(key, value.trim_end()),
@@ -275,7 +275,7 @@ impl InstanceReport {
         if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
             return;
         }
-        // Valkey lists the connection that carries a full copy beside its replica's own.
+        // During a dual-channel full sync, Valkey lists the RDB connection as an additional replica.
         if value.split(',').any(|field| field == "type=rdb-channel") {
             self.connected_replicas = self.connected_replicas.map(|count| count.saturating_sub(1));
             return;
@@ -295,7 +295,7 @@ impl InstanceReport {
     }
 }
 
-/// The text, cut before each line that begins with `#`.
+/// Splits the text before each line that begins with `#`.
 fn sections(text: &str) -> impl Iterator<Item = &str> {
     let begins_a_line = |at: &usize| text.get(..*at).is_some_and(|before| before.ends_with('\n'));
     let ends = memchr::memchr_iter(b'#', text.as_bytes()).filter(begins_a_line);
@@ -374,7 +374,7 @@ mod tests {
         master_repl_offset:1400\r\nsecond_repl_offset:-1\r\n";
 
     #[test]
-    fn the_connection_of_a_dual_channel_copy_is_no_replica() {
+    fn a_dual_channel_rdb_connection_is_not_a_replica() {
         let report = InstanceReport::parse(
             "connected_slaves:2\r\nslave0:ip=10.0.0.2,port=6379,state=wait_bgsave,offset=0,lag=0,type=rdb-channel\r\n\
              slave1:ip=replica,port=6379,state=bg_transfer,offset=0,lag=0,type=main-channel\r\n",
@@ -388,7 +388,7 @@ mod tests {
         master_link_down_since_seconds:5\nslave_priority:0\nslave_read_only:1\nreplica_announced:0\n";
 
     #[test]
-    fn of_the_memory_section_the_libraries_are_read_and_what_follows_is_not_lost() {
+    fn the_library_count_and_the_following_section_are_parsed() {
         for (lines, expected) in [
             ("number_of_libraries:7\r\n", Some(7)),
             (
@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn line_ends_do_not_change_what_is_read_of_a_section() {
+    fn lf_and_crlf_parse_identically() {
         for title in ["Memory", "Stats", "Clients", "CPU", "Keyspace", "Server"] {
             let text = format!("# {title}\nrole:master\nnumber_of_libraries:7\nunexpected_error_replies:1\n");
             assert_eq!(

@@ -1,28 +1,28 @@
-//! An INFO as what it has other than a pattern, which is the INFO of some server: most lines are the same everywhere, and most others up
-//! to their colon.
+//! Compresses a cached `INFO` reply as a delta against a *pattern*, which is a sample reply from any server. Most lines are
+//! identical on all servers, and most others differ only after the colon.
 //!
-//! A general compressor finds that out anew for each text, which was a twentieth of a node's CPU with thousands of servers.
+//! A general compressor would rediscover this for every reply, which costs 5% of a node's CPU time with thousands of servers.
 //!
-//! A delta is a row of pieces: three numbers of two bytes (from where in the pattern, how many bytes of it, how many of its own), and
-//! then its own bytes. Of this process: it is neither stored nor sent.
+//! A delta is a sequence of pieces. Each has three `u16` values (offset in the pattern, bytes to copy from there, number of
+//! literal bytes), followed by the literal bytes. Deltas are never written to disk or sent, so the format may change.
 
 use std::collections::BTreeMap;
 
-/// Of a longer pattern only the beginning counts.
+/// A longer pattern is truncated to this size.
 const PATTERN_BYTES: usize = 16 * 1024;
-/// Bytes are compared so many at a time.
+/// How many bytes are compared at a time.
 const STRIDE: usize = 32;
 
-/// See the module's description.
+/// The sample `INFO` reply against which deltas are encoded.
 #[derive(Debug)]
 pub struct Pattern {
     text: Vec<u8>,
-    /// Where the line with that key begins.
+    /// Maps each line's key to the line's offset in `text`.
     lines: BTreeMap<Vec<u8>, usize>,
 }
 
 impl Pattern {
-    /// Any text will do; one like the others keeps their deltas short.
+    /// Indexes a sample reply. Any text works, but a typical one gives shorter deltas.
     #[must_use]
     pub fn new(text: &[u8]) -> Self {
         let text = text.get(..PATTERN_BYTES).unwrap_or(text);
@@ -34,7 +34,7 @@ impl Pattern {
         }
     }
 
-    /// At most six bytes for each line longer than `text`.
+    /// Encodes `text`. In the worst case, this adds six bytes per line.
     #[must_use]
     pub fn delta(&self, mut text: &[u8]) -> Vec<u8> {
         let (mut delta, mut from) = (Vec::with_capacity(1_024), 0);
@@ -52,7 +52,7 @@ impl Pattern {
         delta
     }
 
-    /// Of the line with that key; mostly it is the one after the place `left`.
+    /// Finds the offset of the line with the key `wanted`. It is usually the next line after the offset `left`.
     fn place_of(&self, wanted: &[u8], left: usize) -> usize {
         let next = left.saturating_add(line_length(after(&self.text, left)));
         match after(&self.text, next).starts_with(wanted) {
@@ -61,7 +61,7 @@ impl Pattern {
         }
     }
 
-    /// The text that a delta was made of, byte for byte.
+    /// Decodes a delta into exactly the original text.
     #[must_use]
     pub fn text(&self, mut delta: &[u8]) -> Vec<u8> {
         let mut text = Vec::new();
@@ -79,12 +79,12 @@ fn after(bytes: &[u8], count: usize) -> &[u8] {
     bytes.get(count..).unwrap_or_default()
 }
 
-/// With its end.
+/// The length of the first line, including its line feed.
 fn line_length(text: &[u8]) -> usize {
     memchr::memchr(b'\n', text).map_or(text.len(), |end| end.saturating_add(1))
 }
 
-/// The first line, up to and with its colon.
+/// The first line, up to and including its colon.
 fn key(text: &[u8]) -> &[u8] {
     let end = memchr::memchr2(b':', b'\n', text);
     end.and_then(|end| text.get(..=end)).unwrap_or(text)
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_that_come_go_and_change_cost_what_they_have_of_their_own() {
+    fn added_removed_and_changed_lines_give_a_small_delta() {
         let lines =
             |range: std::ops::Range<u32>| range.map(|n| format!("field_{n}:{n}\r\n")).collect::<String>();
         let pattern = [lines(0..100), "role:master\r\n".into(), lines(100..300)].concat();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_may_be_longer_than_a_piece_and_a_text_than_the_pattern() {
+    fn very_long_lines_and_texts_round_trip() {
         for text in [vec![b'x'; 200_000], b"a:1\r\n".repeat(40_000)] {
             let pattern = Pattern::new(&text);
             assert_eq!(pattern.text(&pattern.delta(&text)), text);
@@ -130,7 +130,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_comes_back(pattern in "[ab:\n]{0,200}", kept in 0..200usize, tail in "[ab:\né]{0,200}") {
+        fn any_text_round_trips(pattern in "[ab:\n]{0,200}", kept in 0..200usize, tail in "[ab:\né]{0,200}") {
             let text = [&pattern[..kept.min(pattern.len())], &tail].concat();
             let pattern = Pattern::new(pattern.as_bytes());
             prop_assert_eq!(pattern.text(&pattern.delta(text.as_bytes())), text.as_bytes());

@@ -1,8 +1,7 @@
-//! Vocabulary and wire formats of Sentinel on Raft.
+//! The shared types and wire formats of Sentinel on Raft: RESP, commands, replies, events and peer messages.
 //!
-//! Pure: no sockets, no clock, no async. Everything that two processes, or a process and a client,
-//! must agree on is spelled here and nowhere else; `slave` spellings, where the wire needs them,
-//! stay inside this crate.
+//! This crate has no IO, clocks or async code. It defines the formats on which sentinels and their clients must agree.
+//! The word `slave` is confined to this crate, where the protocol requires it.
 #![forbid(unsafe_code)]
 #![deny(
     missing_docs,
@@ -32,6 +31,6 @@ pub mod types;
 
 pub use event::{Event, EventName, InstanceRef, Level};
 pub use evidence::EvidenceClass;
-/// Of ids and paths that servers tell: a clone shares the text.
+/// A string that is cheap to clone, used for the IDs and paths that servers report.
 pub use smol_str::SmolStr;
 pub use types::{HostPort, KeyHash, MasterName, NodeId, PublicKey, SentinelId, WallTime};

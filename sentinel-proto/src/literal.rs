@@ -1,9 +1,9 @@
-//! Literal IP addresses as `getaddrinfo(3)` reads them with `AI_NUMERICHOST`, which is what Sentinel asks.
+//! Parses IP literals like `getaddrinfo(3)` with `AI_NUMERICHOST`, which Redis Sentinel uses.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The address that a text spells, v4-mapped IPv6 as IPv4; `None` = it is a name. Takes the numbers-and-dots notations of
-/// `inet_aton(3)`, too: `127.1`, `0x7f000001`.
+/// Parses an IP literal, or returns `None` for a host name. IPv4-mapped IPv6 becomes IPv4. The numbers-and-dots notations of
+/// `inet_aton(3)`, such as `127.1` and `0x7f000001`, are accepted too.
 #[must_use]
 pub fn literal_ip(text: &str) -> Option<IpAddr> {
     let parsed = text.parse::<IpAddr>().ok();
@@ -35,7 +35,7 @@ fn number(text: &str) -> Option<u32> {
         [b'0', _, ..] => (text.get(1..)?, 8),
         _ => (text, 10),
     };
-    // A sign is no digit.
+    // `from_str_radix` would accept a leading plus sign.
     let clean = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
     clean.then(|| u32::from_str_radix(digits, radix).ok()).flatten()
 }

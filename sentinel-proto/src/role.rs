@@ -1,4 +1,4 @@
-//! What a data node (or a sentinel) answers to `ROLE`.
+//! Parses the reply of a Redis server or sentinel to `ROLE`.
 
 use crate::info::{InstanceReport, ReportedRole};
 use crate::resp::Frame;
@@ -7,11 +7,11 @@ use crate::types::HostPort;
 /// State of a replica's link to its master, as `ROLE` spells it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReplicaLink {
-    /// `connect`: must still connect (also `none` and `handshake`).
+    /// `connect`: not connected yet. Also covers `none` and unknown states.
     Connect,
     /// `connecting`: connecting or in the handshake.
     Connecting,
-    /// `sync`: receiving the full copy.
+    /// `sync`: a full sync is in progress.
     Sync,
     /// `connected`: receiving the stream.
     Connected,
@@ -29,11 +29,11 @@ pub enum RoleReport {
     },
     /// `slave`.
     Replica {
-        /// Whom it follows.
+        /// The master that it replicates from.
         master: HostPort,
         /// The state of that link.
         link: ReplicaLink,
-        /// What it processed; -1 = nothing yet.
+        /// Its replication offset; -1 = none yet.
         offset: i64,
     },
     /// `sentinel`.

@@ -1,4 +1,4 @@
-//! Names, identities, addresses and wall-clock time.
+//! Defines the basic types that all crates share: master names, node identities, addresses and wall-clock time.
 
 use std::borrow::Borrow;
 use std::fmt;
@@ -15,7 +15,7 @@ use crate::literal::literal_ip;
 #[serde(try_from = "String")]
 pub struct MasterName(SmolStr);
 
-/// As that of texts. Names are the keys of most maps, and short: a call of `memcmp` for each comparison was a twentieth of all CPU.
+/// The same order as `str`, compared inline. Names are short and key most maps, so calling `memcmp` costs 5% of all CPU time.
 impl Ord for MasterName {
     #[inline]
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
@@ -35,7 +35,7 @@ pub enum TypeError {
     /// An empty master name.
     #[error("a master name must not be empty")]
     EmptyName,
-    /// Control characters or blanks would break event payloads, which are split at single spaces.
+    /// Control characters or whitespace would break event payloads, which are split at single spaces.
     #[error("master name '{0}' must not contain blanks or control characters")]
     NameCharacters(String),
     /// Not 40 lower-case hexadecimal characters.
@@ -72,14 +72,14 @@ impl MasterName {
     }
 }
 
-/// Finds a name as a request spells it. What is no name is not found.
+/// Allows map lookups with an unvalidated string from a request. An invalid name simply matches nothing.
 impl Borrow<str> for MasterName {
     fn borrow(&self) -> &str {
         &self.0
     }
 }
 
-/// What a peer or a file says is checked like anything else.
+/// Deserialization uses this, so names from peers and files are validated too.
 impl TryFrom<String> for MasterName {
     type Error = TypeError;
 
@@ -144,7 +144,7 @@ impl SentinelId {
     }
 }
 
-/// As for [`MasterName`].
+/// Deserialization uses this, so IDs from peers and files are validated too.
 impl TryFrom<String> for SentinelId {
     type Error = TypeError;
 
@@ -165,7 +165,7 @@ impl fmt::Debug for SentinelId {
     }
 }
 
-/// The Raft identity of a node: a random number made at first start, bound to the data directory.
+/// A node's Raft ID. It is random, stored in the data directory, and replaced when the node leaves or rebuilds a cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct NodeId(pub u64);
 
@@ -181,13 +181,13 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// The public half of a node's key pair (Ed25519): what a sentinel proves on each connection to another. All zeros: none,
-/// a member of a log of an earlier build; nobody can prove that.
+/// A node's Ed25519 public key, which authenticates it on every peer connection. All zeros marks a member from an earlier
+/// release's log that has no key; no peer can authenticate with that value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct PublicKey(pub [u8; 32]);
 
 impl PublicKey {
-    /// What hellos carry of it.
+    /// The short form of the key that hellos carry.
     #[must_use]
     pub fn fingerprint(&self) -> KeyHash {
         let mut half = [0; 16];
@@ -195,7 +195,7 @@ impl PublicKey {
         KeyHash(half)
     }
 
-    /// No key at all.
+    /// Whether this is the all-zero placeholder.
     #[must_use]
     pub fn is_none(&self) -> bool {
         self.0 == [0; 32]
@@ -208,8 +208,8 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// The fingerprint of a [`PublicKey`]: its first half, in text 32 hexadecimal characters. A public key is as good as random,
-/// so finding another one with the same half costs as much as for a hash of that length.
+/// The fingerprint of a [`PublicKey`]: its first 16 bytes, written as 32 hexadecimal characters. A public key is effectively
+/// random, so finding another with the same prefix is as hard as for a hash of that length.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 pub struct KeyHash(pub [u8; 16]);
 
@@ -243,7 +243,7 @@ impl FromStr for KeyHash {
     }
 }
 
-/// Host (IPv4, IPv6 without brackets, or a name) and port. Never split at ':' by anyone else.
+/// A host (IPv4, IPv6 without brackets, or a name) and a port. Parse addresses with this type instead of splitting at `:`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HostPort {
     /// Host as clients see it: no brackets around IPv6.
@@ -253,7 +253,7 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// The master of a parked server. Nothing can listen on port 0, so the server is read-only and keeps its data.
+    /// A server is *parked* by making it a replica of this address. Nothing listens on port 0, so it stays read-only with its data.
     #[must_use]
     pub fn nowhere() -> Self {
         Self::new("127.0.0.1", 0)
@@ -262,7 +262,7 @@ impl HostPort {
     #[must_use]
     pub fn new(host: impl AsRef<str>, port: u16) -> Self {
         let host = SmolStr::new(host);
-        // Only in canonical form it is one to this parser; most are.
+        // Fast path for the common case: the standard parser accepts IPv4 only in canonical form.
         if host.parse::<Ipv4Addr>().is_ok() {
             return Self { host, port };
         }

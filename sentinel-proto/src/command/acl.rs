@@ -1,4 +1,4 @@
-//! ACL.
+//! Parses the `ACL` subcommands.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ type Parsed = Result<Request, ErrorReply>;
 
 /// Entries that ACL LOG shows when no count is given.
 const LOG_ENTRIES: usize = 10;
-/// Bits of a password that GENPASS makes when no number is given, and at most.
+/// The default and maximum number of bits for `ACL GENPASS`.
 const PASSWORD_BITS: (u32, i64) = (256, 4096);
 
 /// ACL and its subcommands. Names and rules are as given.
@@ -22,9 +22,9 @@ pub enum AclRequest {
     DelUser(Vec<Bytes>),
     /// DRYRUN.
     DryRun {
-        /// Whose rights are asked for.
+        /// The user whose permissions are tested.
         user: Bytes,
-        /// The request, not checked in any way.
+        /// The command to test and its arguments, not validated.
         words: Vec<Bytes>,
     },
     /// GENPASS: bits, 1 to 4096.
@@ -37,7 +37,7 @@ pub enum AclRequest {
     List,
     /// LOAD.
     Load,
-    /// LOG: at most so many entries.
+    /// LOG, with the maximum number of entries.
     Log(usize),
     /// LOG RESET.
     LogReset,
@@ -45,9 +45,9 @@ pub enum AclRequest {
     Save,
     /// SETUSER.
     SetUser {
-        /// Whom to change or make.
+        /// The user to create or modify.
         user: Bytes,
-        /// Rules; a selector may be spread over several.
+        /// The ACL rules. One selector may span several of them.
         rules: Vec<Bytes>,
     },
     /// USERS.

@@ -1,4 +1,4 @@
-//! CLIENT subcommands.
+//! Parses the `CLIENT` subcommands.
 
 use bytes::Bytes;
 
@@ -9,15 +9,15 @@ use crate::resp::parse_integer;
 
 pub(super) type Parsed = Result<Request, ErrorReply>;
 
-/// Longest CLIENT PAUSE: beyond this its end overflows a clock of microseconds.
+/// The longest CLIENT PAUSE. A longer one would overflow an `i64` of microseconds.
 const MAX_PAUSE_MS: u64 = i64::MAX as u64 / 1000;
 
 /// CLIENT and its subcommands.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ClientRequest {
-    /// SETNAME; checked, empty = no name.
+    /// SETNAME, with a validated name. An empty name clears it.
     SetName(Bytes),
-    /// GETNAME; no name is a null.
+    /// GETNAME. The reply is null if no name is set.
     GetName,
     /// SETINFO LIB-NAME.
     SetLibName(Bytes),
@@ -37,15 +37,15 @@ pub enum ClientRequest {
     NoEvict(bool),
     /// REPLY.
     Reply(ReplyMode),
-    /// TRACKINGINFO: always off.
+    /// TRACKINGINFO.
     TrackingInfo,
-    /// GETREDIR: always -1.
+    /// GETREDIR.
     GetRedir,
-    /// TRACKING ON and OFF: kept and shown; without keys there is nothing to track.
+    /// TRACKING. The options are only stored and reported, because a sentinel has no keys to track.
     Tracking(TrackingRequest),
-    /// CACHING YES and NO; what else was given is judged after the mode.
+    /// CACHING YES or NO. `None` is any other argument, which is rejected only after checking that tracking is on.
     Caching(Option<bool>),
-    /// PAUSE: requests of clients wait for so long.
+    /// PAUSE, with its duration in milliseconds.
     Pause(PauseScope, u64),
     /// UNPAUSE.
     Unpause,
@@ -55,12 +55,12 @@ pub enum ClientRequest {
     Help,
 }
 
-/// Whose requests CLIENT PAUSE holds back.
+/// Which commands CLIENT PAUSE delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PauseScope {
-    /// WRITE: of a sentinel's commands only PUBLISH.
+    /// WRITE. A sentinel's only write command is PUBLISH.
     Write,
-    /// ALL, and the default.
+    /// ALL, which is the default.
     All,
 }
 
@@ -73,7 +73,7 @@ pub struct ClientFilter {
     pub ids: Option<Vec<u64>>,
 }
 
-/// CLIENT KILL with filters: all that are given must hold.
+/// The filters of CLIENT KILL. A client must match all that are given.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KillFilter {
     /// TYPE.
@@ -99,7 +99,7 @@ pub enum ClientKind {
     Normal,
     /// A client with subscriptions.
     PubSub,
-    /// There are none of these (`master`, `replica`, `slave`).
+    /// `master`, `replica` or `slave`. A sentinel has no such clients.
     Replication,
 }
 
@@ -114,7 +114,7 @@ pub enum ReplyMode {
     Skip,
 }
 
-/// True for names that do not break the format of CLIENT LIST: no blanks, no control characters, no bytes above `~`.
+/// Whether a name is safe for the format of CLIENT LIST: no spaces, no control characters, no bytes above `~`.
 pub(super) fn printable(name: &[u8]) -> bool {
     name.iter().all(|byte| (b'!'..=b'~').contains(byte))
 }
@@ -191,7 +191,7 @@ pub(super) fn list(words: &[Bytes]) -> Parsed {
             filter.kind = Some(kind(given)?);
         }
         [option, ids @ ..] if option.eq_ignore_ascii_case(b"id") && !ids.is_empty() => {
-            // Any number may be asked for; no client has one below 1.
+            // Any integer is accepted, but IDs below 1 match no client.
             let ids = ids
                 .iter()
                 .map(|id| parse_integer(id).ok_or_else(ErrorReply::client_id));
@@ -262,7 +262,6 @@ pub(super) fn pause(words: &[Bytes]) -> Parsed {
         .ok_or_else(|| ErrorReply::err("timeout is not an integer or out of range"))?;
     match u64::try_from(timeout) {
         Err(_) => Err(ErrorReply::err("timeout is negative")),
-        // The end of the pause would be beyond any clock.
         Ok(ms) if ms > MAX_PAUSE_MS => Err(ErrorReply::err("timeout is out of range")),
         Ok(ms) => request(ClientRequest::Pause(scope, ms)),
     }

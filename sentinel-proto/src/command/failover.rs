@@ -1,4 +1,5 @@
-//! SENTINEL FAILOVER, ACCEPT-LOSS, PAUSE, RESUME, DOWNTIME, DRAIN and BOOT-ROLE: words about who is to be master, and whether that may change.
+//! Parses the `SENTINEL` subcommands that control failovers and server roles: FAILOVER, ACCEPT-LOSS, PAUSE, RESUME, DOWNTIME,
+//! DRAIN, BOOT-ROLE, ADD-REPLICA, DECLARE-DESTROYED, and the proxy's HOLD and READABLE.
 
 use bytes::Bytes;
 
@@ -7,14 +8,14 @@ use super::{rest, text, text_at};
 use crate::reply::ErrorReply;
 use crate::types::HostPort;
 
-/// What FAILOVER is asked to do.
+/// The variants of `SENTINEL FAILOVER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FailoverKind {
-    /// To the best replica.
+    /// No option: promote the best replica.
     Plain,
     /// COORDINATED: the master itself hands over.
     Coordinated,
-    /// TO `<host>` `<port>`, which no other Sentinel has.
+    /// `TO <host> <port>` (extension): promote a specific replica.
     To {
         /// The replica.
         target: HostPort,

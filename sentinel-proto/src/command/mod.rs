@@ -1,10 +1,10 @@
-//! Requests: words to typed commands.
+//! Parses a request's words (the command name and its arguments) into a typed command.
 //!
-//! What a server does with one request, in the order of Redis (`server.c: processCommand`); each step
-//! that fails is the reply:
+//! The server checks each request in the same order as Redis (`server.c: processCommand`). The first check that fails
+//! determines the reply:
 //!
 //! 1. [`closes_connection`]: an HTTP client, close without a reply;
-//! 2. [`lookup`]: unknown command or subcommand, wrong count of words;
+//! 2. [`lookup`]: unknown command or subcommand, or wrong number of arguments;
 //! 3. not authenticated and not [`CommandSpec::before_auth`]: [`ErrorReply::noauth`];
 //! 4. RESP2, subscribed, and not [`CommandSpec::while_subscribed`]: [`ErrorReply::subscribed_context`];
 //! 5. [`CommandSpec::parse`]: all other errors in the arguments.
@@ -37,11 +37,11 @@ pub use tracking::{Tracking, TrackingRequest};
 
 use crate::reply::ErrorReply;
 
-/// A request that is well-formed. Words that may be any bytes stay [`Bytes`]; names are text (bytes that are
-/// not UTF-8 are replaced, which never equals an existing name).
+/// A well-formed request. Binary arguments stay [`Bytes`]. Names become strings, with invalid UTF-8 replaced, so that such
+/// a name matches no existing one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// PING, with the text to repeat.
+    /// PING, with the message to echo.
     Ping(Option<Bytes>),
     /// AUTH.
     Auth {
@@ -88,15 +88,15 @@ impl Request {
     }
 }
 
-/// Finds the command (for a container with subcommands: the subcommand) and checks the count of words.
+/// Finds the command or subcommand, and checks its arity.
 ///
 /// # Errors
-/// Unknown command, unknown subcommand, wrong count.
+/// The command or subcommand is unknown, or the number of arguments is wrong.
 pub fn lookup(words: &[Bytes]) -> Result<&'static CommandSpec, ErrorReply> {
     resolve(find(TABLE, words.first().map_or(&b""[..], |word| word)), words)
 }
 
-/// From the command to the subcommand, if it has any.
+/// Resolves the subcommand of a command that has subcommands.
 fn subcommand(
     command: Option<&'static CommandSpec>,
     words: &[Bytes],
@@ -110,7 +110,7 @@ fn subcommand(
     }
 }
 
-/// The command or subcommand, if it takes so many words.
+/// Resolves the subcommand and checks the arity.
 fn resolve(
     command: Option<&'static CommandSpec>,
     words: &[Bytes],
@@ -123,7 +123,7 @@ fn resolve(
     }
 }
 
-/// A command or, with a bar in the name, a subcommand.
+/// Looks up a name of the form `command` or `command|subcommand`.
 fn full_name(
     name: &str,
     command: impl Fn(&str) -> Option<&'static CommandSpec>,
@@ -134,7 +134,7 @@ fn full_name(
     }
 }
 
-/// First words of an HTTP request: Redis closes such a connection at once, so that a browser cannot be
+/// Whether the words look like an HTTP request. Redis closes such a connection at once, so that a browser cannot be
 /// made to send commands.
 #[must_use]
 pub fn closes_connection(words: &[Bytes]) -> bool {
@@ -143,12 +143,11 @@ pub fn closes_connection(words: &[Bytes]) -> bool {
         .is_some_and(|word| word.eq_ignore_ascii_case(b"post") || word.eq_ignore_ascii_case(b"host:"))
 }
 
-/// A word as text.
 fn text(word: &[u8]) -> String {
     String::from_utf8_lossy(word).into_owned()
 }
 
-/// The word at `index` as text, empty when it is missing (the count of words was checked before).
+/// The word at `index` as a string, or empty if it is missing. The arity has already been checked.
 fn text_at(words: &[Bytes], index: usize) -> String {
     words.get(index).map(|word| text(word)).unwrap_or_default()
 }

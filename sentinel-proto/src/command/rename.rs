@@ -1,7 +1,7 @@
-//! `rename-command`: other names for a sentinel's own commands, or none.
+//! Implements the `rename-command` directive, which renames or disables a sentinel's own commands.
 //!
-//! As in Redis (config.c) only the word that clients send changes: errors, COMMAND and ACL rules keep the original
-//! names, and a command is looked up in COMMAND INFO by the word that works.
+//! As in Redis (config.c), only the name that clients send changes. Errors, the output of COMMAND and ACL rules keep the
+//! original names, but COMMAND INFO looks a command up by its new name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub struct Renames {
 }
 
 impl Renames {
-    /// The table as it is.
+    /// No command is renamed.
     #[must_use]
     pub const fn none() -> Self {
         Self {
@@ -36,10 +36,10 @@ impl Renames {
         self.hidden.is_empty()
     }
 
-    /// One line; an empty `new` removes the command.
+    /// Applies one `rename-command` line. An empty `new` disables the command.
     ///
     /// # Errors
-    /// Redis's text.
+    /// Redis's message if `old` does not exist or `new` already does.
     pub fn rename(&mut self, old: &str, new: &str) -> Result<(), &'static str> {
         let spec = self
             .find(old.as_bytes())
@@ -57,7 +57,7 @@ impl Renames {
         Ok(())
     }
 
-    /// The command that `word` selects, without case.
+    /// Finds a command by its current name, ignoring case.
     #[must_use]
     pub fn find(&self, word: &[u8]) -> Option<&'static CommandSpec> {
         if self.is_empty() {
@@ -73,12 +73,12 @@ impl Renames {
     /// [`super::lookup`] with these names.
     ///
     /// # Errors
-    /// Unknown command, unknown subcommand, wrong count.
+    /// The command or subcommand is unknown, or the number of arguments is wrong.
     pub fn lookup(&self, words: &[Bytes]) -> Result<&'static CommandSpec, ErrorReply> {
         resolve(self.find(words.first().map_or(&b""[..], |word| word)), words)
     }
 
-    /// As [`Self::lookup`], for any count of words.
+    /// Like [`Self::lookup`], without the arity check.
     #[must_use]
     pub fn named(&self, words: &[Bytes]) -> Option<&'static CommandSpec> {
         subcommand(self.find(words.first().map_or(&b""[..], |word| word)), words).ok()
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_renamed_is_said_as_redis_does() {
+    fn invalid_renames_fail_with_the_messages_of_redis() {
         let mut renames = Renames::none();
         assert_eq!(
             renames.rename("config", ""),
@@ -139,7 +139,7 @@ mod tests {
             renames.rename("ping", "INFO"),
             Err("Target command name already exists")
         );
-        // There and back again.
+        // A command can be renamed back to its original name.
         renames.rename("info", "i").unwrap();
         renames.rename("i", "info").unwrap();
         assert_eq!(renames.find(b"Info").unwrap().name, "info");

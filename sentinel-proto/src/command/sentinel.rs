@@ -1,4 +1,6 @@
-//! SENTINEL subcommands.
+//! Parses the `SENTINEL` subcommands. Those marked as extensions do not exist in Redis Sentinel.
+//!
+//! Some requests carry a parse error instead of failing, so that the server can report errors in the same order as Redis Sentinel.
 
 use bytes::Bytes;
 
@@ -28,9 +30,9 @@ pub enum SentinelRequest {
     MyId,
     /// IS-MASTER-DOWN-BY-ADDR.
     IsMasterDown {
-        /// Address of the master; a port outside 1..=65535 is unknown, and reads as 0.
+        /// The master's address. A port outside 1..=65535 becomes 0.
         address: HostPort,
-        /// The asker's epoch.
+        /// The sender's current epoch.
         current_epoch: i64,
         /// `*`, or the id of a sentinel that asks for a vote.
         run_id: String,
@@ -39,63 +41,63 @@ pub enum SentinelRequest {
     Monitor(MonitorArgs),
     /// REMOVE.
     Remove(String),
-    /// SET. The pairs are looked at after the master was found, from left to right.
+    /// SET. The options are checked from left to right, after the master has been looked up.
     Set {
         /// Name of the master.
         master: String,
         /// Options in their order, up to the first malformed one.
         pairs: Vec<SetPair>,
-        /// The error of that one: the reply, unless the value of an option before it is wrong.
+        /// The error for the first malformed option. It is the reply unless an earlier option has an invalid value.
         malformed: Option<ErrorReply>,
     },
-    /// RESET: a glob-style pattern, with case.
+    /// RESET, with a case-sensitive glob pattern.
     Reset(Bytes),
-    /// FAILOVER. The option is looked at after the master was found: an error in it is the second answer.
+    /// FAILOVER. An unknown master is reported before an invalid option.
     Failover {
         /// Name of the master.
         master: String,
-        /// What follows the name, or the error of another word.
+        /// The parsed options, or their error.
         kind: Result<FailoverKind, ErrorReply>,
     },
-    /// ACCEPT-LOSS (ours): what that server holds, or the master, is the truth.
+    /// ACCEPT-LOSS (extension): keep one server's data and discard conflicting writes.
     AcceptLoss {
         /// Name of the master.
         master: String,
-        /// The server; looked at after the master was found.
+        /// The server whose data is kept; `None` = the master. An error is reported only if the master exists.
         server: Result<Option<HostPort>, ErrorReply>,
     },
-    /// PAUSE (ours): nothing is done about this master, or about any.
+    /// PAUSE (extension): stop failovers and repairs of one master, or of all.
     Pause(Option<String>),
-    /// RESUME (ours): that is over.
+    /// RESUME (extension): end a pause.
     Resume(Option<String>),
-    /// DRAIN (ours): this server is to be stopped.
+    /// DRAIN (extension): prepare a server to be stopped.
     Drain(HostPort),
-    /// ADD-REPLICA (ours): introduces a parked server.
+    /// ADD-REPLICA (extension): add a parked server, one that replicates from `127.0.0.1:0`, to a master's group.
     AddReplica(String, HostPort),
-    /// DECLARE-DESTROYED (ours): this replica will never run again.
+    /// DECLARE-DESTROYED (extension): forget a replica that will never run again.
     DeclareDestroyed(String, HostPort),
-    /// HOLD (ours): a proxy of this master names the hold for which it has drained, and asks for the next.
+    /// HOLD (extension): a proxy asks whether to hold its clients for a planned failover, and names the last hold that it drained for.
     Hold(String, u64),
-    /// READABLE (ours): a proxy of this master names the replicas that it uses, and asks which it may use.
+    /// READABLE (extension): a proxy lists the replicas that it reads from, and asks which it may use.
     Readable(String, Vec<HostPort>),
-    /// DOWNTIME (ours) without an address: all of them.
+    /// DOWNTIME (extension) without arguments: list all maintenance windows.
     Downtimes,
-    /// DOWNTIME (ours): somebody works on this server.
+    /// DOWNTIME (extension): start or end a server's maintenance window.
     Downtime {
-        /// It.
+        /// The server under maintenance.
         server: HostPort,
-        /// For so long; 0 = that is over.
+        /// The duration; 0 ends the downtime.
         seconds: u64,
-        /// What is done; may be empty.
+        /// The operator's reason, which may be empty.
         reason: String,
     },
-    /// BOOT-ROLE (ours): what a server that starts is to be.
+    /// BOOT-ROLE (extension): ask which role a starting server should take.
     BootRole {
         /// The server.
         server: HostPort,
-        /// DATA or EMPTY: what is on its disk; `None` = not said.
+        /// Whether its disk has data (DATA or EMPTY); `None` = not specified.
         has_data: Option<bool>,
-        /// WAITED: for how many milliseconds it has been told to wait.
+        /// WAITED: how long it has already waited for a role.
         waited_ms: u64,
     },
     /// CKQUORUM.
@@ -106,42 +108,42 @@ pub enum SentinelRequest {
     InfoCache(Vec<String>),
     /// PENDING-SCRIPTS.
     PendingScripts,
-    /// CONFIG GET: glob-style patterns, without case.
+    /// CONFIG GET, with case-insensitive glob patterns.
     ConfigGet(Vec<Bytes>),
-    /// CONFIG SET: parameters in lower case, each known and given once, and their values, unchecked. The error is that of
-    /// the first pair for which this does not hold: the reply, unless a value before it is wrong.
+    /// CONFIG SET, with lower-case parameter names and unvalidated values, up to the first unknown, repeated or malformed pair.
+    /// That pair's error is the reply, unless an earlier value is invalid.
     ConfigSet(Vec<(String, String)>, Option<ErrorReply>),
-    /// DEBUG: names as given and values, unchecked; none = show them. The error is that of a last name without its value:
-    /// the reply, when the pairs before it are set.
+    /// DEBUG, with unvalidated names and values. Without any, it lists the parameters. If the last name has no value, the
+    /// earlier pairs are applied and the error is the reply.
     Debug(Vec<(String, String)>, Option<ErrorReply>),
     /// SIMULATE-FAILURE: replaces what was armed before, whatever the reply is.
     SimulateFailure(Vec<SimulatedFailure>, SimulationReply),
     /// HELP.
     Help,
-    /// RAFT STATUS (ours).
+    /// RAFT STATUS (extension).
     RaftStatus,
-    /// RAFT MEMBERS (ours).
+    /// RAFT MEMBERS (extension).
     RaftMembers,
-    /// RAFT AUDIT (ours): at most so many entries.
+    /// RAFT AUDIT (extension), with the maximum number of entries.
     RaftAudit(Option<usize>),
-    /// RAFT FOUND (ours).
+    /// RAFT FOUND (extension): bootstrap a cluster from this sentinel.
     RaftFound,
-    /// RAFT REMOVE (ours).
+    /// RAFT REMOVE (extension): remove a stopped sentinel from the cluster.
     RaftRemove {
         /// The sentinel.
         myid: SentinelId,
-        /// DRYRUN: only say what it would do.
+        /// DRYRUN: report the effect without changing anything.
         dry_run: bool,
     },
-    /// RAFT RESUME (ours): a master.
+    /// RAFT RESUME (extension): resume managing a master that another cluster also manages.
     RaftResume(String),
-    /// PEER (ours): turns the connection into one between sentinels.
+    /// PEER (extension): upgrade the connection to the protocol between sentinels.
     Peer {
-        /// [`crate::peer::PEER_VERSION`] of the speaker.
+        /// The sender's [`crate::peer::PEER_VERSION`].
         version: u32,
-        /// Its group, in hexadecimal; `None` (`-`) before founding.
+        /// The sender's cluster ID, sent in hexadecimal; `None` (`-`) if it has not joined one.
         cluster_id: Option<u64>,
-        /// What else it gave (authentication).
+        /// The remaining arguments (authentication).
         rest: Vec<Bytes>,
     },
 }
@@ -177,7 +179,7 @@ impl MonitorArgs {
 /// One option of SET and its value or values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetPair {
-    /// As given: what errors and `+set` repeat.
+    /// The option name as the client wrote it, which errors and `+set` echo.
     pub option: String,
     /// In lower case; one of [`SET_OPTIONS`].
     pub key: String,
@@ -225,24 +227,24 @@ pub const CONFIG_PARAMETERS: &[&str] = &[
 pub enum SimulationReply {
     /// All modes are known.
     Armed,
-    /// HELP came after those before it: the list of modes.
+    /// Parsing stopped at HELP, so the reply lists the modes.
     Help,
-    /// An unknown mode came after those before it.
+    /// Parsing stopped at an unknown mode.
     Unknown,
 }
 
 /// Where SIMULATE-FAILURE crashes the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SimulatedFailure {
-    /// `crash-after-election`: this sentinel was made executor.
+    /// `crash-after-election`: this sentinel has become the failover leader.
     AfterElection,
     /// `crash-after-promotion`: the replica was promoted.
     AfterPromotion,
-    /// `crash-after-open` (ours): the plan is committed.
+    /// `crash-after-open` (extension): the start of the failover is committed.
     AfterOpen,
-    /// `crash-after-choose` (ours): the choice is committed.
+    /// `crash-after-choose` (extension): the chosen replica is committed.
     AfterChoose,
-    /// `crash-after-switch` (ours): the switch is committed.
+    /// `crash-after-switch` (extension): the new master's address is committed.
     AfterSwitch,
 }
 
@@ -296,7 +298,7 @@ pub(super) fn is_master_down(words: &[Bytes]) -> Parsed {
     })
 }
 
-/// Later versions refuse what would break event lines and a rewritten file.
+/// Rejects control characters, as newer Sentinel versions do. They would corrupt event lines and the rewritten configuration.
 fn no_control_characters(words: &[Bytes], command: &str) -> Result<(), ErrorReply> {
     let has_one = |word: &Bytes| word.iter().any(u8::is_ascii_control);
     match words.iter().position(has_one) {
@@ -463,7 +465,7 @@ pub(super) fn raft(words: &[Bytes]) -> Parsed {
         (b"found", []) => request(SentinelRequest::RaftFound),
         (b"remove", [myid]) => remove_sentinel(myid, false),
         (b"remove", [myid, word]) if word.eq_ignore_ascii_case(b"dryrun") => remove_sentinel(myid, true),
-        // A misspelt DRYRUN must not remove anybody.
+        // A misspelt DRYRUN must not remove the sentinel.
         (b"remove", [_, _]) => Err(ErrorReply::syntax()),
         (b"resume", [name]) => request(SentinelRequest::RaftResume(text(name))),
         (b"status" | b"members" | b"audit" | b"found" | b"remove" | b"resume", _) => {

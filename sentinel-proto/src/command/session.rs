@@ -1,4 +1,4 @@
-//! Everything but CLIENT and SENTINEL.
+//! Parses every command other than `ACL`, `CLIENT` and `SENTINEL`.
 
 use bytes::Bytes;
 
@@ -10,22 +10,22 @@ use crate::resp::{Protocol, parse_integer};
 
 type Parsed = Result<Request, ErrorReply>;
 
-/// HELLO with its options. AUTH is tried first; then, still not authenticated, the reply is
-/// [`ErrorReply::hello_noauth`]; then the rest takes effect.
+/// HELLO with its options. AUTH runs first. If the client is still unauthenticated, the reply is
+/// [`ErrorReply::hello_noauth`]; otherwise the other options take effect.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HelloRequest {
     /// `None` = keep the present version.
     pub protocol: Option<Protocol>,
     /// User and password.
     pub auth: Option<(Bytes, Bytes)>,
-    /// Name for the connection; checked.
+    /// The validated name for the connection.
     pub set_name: Option<Bytes>,
 }
 
 /// COMMAND and its subcommands. Names are as given.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandRequest {
-    /// Everything about all commands.
+    /// No subcommand: describe all commands.
     All,
     /// COUNT.
     Count,
@@ -46,15 +46,15 @@ pub enum CommandRequest {
 pub enum CommandFilter {
     /// No filter.
     None,
-    /// MODULE: there are none, so nothing passes.
+    /// MODULE. A sentinel has no modules, so nothing matches.
     Module,
     /// ACLCAT: name without `@`, lower case.
     Category(String),
-    /// PATTERN, glob-style, without case.
+    /// PATTERN, a case-insensitive glob.
     Pattern(Bytes),
 }
 
-/// Sections of INFO to show. Unknown and foreign names are ignored.
+/// The requested sections of INFO. Sections that a sentinel does not have are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct InfoSections {
     /// `# Server`.
@@ -244,7 +244,7 @@ pub(super) fn command_getkeys(words: &[Bytes]) -> Parsed {
     Ok(Request::Command(CommandRequest::GetKeys(rest(words, 2).to_vec())))
 }
 
-/// A container whose subcommand was not given; the count of words refuses it before.
+/// The parser for a container command without a subcommand. The arity check normally rejects that first.
 pub(super) fn container(words: &[Bytes]) -> Parsed {
     let name = words.first().map(|word| text(word).to_ascii_lowercase());
     Err(ErrorReply::wrong_arity(&name.unwrap_or_default()))

@@ -1,4 +1,4 @@
-//! The command table: what exists, and what COMMAND says about it.
+//! Lists every command that a sentinel accepts, with its parser and the metadata that `COMMAND` reports.
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ pub struct CommandSpec {
     pub name: &'static str,
     /// Where the last word of `name` starts.
     word_at: usize,
-    /// Count of words: exactly so many, or, negative, at least so many.
+    /// The number of words, including the command name. A negative value is a minimum, as in Redis.
     pub arity: i32,
     /// Flags of COMMAND.
     pub flags: &'static [&'static str],
@@ -27,13 +27,13 @@ pub struct CommandSpec {
     pub tips: &'static [&'static str],
     /// Summary of COMMAND DOCS.
     pub summary: &'static str,
-    /// First version with it.
+    /// The version that introduced the command.
     pub since: &'static str,
     /// Group of COMMAND DOCS.
     pub group: &'static str,
     /// Subcommands; not empty = a container.
     pub subcommands: &'static [CommandSpec],
-    /// Turns the words into a request, after the count was checked.
+    /// Parses the request. The arity must have been checked.
     pub parse: Parser,
 }
 
@@ -68,7 +68,7 @@ impl CommandSpec {
         }
     }
 
-    /// The same with its documentation.
+    /// Adds the fields of COMMAND DOCS.
     pub(super) const fn doc(
         mut self,
         group: &'static str,
@@ -97,7 +97,7 @@ impl CommandSpec {
         self.name.get(self.word_at..).unwrap_or(self.name)
     }
 
-    /// True when a request of so many words is well-formed in this respect.
+    /// Whether this number of words satisfies the arity.
     #[must_use]
     pub fn accepts(&self, words: usize) -> bool {
         let wanted = usize::try_from(self.arity.unsigned_abs()).unwrap_or(usize::MAX);
@@ -124,7 +124,7 @@ impl CommandSpec {
     }
 }
 
-/// Finds a row by its word, without case.
+/// Finds a command in `table` by the last part of its name, ignoring case.
 #[must_use]
 pub fn find(table: &'static [CommandSpec], word: &[u8]) -> Option<&'static CommandSpec> {
     table
@@ -133,7 +133,7 @@ pub fn find(table: &'static [CommandSpec], word: &[u8]) -> Option<&'static Comma
         .find(|spec| spec.word().as_bytes().eq_ignore_ascii_case(word))
 }
 
-/// Finds a command (`ping`) or subcommand (`sentinel|master`), without case.
+/// Finds a command (`ping`) or subcommand (`sentinel|master`), ignoring case.
 #[must_use]
 pub fn find_by_full_name(name: &str) -> Option<&'static CommandSpec> {
     super::full_name(name, |word| find(TABLE, word.as_bytes()))

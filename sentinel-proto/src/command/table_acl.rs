@@ -1,4 +1,4 @@
-//! The rows of ACL subcommands.
+//! Defines the command table's entries for the `ACL` subcommands.
 
 use super::acl;
 use super::table::{CommandSpec, Parser};

@@ -1,4 +1,4 @@
-//! The SENTINEL subcommands: their rows, and what COMMAND DOCS and HELP say of them.
+//! Defines the command table's entries for the `SENTINEL` subcommands, and their COMMAND DOCS and HELP texts.
 
 use super::failover as f;
 use super::sentinel as s;
@@ -15,9 +15,8 @@ const fn row(
     CommandSpec::new(name, arity, &["admin"], CATEGORIES, parse).doc("sentinel", since, summary)
 }
 
-/// Valkey's spellings stand beside Redis's; `accept-loss`, `boot-role`, `downtime`, `drain`, `pause`, `resume`, `raft` and
-/// `peer` are ours. The most frequent one comes first:
-/// the rows are searched in order.
+/// Includes Valkey's spellings as well as Redis's. Subcommands with version 1.0.0 are this project's extensions.
+/// The search is linear, so the most frequent subcommand comes first.
 #[rustfmt::skip]
 pub(super) const SENTINEL: &[CommandSpec] = &[
     row("sentinel|get-master-addr-by-name", 3, s::get_master_addr, "2.8.4", "Get port and address of a master"),

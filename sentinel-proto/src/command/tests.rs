@@ -15,7 +15,7 @@ fn parse(line: &str) -> Result<Request, ErrorReply> {
     Request::parse(&words(line))
 }
 
-/// The error that is the reply, when nothing else is wrong.
+/// The parse error of a request, including one that is deferred until after the server's own checks.
 fn refusal(line: &str) -> Option<ErrorReply> {
     use SentinelRequest::{ConfigSet, Debug, Set, SimulateFailure};
     match parse(line) {
@@ -52,7 +52,7 @@ fn errors_are_those_of_a_real_sentinel() {
 }
 
 #[test]
-fn arguments_beyond_the_cut_are_left_out() {
+fn the_unknown_command_error_truncates_long_arguments() {
     let long = "y".repeat(200);
     let error = parse(&format!("{long} {long} {long}")).unwrap_err().to_string();
     let name = "y".repeat(128);
@@ -65,7 +65,7 @@ fn arguments_beyond_the_cut_are_left_out() {
 }
 
 #[test]
-fn words_and_case_of_commands_do_not_matter() {
+fn commands_ignore_case_and_accept_aliases() {
     assert_eq!(parse("ping"), Ok(Request::Ping(None)));
     assert_eq!(parse("PiNg \"a b\""), Ok(Request::Ping(Some("a b".into()))));
     for line in ["SENTINEL slaves m", "sentinel REPLICAS m"] {
@@ -263,7 +263,7 @@ fn config_and_debug_give_pairs() {
 }
 
 #[test]
-fn an_unknown_option_of_a_failover_is_found_after_its_master() {
+fn failover_options_are_parsed_and_their_errors_deferred() {
     let to = |accept_loss| FailoverKind::To {
         target: HostPort::new("10.0.0.1", 6380),
         accept_loss,
@@ -308,7 +308,7 @@ fn simulated_failures_are_collected() {
 }
 
 #[test]
-fn own_subcommands_are_known() {
+fn extension_subcommands_are_parsed() {
     assert_eq!(sentinel("SENTINEL raft STATUS"), SentinelRequest::RaftStatus);
     assert_eq!(
         sentinel("SENTINEL PEER 1 - secret"),
@@ -322,7 +322,7 @@ fn own_subcommands_are_known() {
 }
 
 #[test]
-fn the_group_of_sentinels_is_shown_and_changed() {
+fn raft_subcommands_are_parsed() {
     let id = "AB".repeat(20);
     let myid = SentinelId::from_bytes([0xab; 20]);
     let remove = |dry_run| SentinelRequest::RaftRemove {
@@ -381,9 +381,9 @@ fn the_group_of_sentinels_is_shown_and_changed() {
     }
 }
 
-/// A user without these categories may neither look at the group nor change it.
+/// A user without these ACL categories can neither inspect nor change the cluster.
 #[test]
-fn the_group_of_sentinels_is_for_administrators() {
+fn raft_subcommands_require_admin_permissions() {
     let raft = find_by_full_name("sentinel|raft").unwrap();
     for category in ["admin", "slow", "dangerous"] {
         assert!(raft.categories.contains(&category), "{category}");
@@ -406,13 +406,13 @@ fn only_some_commands_work_before_auth_or_while_subscribed() {
     assert!(!closes_connection(&words("PING")));
 }
 
-/// Every row can be reached by its name, and its parser takes the smallest count of words it allows.
+/// Every command can be found by name, and its parser does not panic with the minimum number of arguments.
 #[test]
 fn every_row_of_the_table_is_reachable() {
     let rows = TABLE
         .iter()
         .flat_map(|spec| std::iter::once(spec).chain(spec.subcommands));
-    // A bare container is not a request; COMMAND is one too.
+    // Skip containers, except COMMAND, which is also valid without a subcommand.
     for spec in rows.filter(|spec| spec.subcommands.is_empty() || spec.arity == -1) {
         let mut line: Vec<Bytes> = spec.name.split('|').map(Bytes::from).collect();
         while !spec.accepts(line.len()) {
@@ -440,7 +440,7 @@ proptest! {
 }
 
 #[test]
-fn control_characters_are_refused_with_their_place() {
+fn control_characters_are_refused_with_the_argument_index() {
     for (line, expected) in [
         (
             &["SENTINEL", "MONITOR", "a\nb", "127.0.0.1", "6379", "2"][..],

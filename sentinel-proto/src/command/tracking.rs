@@ -1,7 +1,7 @@
-//! CLIENT TRACKING: its options, and what a connection remembers of them.
+//! Parses `CLIENT TRACKING` and stores its options for each connection.
 //!
-//! A sentinel has no keys, so nothing is ever invalidated; but clients may switch tracking on as a matter of course, and
-//! what they set is checked and shown as Redis does (networking.c `clientCommand`, tracking.c `enableTracking`).
+//! A sentinel has no keys, so nothing is ever invalidated. Clients may enable tracking on every connection, however, so the
+//! options are validated and reported as in Redis (networking.c `clientCommand`, tracking.c `enableTracking`).
 
 use std::collections::BTreeSet;
 
@@ -20,14 +20,14 @@ const MAX_PREFIXES: usize = 1024;
 pub struct TrackingRequest {
     /// ON.
     pub on: bool,
-    /// REDIRECT: the number of a client, which must exist; `None` = not given.
+    /// REDIRECT: the ID of a client, which must exist.
     pub redirect: Option<i64>,
     bcast: bool,
     optin: bool,
     optout: bool,
     noloop: bool,
     prefixes: Vec<Bytes>,
-    /// Said after it is known whether the client of REDIRECT exists.
+    /// A parse error, which is reported only after checking that the REDIRECT client exists.
     refusal: Option<ErrorReply>,
 }
 
@@ -86,7 +86,7 @@ fn options(mut words: &[Bytes], tracking: &mut TrackingRequest) -> Result<(), Er
     Ok(())
 }
 
-/// What a connection has switched on.
+/// The tracking options of one connection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tracking {
     on: bool,
@@ -100,7 +100,7 @@ pub struct Tracking {
 }
 
 impl Tracking {
-    /// CLIENT TRACKING; that the client of REDIRECT exists was checked before.
+    /// Applies CLIENT TRACKING. The caller must have checked that the REDIRECT client exists.
     ///
     /// # Errors
     /// The reply to send instead; nothing is changed then.
@@ -217,7 +217,7 @@ impl Tracking {
         Ok(())
     }
 
-    /// CACHING holds for the next command only.
+    /// Resets CLIENT CACHING, which applies to one command only.
     pub fn command_was_run(&mut self) {
         self.caching = false;
     }

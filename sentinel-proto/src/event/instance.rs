@@ -1,24 +1,24 @@
-//! How events name an instance (`sentinel.c: sentinelEvent`, `%@`).
+//! Formats the part of an event that identifies a master, replica or sentinel (`sentinel.c: sentinelEvent`, `%@`).
 
 use std::fmt;
 
 use crate::types::{HostPort, MasterName, SentinelId};
 
-/// An instance as payloads spell it. Addresses are the announced ones.
+/// An instance as it appears in an event's payload, with its announced address.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstanceRef {
     /// `master NAME IP PORT`.
     Master {
-        /// Group.
+        /// The master's name.
         name: MasterName,
-        /// Its master's address.
+        /// The master's address.
         address: HostPort,
     },
     /// `slave IP:PORT IP PORT @ NAME MASTERIP MASTERPORT`.
     Replica {
         /// Its own address.
         address: HostPort,
-        /// Group.
+        /// The master's name.
         master: MasterName,
         /// Its master's address.
         master_address: HostPort,
@@ -29,7 +29,7 @@ pub enum InstanceRef {
         id: SentinelId,
         /// Where clients reach it.
         address: HostPort,
-        /// Group.
+        /// The master's name.
         master: MasterName,
         /// Its master's address.
         master_address: HostPort,
@@ -56,7 +56,7 @@ impl InstanceRef {
         }
     }
 
-    /// Another sentinel that watches `master` at `master_address`.
+    /// Another sentinel that monitors `master` at `master_address`.
     #[must_use]
     pub fn sentinel(
         id: &SentinelId,
@@ -72,7 +72,7 @@ impl InstanceRef {
         }
     }
 
-    /// The same with other spellings of its addresses.
+    /// Maps every address through `spell`, which converts between host names and IP addresses.
     #[must_use]
     pub fn respelled(&self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
         match self {
@@ -91,7 +91,7 @@ impl InstanceRef {
         }
     }
 
-    /// The group it belongs to.
+    /// The name of the master that the instance belongs to.
     #[must_use]
     pub fn master_name(&self) -> &MasterName {
         match self {

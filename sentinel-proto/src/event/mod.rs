@@ -1,8 +1,8 @@
-//! Sentinel's events: names, levels and payloads, byte for byte.
+//! Builds events with exactly the names, levels and payloads of Redis Sentinel, and this project's extensions.
 //!
-//! An event is logged as `NAME PAYLOAD`, published on the channel called like it (except debug events),
-//! and, when it is a warning about an instance, given to the notification script.
-//! Clients parse the payloads by splitting at single spaces: nothing here may change.
+//! An event is logged as `NAME PAYLOAD` and, unless it is a debug event, published on the channel of the same name.
+//! A warning about an instance is also passed to the notification script.
+//! Clients parse payloads by splitting at single spaces, so the formats must not change.
 
 mod instance;
 mod name;
@@ -18,7 +18,7 @@ use crate::types::{HostPort, MasterName, SentinelId};
 /// One event, ready to log and publish.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Event {
-    /// Which one; also the channel.
+    /// The event's name, which is also its channel.
     pub name: EventName,
     /// What follows the name in the log, and the message on the channel.
     pub payload: String,
@@ -29,10 +29,10 @@ pub struct Event {
     subject: Subject,
 }
 
-/// The addresses in a payload: they may be shown as names or as IPs.
+/// The structure of a payload, kept so that its addresses can be rewritten as host names or IP addresses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Subject {
-    /// None.
+    /// The payload has no addresses.
     Plain,
     /// `<instance>`, and what follows it.
     Instance(InstanceRef, String),
@@ -86,7 +86,7 @@ impl Event {
         }
     }
 
-    /// The instance that it is about, if it is one.
+    /// The instance that the event concerns, if any.
     #[must_use]
     pub fn instance(&self) -> Option<&InstanceRef> {
         match &self.subject {
@@ -95,7 +95,7 @@ impl Event {
         }
     }
 
-    /// The same with other spellings of all addresses in it.
+    /// Maps the payload's addresses through `spell`, which converts between host names and IP addresses.
     #[must_use]
     pub fn respelled(self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
         let subject = match self.subject {
@@ -113,7 +113,7 @@ impl Event {
         }
     }
 
-    /// Any event whose payload is just the instance: most of the catalogue.
+    /// Builds an event whose payload is only the instance, as most are.
     #[must_use]
     pub fn about(name: EventName, instance: &InstanceRef) -> Self {
         Self::with(name, instance, "")
@@ -159,7 +159,7 @@ impl Event {
         Self::of(EventName::SentinelAddressSwitch, subject, master.master_name())
     }
 
-    /// `+sentinel-address-update`: the same, copied to `count` other groups.
+    /// `+sentinel-address-update`: a sentinel's new address was also applied to `count` other masters.
     #[must_use]
     pub fn sentinel_address_update(sentinel: &InstanceRef, count: usize) -> Self {
         let rest = format!("{count} additional matching instances");
@@ -178,7 +178,7 @@ impl Event {
         Self::with(name, instance, &rest)
     }
 
-    /// `+odown`: `agreeing` sentinels of at least `odown_quorum`.
+    /// `+odown`, with the number of agreeing sentinels and the quorum.
     #[must_use]
     pub fn odown(master: &InstanceRef, agreeing: usize, odown_quorum: u32) -> Self {
         let rest = format!("#quorum {agreeing}/{odown_quorum}");
@@ -191,7 +191,7 @@ impl Event {
         Self::new(EventName::NewEpoch, current_epoch.to_string(), Some(master))
     }
 
-    /// `+vote-for-leader`: the executor of a failover epoch was committed.
+    /// `+vote-for-leader`: the failover leader of an epoch was committed.
     #[must_use]
     pub fn vote_for_leader(master: &MasterName, failover_leader: &SentinelId, failover_epoch: u64) -> Self {
         Self::new(
@@ -201,20 +201,20 @@ impl Event {
         )
     }
 
-    /// `+switch-master`: the event that clients follow. Five words, no type word.
+    /// `+switch-master`, which tells clients the new address. Its five words do not include an instance type.
     #[must_use]
     pub fn switch_master(master: &MasterName, old: &HostPort, new: &HostPort) -> Self {
         let subject = Subject::Switch(master.clone(), old.clone(), new.clone());
         Self::of(EventName::SwitchMaster, subject, master)
     }
 
-    /// `+durability` (ours): the new state of the guarantee, and its causes.
+    /// `+durability` (extension): the new state of `durability sync`, and its causes.
     #[must_use]
     pub fn durability(instance: &InstanceRef, state: &str, causes: &str) -> Self {
         Self::with(EventName::Durability, instance, &format!("#{state}{causes}"))
     }
 
-    /// `+data-held` (ours): a server is left alone for what it holds; what the operator can do about it.
+    /// `+data-held` (extension): a server is not reconfigured, to protect its data. The payload names the remedy.
     #[must_use]
     pub fn data_held(instance: &InstanceRef, why: &str) -> Self {
         let rest = format!(
@@ -225,7 +225,7 @@ impl Event {
         Self::with(EventName::DataHeld, instance, &rest)
     }
 
-    /// `+data-held` (ours) of a master that is down: for whom the failover waits, and for how long at most.
+    /// `+data-held` (extension) for a master that is down: the failover waits up to `grace_ms` for `servers`.
     #[must_use]
     pub fn data_awaited(master: &InstanceRef, servers: &[HostPort], grace_ms: u64) -> Self {
         let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
@@ -236,7 +236,7 @@ impl Event {
         Self::with(EventName::DataHeld, master, &rest)
     }
 
-    /// `+data-parked` (ours): why, and for how long at most.
+    /// `+data-parked` (extension): a restarted master is read-only for up to `grace_ms`, as unreachable servers may have more data.
     #[must_use]
     pub fn data_parked(master: &InstanceRef, grace_ms: u64) -> Self {
         let rest = format!(
@@ -247,7 +247,7 @@ impl Event {
         Self::with(EventName::DataParked, master, &rest)
     }
 
-    /// `+downtime` (ours), for how long and what for; `-downtime` with 0 seconds.
+    /// `+downtime` (extension) with its duration and reason, or `-downtime` if `seconds` is 0.
     #[must_use]
     pub fn downtime(server: &InstanceRef, seconds: u64, reason: &str) -> Self {
         let what_for = if reason.is_empty() { "" } else { ": " };
@@ -261,7 +261,7 @@ impl Event {
         }
     }
 
-    /// `+replica-forgotten` (ours): after how long, in milliseconds, and how it becomes one again.
+    /// `+replica-forgotten` (extension): a replica was removed after being unreachable for `after_ms`.
     #[must_use]
     pub fn replica_forgotten(replica: &InstanceRef, after_ms: u64) -> Self {
         let rest = format!(
@@ -270,7 +270,7 @@ impl Event {
         Self::with(EventName::ReplicaForgotten, replica, &rest)
     }
 
-    /// `+foreign-instance` (ours): the server is left alone, because of `sign`; what the operator can do about it.
+    /// `+foreign-instance` (extension): a server is not reconfigured, because `sign` shows that it is unrelated to the group.
     #[must_use]
     pub fn foreign_instance(instance: &InstanceRef, sign: &str) -> Self {
         let rest = format!(
@@ -280,7 +280,7 @@ impl Event {
         Self::with(EventName::ForeignInstance, instance, &rest)
     }
 
-    /// `+foreign-sentinel` (ours): it is not believed; what the operator can do about it.
+    /// `+foreign-sentinel` (extension): a sentinel outside this cluster monitors the master, and its messages are ignored.
     #[must_use]
     pub fn foreign_sentinel(sentinel: &InstanceRef) -> Self {
         let rest = "#not of this group: its messages are ignored, but it may fail this master over by itself. Stop it, \
@@ -288,13 +288,13 @@ impl Event {
         Self::with(EventName::ForeignSentinel, sentinel, rest)
     }
 
-    /// `+settled` (ours): the group of sentinels with this gid may act on the master.
+    /// `+settled` (extension): the given cluster has enabled failover for the master.
     #[must_use]
     pub fn enabled(master: &MasterName, cluster_id: u64) -> Self {
         Self::of_cluster_id(EventName::FailoverEnabled, master, cluster_id)
     }
 
-    /// `+suspended` and `-suspended` (ours): the gid is that of the other group.
+    /// `+suspended` or `-suspended` (extension). `other` is the ID of the other cluster that manages the master.
     #[must_use]
     pub fn suspended(master: &MasterName, other: u64, on: bool) -> Self {
         let name = if on {
@@ -305,7 +305,7 @@ impl Event {
         Self::of_cluster_id(name, master, other)
     }
 
-    /// `+paused` and `-paused` (ours).
+    /// `+paused` or `-paused` (extension).
     #[must_use]
     pub fn paused(master: &MasterName, on: bool) -> Self {
         let name = if on {
@@ -332,14 +332,14 @@ impl Event {
         Self::new(EventName::TiltEnd, "#tilt mode exited".to_owned(), None)
     }
 
-    /// `+overload` (ours): woken so late on average.
+    /// `+overload` (extension): this sentinel wakes up `lag_ms` late on average.
     #[must_use]
     pub fn overloaded(lag_ms: u64) -> Self {
         let payload = format!("#woken {lag_ms} ms late, servers that are well are asked less often");
         Self::new(EventName::Overload, payload, None)
     }
 
-    /// `-overload` (ours).
+    /// `-overload` (extension).
     #[must_use]
     pub fn overload_ended() -> Self {
         Self::new(EventName::OverloadEnd, "#woken in time again".to_owned(), None)

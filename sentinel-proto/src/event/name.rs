@@ -1,4 +1,4 @@
-//! The catalogue: each event's name on the wire and its level.
+//! Lists every event with its name and log level. Those marked as extensions do not exist in Redis Sentinel.
 
 use std::fmt;
 
@@ -75,23 +75,23 @@ catalogue! {
     Set = "+set" Warning,
     /// `SENTINEL RESET`.
     ResetMaster = "+reset-master" Warning,
-    /// Ours: an operator gave up what other servers hold beside the master.
+    /// Extension: an operator has agreed to discard writes that the master lacks.
     LossAccepted = "+loss-accepted" Warning,
-    /// Ours: a master is made read-only, because servers that are away may hold more than it came back with.
+    /// Extension: a restarted master is made read-only, because unreachable servers may have more data.
     DataParked = "+data-parked" Warning,
-    /// Ours: it may serve again.
+    /// Extension: the master may accept writes again.
     DataParkedEnd = "-data-parked" Warning,
-    /// Ours: a replica that has been gone for long is none any more (`forget-replicas-after`).
+    /// Extension: a replica was removed after being unreachable for `forget-replicas-after`.
     ReplicaForgotten = "+replica-forgotten" Warning,
     /// A new replica.
     Slave = "+slave" Notice,
     /// A new sentinel.
     Sentinel = "+sentinel" Notice,
-    /// Ours: a sentinel is none of the group any more.
+    /// Extension: a sentinel was removed from the cluster.
     SentinelEnd = "-sentinel" Notice,
     /// A sentinel's address changed.
     SentinelAddressSwitch = "+sentinel-address-switch" Notice,
-    /// The same, in other groups.
+    /// A sentinel's new address was applied to other masters too.
     SentinelAddressUpdate = "+sentinel-address-update" Notice,
     /// The run id changed.
     Reboot = "+reboot" Notice,
@@ -111,11 +111,11 @@ catalogue! {
     NewEpoch = "+new-epoch" Warning,
     /// A failover attempt starts.
     TryFailover = "+try-failover" Warning,
-    /// The executor of an attempt is fixed.
+    /// The failover leader is committed.
     VoteForLeader = "+vote-for-leader" Warning,
-    /// This sentinel executes the attempt.
+    /// This sentinel is the failover leader.
     ElectedLeader = "+elected-leader" Warning,
-    /// No executor in time.
+    /// No failover leader was chosen in time.
     FailoverAbortNotElected = "-failover-abort-not-elected" Warning,
     /// Selecting a replica.
     FailoverStateSelectSlave = "+failover-state-select-slave" Warning,
@@ -135,17 +135,17 @@ catalogue! {
     PromotedSlave = "+promoted-slave" Warning,
     /// Repointing the other replicas.
     FailoverStateReconfSlaves = "+failover-state-reconf-slaves" Warning,
-    /// A replica was told to follow the new master.
+    /// A replica was told to replicate from the new master.
     SlaveReconfSent = "+slave-reconf-sent" Notice,
-    /// It names the new master.
+    /// The replica reports the new master's address.
     SlaveReconfInprog = "+slave-reconf-inprog" Notice,
-    /// Its link to the new master is up.
+    /// The replica's link to the new master is up.
     SlaveReconfDone = "+slave-reconf-done" Notice,
-    /// It did not follow in time.
+    /// The replica was not reconfigured in time.
     SlaveReconfSentTimeout = "-slave-reconf-sent-timeout" Notice,
-    /// The attempt ended by its time limit.
+    /// The failover ended because of its timeout.
     FailoverEndForTimeout = "+failover-end-for-timeout" Warning,
-    /// The attempt ended.
+    /// The failover ended.
     FailoverEnd = "+failover-end" Warning,
     /// A newer configuration came from that sentinel.
     ConfigUpdateFrom = "+config-update-from" Warning,
@@ -155,40 +155,40 @@ catalogue! {
     ConvertToSlave = "+convert-to-slave" Notice,
     /// A replica of the wrong master is repointed.
     FixSlaveConfig = "+fix-slave-config" Notice,
-    /// Ours: the server at this address holds data that is not the group's.
+    /// Extension: the server at this address has data that is unrelated to the group.
     ForeignInstance = "+foreign-instance" Warning,
-    /// Ours: a server is left as it is, since an order of ours would destroy data that nobody else has; or a failover waits for data
-    /// that is away.
+    /// Extension: a server is not reconfigured, because that would destroy the only copy of some data. Also emitted while a
+    /// failover waits for an unreachable server that may have more data.
     DataHeld = "+data-held" Warning,
-    /// Ours: that is over.
+    /// Extension: the condition of `+data-held` has ended.
     DataHeldEnd = "-data-held" Warning,
-    /// Ours: the state of `durability sync` has changed.
+    /// Extension: the state of `durability sync` has changed.
     Durability = "+durability" Notice,
-    /// Ours: a sentinel that is not of this group watches the same master.
+    /// Extension: a sentinel outside this cluster monitors the same master.
     ForeignSentinel = "+foreign-sentinel" Warning,
-    /// Ours: the sentinels of this group may act on the master from now on.
+    /// Extension: this cluster has enabled failover for the master.
     FailoverEnabled = "+settled" Notice,
-    /// Ours: another group of sentinels acts on the master, this one does not.
+    /// Extension: this cluster stops managing the master, because another cluster does.
     Suspended = "+suspended" Warning,
-    /// Ours: an operator said that this group acts on it again.
+    /// Extension: this cluster manages the master again.
     SuspendedEnd = "-suspended" Warning,
-    /// Ours: an operator paused the sentinels for the master.
+    /// Extension: an operator has paused failovers and repairs of the master.
     Paused = "+paused" Warning,
-    /// Ours: an operator ended that.
+    /// Extension: an operator has ended the pause.
     PausedEnd = "-paused" Warning,
-    /// Ours: somebody works on a data server.
+    /// Extension: a server's maintenance window has begun.
     Downtime = "+downtime" Notice,
-    /// Ours: that is over before its time.
+    /// Extension: a maintenance window was ended early.
     DowntimeEnd = "-downtime" Notice,
     /// TILT mode begins.
     Tilt = "+tilt" Warning,
     /// TILT mode ends.
     TiltEnd = "-tilt" Warning,
-    /// Ours: this sentinel gets too little CPU for what it has to do.
+    /// Extension: this sentinel gets too little CPU time for its workload.
     Overload = "+overload" Warning,
-    /// Ours: that is over.
+    /// Extension: the overload has ended.
     OverloadEnd = "-overload" Warning,
-    /// A script failed for good.
+    /// A script failed and will not be retried.
     ScriptError = "-script-error" Warning,
     /// A script ran too long.
     ScriptTimeout = "-script-timeout" Warning,

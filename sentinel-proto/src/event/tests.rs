@@ -91,7 +91,7 @@ fn events_read_like_the_reference_log() {
 }
 
 #[test]
-fn events_about_what_a_group_may_do_name_the_group() {
+fn enabling_and_suspension_events_carry_the_cluster_id() {
     let cases = [
         (
             Event::enabled(&name(), 0xabc),
@@ -130,7 +130,7 @@ fn scripts_and_channels_follow_the_level() {
 }
 
 #[test]
-fn names_are_distinct_and_signed() {
+fn names_are_distinct_and_start_with_plus_or_minus() {
     let mut names: Vec<&str> = EventName::ALL.iter().map(|name| name.as_str()).collect();
     assert!(names.iter().all(|name| name.starts_with(['+', '-'])));
     names.sort_unstable();
@@ -139,7 +139,7 @@ fn names_are_distinct_and_signed() {
 }
 
 #[test]
-fn addresses_are_shown_in_another_spelling() {
+fn addresses_in_payloads_can_be_rewritten() {
     let at = |text: &str| text.parse::<HostPort>().unwrap();
     let spell = |address: &HostPort| match address.host.as_str() {
         "db1" => HostPort::new("10.0.0.1", address.port),

@@ -1,11 +1,11 @@
-//! What sentinels say to each other after `SENTINEL PEER` upgraded a connection.
+//! Defines the messages that sentinels exchange after `SENTINEL PEER` has upgraded a connection.
 //!
 //! Every frame is a 4-byte big-endian length and one encoded [`PeerFrame`]. The encoding (bincode behind a
 //! version byte) lives in `raft-store::codec`; Raft RPCs travel as opaque bytes so that only that
 //! crate knows openraft.
 //!
-//! A large frame may be cut into pieces, so that small ones (heartbeats) pass between them: [`PIECE_BIT`] in the
-//! length marks a piece, [`LAST_PIECE_BIT`] the last one. At most one cut frame is under way in each direction.
+//! A large frame may be split into pieces, so that small frames such as heartbeats can pass between them. [`PIECE_BIT`] in the
+//! length marks a piece, and [`LAST_PIECE_BIT`] the last one. At most one split frame is in flight in each direction.
 
 use std::collections::BTreeMap;
 
@@ -22,19 +22,19 @@ pub use statement::{
     ClusterStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, MasterStatement, Statement,
 };
 
-/// Version spoken by this build; carried in `SENTINEL PEER <version> ...`.
+/// The peer protocol version of this build, sent in `SENTINEL PEER <version> ...`.
 pub const PEER_VERSION: u32 = 2;
 
-/// What this build understands of the log, said in each [`Statement`]. Builds that speak the same [`PEER_VERSION`] may differ in it:
-/// what came with a version is used once all members understand it.
+/// The feature level of this build, sent in each [`Statement`]. Builds with the same [`PEER_VERSION`] may differ in it.
+/// A feature is used only once all members support it.
 ///
-/// | Version | Came with it |
+/// | Version | Adds |
 /// |---|---|
 /// | 2 | the first builds |
-/// | 3 | signed changes and the audit; a state may have parts that its reader does not know |
+/// | 3 | attributed changes and the audit log; a state may have parts that its reader does not know |
 /// | 4 | [`PeerBody::CheckReachability`]; the log is as before |
 /// | 5 | [`PeerBody::Digest`]; the log is as before |
-/// | 6 | the positions of many groups in one entry |
+/// | 6 | the replication positions of many groups in one entry |
 /// | 7 | protected servers; Raft requests that name their receiver |
 /// | 8 | `durability sync` |
 /// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
@@ -52,7 +52,8 @@ pub const DRAIN_MARKS_SINCE: u32 = 12;
 /// The first [`LOG_VERSION`] with [`PeerBody::Merge`], and with the entries that it leads to.
 pub const MERGE_SINCE: u32 = 12;
 
-/// The first [`LOG_VERSION`] whose ledger remembers strays.
+/// The first [`LOG_VERSION`] whose ledger (the replicated state of `durability sync`) records strays: replicas that were
+/// released without being fenced.
 pub const STRAYS_SINCE: u32 = 11;
 
 /// The first [`LOG_VERSION`] with automatic recovery and [`PeerBody::Back`].
@@ -67,88 +68,88 @@ pub const DISK_REPORT_SINCE: u32 = 9;
 /// The first [`LOG_VERSION`] with the `durability` option.
 pub const DURABILITY_SINCE: u32 = 8;
 
-/// The first [`LOG_VERSION`] that can protect a server.
+/// The first [`LOG_VERSION`] that can protect a server's data from being overwritten.
 pub const PROTECTION_SINCE: u32 = 7;
 
 /// The first [`LOG_VERSION`] whose Raft requests name their receiver.
 pub const RECEIVER_SINCE: u32 = 7;
 
-/// The [`LOG_VERSION`] with which an entry for the positions of many groups came.
+/// The first [`LOG_VERSION`] that records the replication positions of many groups in one entry.
 pub const POSITIONS_SINCE: u32 = 6;
 
-/// Who says an earlier [`LOG_VERSION`] cannot read a [`Digest`], and would close the connection.
+/// A peer of an earlier [`LOG_VERSION`] cannot read a [`Digest`], and would close the connection.
 pub const DIGEST_SINCE: u32 = 5;
 
-/// The [`LOG_VERSION`] with which signed changes came.
+/// The first [`LOG_VERSION`] that attributes changes to their authors.
 pub const SIGNATURES_SINCE: u32 = 3;
 
 /// Largest frame accepted, in bytes. Checked before anything is allocated.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
 
-/// In the length of a frame: this is a piece of a large frame.
+/// Set in a frame's length to mark a piece of a larger frame.
 pub const PIECE_BIT: u32 = 1 << 31;
 
-/// In the length of a piece: the large frame is complete with it.
+/// Set in a piece's length to mark the last piece.
 pub const LAST_PIECE_BIT: u32 = 1 << 30;
 
-/// First frame in each direction: who claims to be there, and a number that it never used before.
+/// The first frame in each direction, with the sender's claimed identity and a nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello {
-    /// The speaker's key, to be proved by [`PeerBody::Proof`].
+    /// The sender's public key. [`PeerBody::Proof`] proves that it has the private key.
     pub key: PublicKey,
-    /// Random, new for each connection: a recorded proof is worth nothing.
+    /// Random for each connection, so that a proof cannot be replayed.
     pub nonce: [u8; 32],
     /// `announce-ip`; `None` = use the address the connection comes from.
     pub announce_host: Option<String>,
-    /// `announce-port`, else `port`: where the speaker accepts clients and peers.
+    /// `announce-port`, else `port`: where the sender accepts clients and peers.
     pub announce_port: u16,
-    /// The address under which the speaker reached (or was reached by) the listener: tells a node its own address.
+    /// The receiver's address as the sender sees it. A node learns its own address from this.
     pub dialed: Option<HostPort>,
-    /// Random number of this run of the process: tells a connection to ourselves (same key, same boot) from a copied data
-    /// directory (same key, other boot).
+    /// A random number chosen at process start. With an equal key, the same number means a connection to oneself, and a
+    /// different one means a copied data directory.
     pub boot: u64,
 }
 
-/// One node's opinion of one group's master. Soft state: pushed on change, refreshed each second, expires.
+/// One sentinel's view of a master's health. It is not in the log: it is sent on change, refreshed each second, and expires.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Opinion {
-    /// Group.
+    /// The master's name.
     pub master: MasterName,
-    /// The address judged; an opinion about another address than the committed one is ignored.
+    /// The address that was probed. The opinion is ignored unless this is the committed address.
     pub address: HostPort,
     /// Config epoch of that address: opinions of an earlier one are ignored.
     pub config_epoch: u64,
-    /// Subjectively down here.
+    /// The sender considers the master subjectively down.
     pub down: bool,
-    /// Last evidence.
+    /// The result of the last probe.
     pub class: EvidenceClass,
-    /// Milliseconds since this class was first seen in a row.
+    /// How long `class` has been unchanged, in milliseconds.
     pub class_age_ms: u64,
     /// Consecutive refused probes (for `crash-down-after-milliseconds`).
     pub refused_count: u32,
-    /// Milliseconds since the last acceptable reply; `None` = never in this role.
+    /// How long a valid reply has been overdue, in milliseconds; `None` if the master is replying.
     pub silent_ms: Option<u64>,
-    /// Replicas of the group that the speaker reaches and could promote: who could execute a failover.
+    /// How many replicas the sender can reach and could promote. This shows whether it could lead a failover.
     pub promotable_replicas: u32,
-    /// The speaker reaches one that it holds, for the sake of what may come back (`data-grace`).
+    /// The sender would delay a promotion, for a replica witness or an unreachable server that may have more data (`data-grace`).
     pub holds_candidate: bool,
 }
 
 impl Opinion {
-    /// The speaker waits for no answer, and wants nothing done: a [`Digest`] keeps this from expiring.
+    /// Whether the master is up and no reply is overdue. A [`Digest`] is enough to refresh such an opinion.
     #[must_use]
     pub fn is_calm(&self) -> bool {
         !self.down && self.silent_ms.is_none()
     }
 }
 
-/// For each sentinel, the speaker included, a hash of all its opinions as the speaker has them. Sent each second.
+/// A hash of each sentinel's opinions as the sender knows them, including its own. Sent every second.
 pub type Digest = BTreeMap<NodeId, u64>;
 
 /// Payload of a frame.
 ///
-/// Order on a connection: both say `Hello`, both answer with `Proof`, both say their `Statement`; nothing else is accepted
-/// before. `Raft` and `Opinions` are taken from members of the own group only, in the name of the member whose key was proved.
+/// Each side sends `Hello`, `Proof` and `Statement`, in that order, before anything else is accepted. `Raft` and `Opinions` are
+/// accepted only from members of the same cluster, and are attributed to the member whose key was proved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerBody {
     /// First frame in both directions.
@@ -165,42 +166,42 @@ pub enum PeerBody {
     Opinions(Vec<Opinion>),
     /// A request for `raft-store` (Raft RPC, forwarded proposal, authority check); opaque here.
     Raft(#[serde(with = "as_bytes")] Vec<u8>),
-    /// The answer to it.
+    /// The reply to `Raft`.
     RaftReply(#[serde(with = "as_bytes")] Vec<u8>),
-    /// The answer to any request that is not served (yet): nothing was done.
+    /// The reply to a request that the receiver rejected without acting on it.
     Refused(String),
-    /// A lone node, or one that has joined and got no entry yet, asks to be let into this group.
+    /// A request for admission, from a node that has not joined or has received no entry yet.
     Join {
-        /// The group it asks.
+        /// The cluster that the node wants to join.
         cluster_id: u64,
     },
-    /// The answer. One-way, too: the asker may have been told meanwhile by somebody else.
+    /// The answer to `Join`. Both are one-way messages, because another member may have answered in the meantime.
     JoinAnswer {
-        /// The group that was asked.
+        /// The cluster that was asked.
         cluster_id: u64,
-        /// What it says.
+        /// The cluster's decision.
         answer: JoinAnswer,
     },
     /// Closes the connection with a reason that the other side logs.
     Goodbye(String),
-    /// A member asks what the other one sees.
+    /// Asks another member which servers or sentinels it can reach.
     CheckReachability(Targets),
-    /// The answer.
+    /// The reply to `CheckReachability`.
     Reachability(Reachability),
-    /// In place of opinions that have not changed.
+    /// Refreshes unchanged opinions without repeating them.
     Digest(Digest),
     /// Sent with each ping.
     Disk(DiskReport),
-    /// Sent every second, while there is no Raft leader, to the survivor with the newest log.
+    /// Supports or opposes an automatic recovery. Without a Raft leader, it is sent every second to the survivor with the newest log.
     Back(Support),
-    /// Between a Raft leader and a sentinel that has left another branch of its cluster.
+    /// Merges diverged state, between a Raft leader and a sentinel that has left another branch of its cluster.
     Merge(MergeMessage),
 }
 
 /// A sentinel hands over the state of the cluster that it has left, before it joins the one that remains.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MergeMessage {
-    /// Some of its masters. It is repeated until it is taken.
+    /// A batch of masters, which is sent again until it is acknowledged.
     Offer {
         /// The number of this part.
         part: u32,
@@ -210,7 +211,7 @@ pub enum MergeMessage {
         #[serde(with = "as_bytes")]
         state: Vec<u8>,
     },
-    /// The part with this number is merged.
+    /// Acknowledges that the part with this number has been merged.
     Taken(u32),
 }
 
@@ -241,7 +242,7 @@ pub struct PeerFrame {
     pub body: PeerBody,
 }
 
-/// Bytes as one piece instead of element by element: a snapshot has megabytes of them.
+/// Serializes a byte vector as one block instead of element by element, because a snapshot can have megabytes.
 mod as_bytes {
     use std::fmt;
 

@@ -1,14 +1,14 @@
-//! What one sentinel sees, for an operator who asks another one. Nothing is decided by it.
+//! Defines the messages with which one sentinel asks another what it can reach. They serve only operators' diagnostics.
 
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::EvidenceClass;
 use crate::types::{HostPort, MasterName, WallTime};
 
-/// Who says an earlier [`super::LOG_VERSION`] cannot read the question, and would close the connection.
+/// A peer of an earlier [`super::LOG_VERSION`] cannot read the request, and would close the connection.
 pub const REACHABILITY_SINCE: u32 = 4;
 
-/// What is to be looked at.
+/// What the receiver should report on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Targets {
     /// The servers of this master, as they were last probed.
@@ -17,23 +17,23 @@ pub enum Targets {
     Sentinels,
 }
 
-/// The answer.
+/// A sentinel's report on the requested targets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reachability {
-    /// The speaker's clock.
+    /// The sender's wall-clock time.
     pub at: WallTime,
-    /// Version of its program.
+    /// The sender's program version.
     pub version: String,
-    /// Without the servers that it does not watch.
+    /// The results. Servers that the sender does not monitor are omitted.
     pub seen: Vec<Seen>,
 }
 
-/// One target.
+/// The result for one server or sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
-    /// As the log spells it.
+    /// The address as it is written in the Raft log.
     pub address: HostPort,
-    /// Last evidence.
+    /// The result of the last probe.
     pub class: EvidenceClass,
     /// For how many milliseconds it has been subjectively down; `None` = it is not.
     pub sdown_ms: Option<u64>,

@@ -1,7 +1,8 @@
-//! What a sentinel says of itself to another, once both have proved their keys: the only ground for decisions about members.
+//! Defines the *statement*, in which a sentinel describes itself, its cluster and its masters to an authenticated peer, and the
+//! answers to a join request. Membership decisions are based on statements: see `docs/dev/MEMBERSHIP.md`.
 //!
-//! Sent first after the handshake, and again whenever anything in it changed. Ages are not in it: what was heard a moment ago
-//! is a flag that its owner sets and clears, so that an unchanged situation sends nothing.
+//! A statement is sent after the handshake, and again whenever it changes. It describes recent contact with flags instead of
+//! ages, so that nothing is sent while the situation is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,164 +10,164 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
-/// A generation that a node has left: its raft id takes part in nothing any more.
+/// Records that a node has left a cluster, and will never use that Raft ID again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Left {
-    /// The raft id it had.
+    /// The node's former Raft ID.
     pub raft_id: NodeId,
-    /// The group it was in.
+    /// The cluster that it left.
     pub cluster_id: u64,
     /// Why it left.
     pub why: LeftBecause,
-    /// Where the other members of that group were reached: they may have to be told.
+    /// The addresses of that cluster's other members, which may need to be notified.
     pub others: Vec<HostPort>,
 }
 
-/// Why a generation was left.
+/// Why a node left a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LeftBecause {
-    /// The group was dissolved by a commit.
+    /// The cluster committed its own dissolution.
     Dissolved,
-    /// A half-made group in which nothing was settled and that could not go on.
+    /// The cluster stalled while forming, before it had enabled failover for any master.
     HalfMade,
-    /// This node made the group anew, alone, with all that it held.
+    /// This node rebuilt the cluster from its own log, as the only member.
     Rebuilt,
     /// Another cluster took this one's place, through a rebuild or an automatic recovery.
     SuccessorSeen,
     /// An operator removed this node, or its store was damaged or rolled back.
     Removed,
-    /// The files of an earlier build were taken over.
+    /// The node converted the data directory of an earlier release.
     Upgraded,
 }
 
-/// See the module's documentation.
+/// A sentinel's description of itself to a peer.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
-    /// What the speaker understands of the log: the `LOG_VERSION` of its build.
+    /// The sender's `LOG_VERSION`.
     pub version: u32,
     /// Identity shown to clients.
     pub myid: SentinelId,
-    /// Raft identity of the present generation.
+    /// The sender's current Raft ID.
     pub raft_id: NodeId,
-    /// Group of the present generation; 0 = none, the speaker is lone.
+    /// The sender's cluster ID; 0 = not joined.
     pub cluster_id: u64,
-    /// The group's place in the order of groups: smaller goes first.
+    /// The cluster's precedence when two clusters meet: the smaller rank wins.
     pub rank: u64,
-    /// Generations left, oldest first.
+    /// The sender's former memberships, oldest first.
     pub left: Vec<Left>,
-    /// The speaker's file has `sentinel peer` lines: it watches all names of its group.
+    /// The sender's configuration has `sentinel peer` lines, so it monitors all of its cluster's masters.
     pub monitors_all: bool,
-    /// Names in the speaker's file, and, when it is in a group, those of the group.
+    /// The masters in the sender's configuration file and, if it has joined a cluster, that cluster's masters.
     #[serde(deserialize_with = "packed")]
     pub names: BTreeMap<MasterName, MasterStatement>,
-    /// About its group; `None` = it is lone, or has not got the group's log yet.
+    /// The sender's view of its cluster; `None` until it has joined one and received the log.
     pub group: Option<ClusterStatement>,
-    /// The keys of everybody whom its file names, and its own; `None` = the file names nobody, or somebody did not answer yet.
-    /// Those who all expect the same need not wait for anybody else.
+    /// The keys of the sender and of every sentinel in its configuration; `None` if that names none, or one has not replied yet.
+    /// Sentinels that all expect the same set need not wait to discover others.
     pub expects: Option<BTreeSet<KeyHash>>,
-    /// What its file says is in the log of its group; until then the group may be about to learn of another master.
+    /// The sender's configuration file has been applied to the cluster's log. Until then, it may still add a master.
     pub lines_applied: bool,
-    /// Keys that it heard on servers it watches, or knows as members', and for which names (empty = all): who trusts the
-    /// speaker may trust them.
+    /// Keys that the sender has seen in hellos on its servers or knows as members', each with the masters concerned
+    /// (empty = all). A peer that trusts the sender may trust these keys.
     pub vouches: BTreeMap<KeyHash, BTreeSet<MasterName>>,
 }
 
-/// A map that is filled in order, one by one, has half of its room empty; and each statement of thousands of names is kept. On the wire a
-/// map is a list of pairs.
+/// Decodes the map as a list of pairs, which has the same encoding, and builds it in bulk. Inserting sorted keys one by one
+/// leaves a B-tree half empty, and every peer's statement, with up to thousands of masters, stays in memory.
 fn packed<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<MasterName, MasterStatement>, D::Error> {
     Vec::<(MasterName, MasterStatement)>::deserialize(from).map(BTreeMap::from_iter)
 }
 
-/// What a sentinel says about one name.
+/// The part of a statement that concerns one master.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MasterStatement {
-    /// It watches the name: it probes the servers, and may be counted.
+    /// The sender monitors this master, so its opinion counts.
     pub monitored: bool,
-    /// Its group may act on it.
+    /// The sender's cluster has enabled failover for this master.
     pub enabled: bool,
-    /// The master's address, as the speaker's file, settings or group has it.
+    /// The master's address according to the sender's configuration, local settings or cluster.
     pub address: HostPort,
     /// Epoch of that address.
     pub config_epoch: u64,
-    /// The other servers that a lone speaker knows; empty for members, whose group knows them.
+    /// The replicas that an unjoined sender knows. Empty for a member, because its cluster's log has them.
     pub replicas: BTreeSet<HostPort>,
-    /// The server there says that it is a master.
+    /// The server at `address` reports the master role.
     pub is_master: bool,
-    /// Its own hello came back on a server of this name, for a second at least, or complete peer lines stand for that.
+    /// The sender has received its own hellos on this master's servers for at least a second, or complete `peer` lines replace them.
     pub hears_itself: bool,
-    /// It hears hellos of another cluster that has enabled failover for this master.
+    /// The sender receives hellos from another cluster that has enabled failover for this master.
     pub hears_cluster: bool,
-    /// It hears hellos of anybody else about this name.
+    /// The sender receives hellos about this master from any other sentinel.
     pub hears_anybody: bool,
-    /// It knows of a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
+    /// The sender knows a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
     pub meets_unjoined: bool,
-    /// Classic sentinels that it hears about this name, and where they say that they are.
+    /// The Redis Sentinels whose hellos about this master the sender receives, with their announced addresses.
     pub redis_sentinel: BTreeMap<SentinelId, HostPort>,
 }
 
-/// What a member says about its group.
+/// The part of a statement that concerns the sender's cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatement {
-    /// Its raft_term.
+    /// The sender's Raft term.
     pub term: u64,
-    /// Term and index of its last log entry; zeros while it knows a raft_leader.
+    /// The term and index of its last log entry; zeros while it knows a Raft leader.
     pub last: (u64, u64),
     /// Index of the membership it uses, the last one in its log.
     pub config_index: u64,
     /// Voters and learners of that membership.
     pub members: BTreeSet<NodeId>,
-    /// It is the raft_leader, with a fresh lease.
+    /// The sender is the Raft leader, with a valid lease.
     pub leads: bool,
-    /// Where the raft_leader is, if it knows one.
+    /// The Raft leader's address, if known.
     pub raft_leader: Option<HostPort>,
-    /// Fingerprint of the raft_leader's key, if it knows one.
+    /// The fingerprint of the Raft leader's key, if known.
     pub raft_leader_key: Option<KeyHash>,
-    /// A name is settled in its log, perhaps not committed.
+    /// The sender's log enables failover for some master. The entry may be uncommitted.
     pub enable_in_log: bool,
-    /// The group was dissolved.
+    /// The cluster was dissolved.
     pub dissolved: bool,
-    /// Groups that this one was made anew from.
+    /// The clusters from which this one was rebuilt.
     pub predecessors: Vec<u64>,
-    /// Other groups that the speaker met and trusts.
+    /// Other clusters that the sender has contacted and trusts.
     pub met: Vec<KnownCluster>,
 }
 
-/// A group that a member met.
+/// Another cluster that a member has contacted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KnownCluster {
     /// Its rank.
     pub rank: u64,
-    /// The group.
+    /// Its cluster ID.
     pub cluster_id: u64,
-    /// Its names, and whether each is settled.
+    /// Its masters, and whether failover is enabled for each.
     pub names: BTreeMap<MasterName, bool>,
-    /// The member that met it could join it, if its own group was dissolved: without that it is not worth to dissolve it.
+    /// The reporting member could join it. Otherwise, dissolving the member's own cluster would be pointless.
     pub joinable: bool,
 }
 
-/// The answer to a lone node that asks to join.
+/// The answer to a node that asks to join a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinAnswer {
-    /// Come: the asker stores the group and waits for its log.
+    /// Accepted. The node stores the cluster ID and waits for the log.
     Yes {
-        /// The group's rank.
+        /// The cluster's rank.
         rank: u64,
     },
-    /// Ask the raft_leader.
+    /// A redirect to the Raft leader.
     See {
-        /// Where it is.
+        /// The Raft leader's address.
         address: HostPort,
-        /// Fingerprint of its key: trusted from now on, as the answerer is.
+        /// The fingerprint of its key, which inherits the trust placed in the sender.
         key: KeyHash,
     },
-    /// No.
+    /// Refused.
     No(JoinRefusal),
 }
 
-/// Why a lone node may not join.
+/// Why a node may not join.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    /// Neither a secret, nor a certificate, nor a key heard on a server.
+    /// The node has no password or client certificate, and its key was not seen in a hello.
     #[error(
         "it is not trusted: set the same requirepass (or sentinel-user and sentinel-pass) on all sentinels, or let it publish on __sentinel__:hello of the watched servers"
     )]
@@ -182,29 +183,29 @@ pub enum JoinRefusal {
          it and remove its data directory"
     )]
     Removed,
-    /// The name means other data there.
+    /// The node monitors unrelated servers under the same master name.
     #[error(
         "its master of '{name}' is {theirs}, which is neither the cluster's master ({ours}) nor one of \
          its replicas: correct the 'sentinel monitor' line, or give one of the two data sets another name"
     )]
     OtherData {
-        /// The name.
+        /// The master's name.
         name: MasterName,
-        /// The asker's master.
+        /// The master's address according to the joining node.
         theirs: HostPort,
-        /// The group's.
+        /// The master's address according to the cluster.
         ours: HostPort,
     },
-    /// The group is being dissolved.
+    /// The cluster is being dissolved.
     #[error("its cluster is being dissolved")]
     Dissolving,
-    /// Nobody leads the group now.
+    /// The cluster has no Raft leader.
     #[error(
         "its cluster has no Raft leader at the moment. If the majority is lost for good, run \
          'sentinel-node recover' there"
     )]
     NoRaftLeader,
-    /// No name in common.
+    /// The node and the cluster monitor no master in common.
     #[error("the two sentinels monitor no master in common")]
     NothingInCommon,
 }

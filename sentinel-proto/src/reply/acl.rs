@@ -1,4 +1,4 @@
-//! Texts of access control: refusals, and the errors of ACL.
+//! Builds the `NOPERM` replies and the errors of the `ACL` subcommands.
 
 use super::ErrorReply;
 use super::error::{QUOTED_BYTES, cut};
@@ -10,7 +10,7 @@ pub fn no_command(user: &[u8], command: &str) -> String {
     format!("User {user} has no permissions to run the '{command}' command")
 }
 
-/// The same for a channel or pattern.
+/// Why a user may not access a channel or pattern.
 #[must_use]
 pub fn no_channel(user: &[u8], channel: &[u8]) -> String {
     let (user, channel) = (String::from_utf8_lossy(user), String::from_utf8_lossy(channel));
@@ -39,7 +39,7 @@ impl ErrorReply {
         ))
     }
 
-    /// GENPASS.
+    /// GENPASS with a number of bits that is out of range.
     #[must_use]
     pub fn acl_genpass_bits() -> Self {
         Self::err(
@@ -47,7 +47,7 @@ impl ErrorReply {
         )
     }
 
-    /// CAT.
+    /// CAT with an unknown category.
     #[must_use]
     pub fn acl_unknown_category(name: &[u8]) -> Self {
         Self::err(format!("Unknown category '{}'", cut(name, QUOTED_BYTES)))

@@ -1,4 +1,4 @@
-//! Arguments of the commands, as COMMAND DOCS tells them: redis-cli makes its hints from these.
+//! Describes each command's arguments for `COMMAND DOCS`, from which redis-cli builds its hints. The tables use this notation:
 //!
 //! ```text
 //! argument := name ':' type ['=' TOKEN] ['@' since] { '?' optional | '*' multiple | '+' multiple with its token }
@@ -8,7 +8,7 @@
 use crate::command::table_sentinel;
 use crate::resp::Frame;
 
-/// By full name of the command, sorted.
+/// Sorted by the command's full name.
 #[rustfmt::skip]
 const ARGUMENTS: &[(&str, &str)] = &[
     ("acl|cat", "categoryname:string?"),
@@ -53,7 +53,7 @@ pub(super) fn arguments(command: &str) -> Option<Frame> {
     Some(Frame::Array(list(text)))
 }
 
-/// Arguments separated by blanks outside of parentheses.
+/// Parses a list of arguments, which are separated by spaces outside parentheses.
 fn list(text: &str) -> Vec<Frame> {
     let mut depth = 0usize;
     let outside = |c: char| {
@@ -116,7 +116,7 @@ mod tests {
     use crate::resp::Protocol;
 
     #[test]
-    fn every_row_is_of_a_command_and_in_order() {
+    fn rows_are_sorted_and_name_existing_commands() {
         assert!(ARGUMENTS.windows(2).all(|pair| pair[0].0 < pair[1].0));
         for (name, _) in rows() {
             assert!(find_by_full_name(name).is_some(), "{name}");
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_are_told_as_redis_does() {
+    fn arguments_are_encoded_as_in_redis() {
         let text = |frame: Frame| {
             let bytes = frame.to_bytes(Protocol::Resp2);
             String::from_utf8_lossy(&bytes).replace("\r\n", " ")

@@ -1,4 +1,4 @@
-//! Replies of COMMAND, read from the command table.
+//! Builds the replies to `COMMAND` from the command table.
 
 use crate::command::{CommandFilter, CommandRequest, CommandSpec, Renames};
 use crate::glob;
@@ -6,7 +6,7 @@ use crate::reply::arguments::arguments;
 use crate::reply::{ErrorReply, help};
 use crate::resp::Frame;
 
-/// Commands that another one replaces: name, since when, by what. Valkey's names are additions, and replace none.
+/// Each deprecated command with the version that deprecated it and its replacement. Valkey's aliases deprecate nothing.
 const DEPRECATED: &[(&str, &str, &str)] = &[("sentinel|slaves", "5.0.0", "`SENTINEL REPLICAS`")];
 
 /// The reply to COMMAND or one of its subcommands.
@@ -27,7 +27,7 @@ pub fn command(request: &CommandRequest, renames: &Renames) -> Frame {
         }
         CommandRequest::Docs(names) => docs(names, renames),
         CommandRequest::List(filter) => list(filter, renames),
-        // No command of a sentinel has keys; whether its count of words is right is not looked at before.
+        // No sentinel command has keys. This error takes precedence over a wrong number of arguments.
         CommandRequest::GetKeys(words) => Frame::from(ErrorReply::err(match renames.named(words) {
             Some(_) => "The command has no key arguments",
             None => "Invalid command specified",

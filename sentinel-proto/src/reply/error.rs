@@ -1,4 +1,4 @@
-//! Error replies: the only place where their texts are spelled (those of ACL: `acl.rs`).
+//! Defines the texts of error replies. Those of access control are in `acl.rs`.
 
 use std::fmt;
 
@@ -33,7 +33,7 @@ impl From<ProtocolError> for ErrorReply {
 /// Bytes of an unknown command's name and arguments that are repeated in the error.
 pub(super) const QUOTED_BYTES: usize = 128;
 
-/// At most `limit` bytes of `word` as text; it ends at a zero byte, as a text of C does.
+/// Truncates `word` to `limit` bytes, or at a NUL byte as C would.
 pub(super) fn cut(word: &[u8], limit: usize) -> String {
     let end = word.iter().take(limit).position(|byte| *byte == 0);
     let kept = word
@@ -42,9 +42,9 @@ pub(super) fn cut(word: &[u8], limit: usize) -> String {
     String::from_utf8_lossy(kept).into_owned()
 }
 
-/// General errors, in the order of a request's life.
+/// General errors, in the order in which a request is checked.
 impl ErrorReply {
-    /// Any text; `text` starts with its code.
+    /// An error whose `text` already starts with its code.
     #[must_use]
     pub fn raw(text: impl Into<String>) -> Self {
         Self(text.into())
@@ -81,7 +81,7 @@ impl ErrorReply {
         )
     }
 
-    /// A command that does not exist, with its arguments, cut as Redis cuts them.
+    /// An unknown command. Its arguments are echoed, and truncated as in Redis.
     #[must_use]
     pub fn unknown_command(words: &[Bytes]) -> Self {
         let name = words.first().map_or(&b""[..], |word| word);
@@ -98,7 +98,7 @@ impl ErrorReply {
         ))
     }
 
-    /// The command, or its subcommand, does not exist.
+    /// Whether this error reports an unknown command or subcommand.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         self.0.starts_with("ERR unknown ")
@@ -112,7 +112,7 @@ impl ErrorReply {
         Self::err(format!("unknown subcommand '{given}'. Try {container} HELP."))
     }
 
-    /// A known subcommand with words that it does not take.
+    /// A known subcommand with unexpected arguments.
     #[must_use]
     pub fn misused_subcommand(container: &str, given: &[u8]) -> Self {
         let container = container.to_ascii_uppercase();
@@ -122,7 +122,7 @@ impl ErrorReply {
         ))
     }
 
-    /// Wrong count of words; `name` as in the command table (`sentinel|master`).
+    /// The wrong number of arguments. `name` is as in the command table (`sentinel|master`).
     #[must_use]
     pub fn wrong_arity(name: &str) -> Self {
         Self::err(format!("wrong number of arguments for '{name}' command"))
@@ -134,7 +134,7 @@ impl ErrorReply {
         Self::raw("NOAUTH Authentication required.")
     }
 
-    /// A RESP2 client with subscriptions sent something else.
+    /// A subscribed RESP2 client sent a command that is not allowed in that state.
     #[must_use]
     pub fn subscribed_context(command: &str) -> Self {
         Self::err(format!(
@@ -189,7 +189,7 @@ impl ErrorReply {
         Self::raw("NOPROTO unsupported protocol version")
     }
 
-    /// HELLO with a version that is no number.
+    /// HELLO with a version that is not an integer.
     #[must_use]
     pub fn hello_version() -> Self {
         Self::err("Protocol version is not an integer or out of range")
@@ -202,13 +202,13 @@ impl ErrorReply {
         Self::err(format!("Syntax error in HELLO option '{option}'"))
     }
 
-    /// CLIENT SETNAME with blanks or unprintable bytes.
+    /// CLIENT SETNAME with spaces or unprintable bytes.
     #[must_use]
     pub fn client_name() -> Self {
         Self::err("Client names cannot contain spaces, newlines or special characters.")
     }
 
-    /// The same for CLIENT SETINFO; `attribute` is `lib-name` or `lib-ver`.
+    /// CLIENT SETINFO with spaces or unprintable bytes. `attribute` is `lib-name` or `lib-ver`.
     #[must_use]
     pub fn client_info_value(attribute: &str) -> Self {
         Self::err(format!(
@@ -258,7 +258,7 @@ impl ErrorReply {
         )
     }
 
-    /// PUBLISH to any other channel.
+    /// PUBLISH to a channel other than `__sentinel__:hello`.
     #[must_use]
     pub fn only_hello() -> Self {
         Self::err("Only HELLO messages are accepted by Sentinel instances.")
@@ -279,13 +279,13 @@ impl ErrorReply {
         Self::err("No such master with that name")
     }
 
-    /// MONITOR: the quorum is no number.
+    /// MONITOR: the quorum is not an integer.
     #[must_use]
     pub fn invalid_quorum() -> Self {
         Self::err("Invalid quorum")
     }
 
-    /// MONITOR: the port is no number.
+    /// MONITOR: the port is not an integer.
     #[must_use]
     pub fn invalid_port() -> Self {
         Self::err("Invalid port")
@@ -315,7 +315,7 @@ impl ErrorReply {
         Self::err("Invalid port number.")
     }
 
-    /// SET: a value that may not be.
+    /// SET: an invalid value.
     #[must_use]
     pub fn set_invalid(option: &str, value: &str) -> Self {
         Self::err(format!("Invalid argument '{value}' for SENTINEL SET '{option}'"))
@@ -358,7 +358,7 @@ impl ErrorReply {
         Self::err("Client reconfiguration script seems non existing or non executable")
     }
 
-    /// FAILOVER while one runs.
+    /// FAILOVER while another failover is in progress.
     #[must_use]
     pub fn failover_in_progress() -> Self {
         Self::raw("INPROG Failover already in progress")
@@ -376,13 +376,13 @@ impl ErrorReply {
         Self::raw("NOGOODPRIMARY Primary does not support FAILOVER command")
     }
 
-    /// FAILOVER with a second word other than COORDINATED.
+    /// FAILOVER with an unknown option.
     #[must_use]
     pub fn failover_option() -> Self {
         Self::err("Unknown failover option specified")
     }
 
-    /// CONFIG with other words than GET and SET, or too few of them.
+    /// CONFIG with a subcommand other than GET or SET, or too few arguments.
     #[must_use]
     pub fn config_usage() -> Self {
         Self::err(
@@ -409,7 +409,7 @@ impl ErrorReply {
         Self::err(format!("Missing argument '{parameter}' value"))
     }
 
-    /// CONFIG SET of a value that may not be.
+    /// CONFIG SET with an invalid value.
     #[must_use]
     pub fn config_invalid(parameter: &str, value: &str) -> Self {
         Self::err(format!(
@@ -439,13 +439,13 @@ impl ErrorReply {
         Self::err("Unknown failure simulation specified")
     }
 
-    /// FLUSHCONFIG and every saving command.
+    /// FLUSHCONFIG, or another command that rewrites the configuration file, could not save it.
     #[must_use]
     pub fn config_not_saved() -> Self {
         Self::err("Failed to save config file. Check server logs.")
     }
 
-    /// RAFT REMOVE (ours) of what cannot be the id of a sentinel.
+    /// RAFT REMOVE with a malformed sentinel ID.
     #[must_use]
     pub fn invalid_sentinel_id(given: &[u8]) -> Self {
         let given = cut(given, QUOTED_BYTES);
@@ -454,14 +454,14 @@ impl ErrorReply {
         ))
     }
 
-    /// A write without a Raft majority (ours), or CKQUORUM's failure: `text` says what is missing.
+    /// A write was refused for lack of a Raft majority, or CKQUORUM failed. `text` gives the reason.
     #[must_use]
     pub fn noquorum(text: impl fmt::Display) -> Self {
         Self(format!("NOQUORUM {text}"))
     }
 
-    /// A write whose fate is not known (ours): it was proposed, and no Raft majority confirmed it in time. The same
-    /// error code as of one that was surely not accepted: for a client both say that there is no majority.
+    /// A write was proposed but not confirmed in time, so it may still be committed. It shares the `NOQUORUM` code with a
+    /// refused write, because to a client both mean that there is no majority.
     #[must_use]
     pub fn outcome_unknown(text: impl fmt::Display) -> Self {
         Self::noquorum(format_args!("outcome unknown: {text}"))

@@ -1,4 +1,4 @@
-//! The lists that HELP subcommands answer, one simple string a line.
+//! Defines the replies to the `HELP` subcommands, with one simple string per line.
 
 use bytes::Bytes;
 
@@ -130,5 +130,5 @@ pub const ACL: &[&str] = &[
     "    Prints this help.",
 ];
 
-/// SENTINEL SIMULATE-FAILURE HELP: bulk strings, Sentinel's two modes only (ours are in SENTINEL HELP).
+/// SENTINEL SIMULATE-FAILURE HELP, sent as bulk strings. It lists only Redis Sentinel's two modes; SENTINEL HELP has the rest.
 pub const SIMULATE_FAILURE: &[&str] = &["crash-after-election", "crash-after-promotion"];

@@ -1,4 +1,4 @@
-//! The text of INFO: sections in Sentinel's order and lines in Redis's.
+//! Formats a sentinel's own `INFO` reply, with the sections and lines in the same order as Redis Sentinel.
 
 use std::fmt::{self, Write as _};
 
@@ -6,7 +6,7 @@ use crate::command::InfoSections;
 use crate::resp::Frame;
 use crate::types::{HostPort, MasterName};
 
-/// `# Server`. The caller gives what it knows of itself.
+/// `# Server`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ServerInfo {
     /// `redis_version`: the version whose behaviour clients may expect.
@@ -59,7 +59,7 @@ pub struct ClientsInfo {
     pub max_input_bytes: usize,
     /// `client_recent_max_output_buffer`, bytes.
     pub max_output_bytes: usize,
-    /// `blocked_clients`: wait for the end of a CLIENT PAUSE.
+    /// `blocked_clients`: the clients that are waiting for a CLIENT PAUSE to end.
     pub blocked: usize,
     /// `tracking_clients`.
     pub tracking: usize,
@@ -67,7 +67,7 @@ pub struct ClientsInfo {
     pub subscribers: usize,
 }
 
-/// `# Stats`: what a sentinel counts; the other lines of a data server's block are 0.
+/// `# Stats`. Counters that do not apply to a sentinel are reported as 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StatsInfo {
     /// `total_connections_received`.
@@ -224,7 +224,7 @@ impl Info {
         Frame::bulk(self.text(sections))
     }
 
-    /// The text.
+    /// Formats the requested sections.
     #[must_use]
     pub fn text(&self, sections: InfoSections) -> String {
         let mut out = Lines::default();
@@ -356,7 +356,7 @@ fn kib(bytes: u64) -> String {
     format!("{}.{:02}", hundredths / 100, hundredths % 100)
 }
 
-// What a process without data has none of. Dashboards look these lines up, so they are there, and 0.
+// These counters do not apply to a sentinel. They are reported as 0, because dashboards expect them.
 
 const REPLICATION_AND_EXPIRY: &[&str] = &[
     "sync_full",

@@ -1,4 +1,4 @@
-//! Instance descriptions (`sentinel.c: addReplySentinelRedisInstance`): field names, order, and conditions.
+//! Builds the replies to SENTINEL MASTERS, MASTER, REPLICAS and SENTINELS (`sentinel.c: addReplySentinelRedisInstance`).
 //!
 //! Every value is a bulk string, numbers too: typed clients depend on it. The position of a field matters
 //! as well: element 33 of the flat form of a master's description is the value of `num-other-sentinels`.
@@ -9,7 +9,7 @@ use crate::info::ReportedRole;
 use crate::resp::Frame;
 use crate::types::HostPort;
 
-/// Type word of an instance.
+/// The type of an instance, as it appears in `flags`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum InstanceKind {
     /// `master`.
@@ -24,7 +24,7 @@ pub enum InstanceKind {
 /// The field `flags`: `Display` gives the comma-separated list in Sentinel's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Flags {
-    /// Type word; always there.
+    /// The instance type, which is always listed.
     pub kind: InstanceKind,
     /// `s_down`.
     pub s_down: bool,
@@ -55,7 +55,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// Only the type word: a healthy, connected instance.
+    /// The flags of a healthy, connected instance.
     #[must_use]
     pub fn of(kind: InstanceKind) -> Self {
         Self {
@@ -98,17 +98,17 @@ impl fmt::Display for Flags {
 /// What all three kinds have in common. Ages in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceSummary {
-    /// `name`: of the master; `ip:port` of a replica; the id of a sentinel.
+    /// `name`: a master's name, a replica's `ip:port`, or a sentinel's ID.
     pub name: String,
     /// `ip` and `port`.
     pub address: HostPort,
-    /// `runid`: empty until known; a sentinel's id.
+    /// `runid`: empty until known. For a sentinel, this is its ID.
     pub run_id: String,
     /// `flags`; `s_down`, `o_down` and `failover_in_progress` are also set by the fields that go with them.
     pub flags: Flags,
     /// `link-pending-commands`.
     pub link_pending_commands: u64,
-    /// `link-refcount`: 1; of a sentinel the number of masters that share its link.
+    /// `link-refcount`: 1 for a server. For a sentinel, the number of masters that share its link.
     pub link_refcount: u64,
     /// `last-ping-sent`: age of the oldest unanswered probe, 0 = none.
     pub last_ping_sent_ms: u64,
@@ -189,7 +189,7 @@ pub struct SentinelDescription {
     pub summary: InstanceSummary,
     /// `last-hello-message`: age of the last sign of life.
     pub last_hello_ms: u64,
-    /// `voted-leader`: the executor that it stands for; `None` = `?`.
+    /// `voted-leader`: the ID of the failover leader; `None` is reported as `?`.
     pub voted_failover_leader: Option<String>,
     /// `voted-leader-epoch`.
     pub voted_epoch: u64,
@@ -213,7 +213,7 @@ impl Fields {
         }
     }
 
-    /// The fields up to `down-after-milliseconds`, with those that only masters have in between.
+    /// Adds the fields up to `down-after-milliseconds`, including the master-only ones among them.
     fn start(
         summary: &InstanceSummary,
         failover_state: Option<&'static str>,

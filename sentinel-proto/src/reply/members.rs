@@ -1,7 +1,7 @@
-//! Replies of SENTINEL RAFT MEMBERS and REMOVE.
+//! Builds the replies to `SENTINEL RAFT MEMBERS` and `SENTINEL RAFT REMOVE`.
 //!
-//! As in the descriptions of instances every value is a bulk string, numbers too; lists are arrays. A text that there is not is
-//! empty, a number that is not known is -1: every field is always there, so that scripts may count on it.
+//! As in `SENTINEL MASTERS`, numbers are sent as bulk strings. Lists are arrays. Every field is always present, so that
+//! scripts can rely on it: a missing string is empty, and an unknown number is -1.
 
 use super::error::ErrorReply;
 use crate::resp::Frame;
@@ -12,25 +12,25 @@ use crate::types::{HostPort, MasterName, SentinelId};
 pub struct MemberDescription {
     /// `myid`; `None` = known by its address only.
     pub myid: Option<SentinelId>,
-    /// Where it is, as clients are told it.
+    /// The address announced to clients.
     pub address: HostPort,
     /// `voter`, `learner`, `expected` or `lone`.
     pub role: &'static str,
-    /// It is the one that answers.
+    /// This is the sentinel that is replying.
     pub is_self: bool,
-    /// It is the raft_leader.
+    /// It is the Raft leader.
     pub leads: bool,
-    /// Names that it watches.
+    /// The masters that it monitors.
     pub monitors: Vec<MasterName>,
     /// It is connected.
     pub healthy: bool,
-    /// Since it was last heard; `None` = never.
+    /// The time since it was last heard; `None` = never.
     pub last_contact_ms: Option<u64>,
-    /// Up to where it has the log; `None` = not known here.
+    /// Its last log index, if the replying sentinel knows it.
     pub last_index: Option<u64>,
-    /// For how long it has been connected; `None` = it is not, or it is the one that answers.
+    /// How long it has been connected; `None` if it is disconnected, or is the replying sentinel.
     pub stable_ms: Option<u64>,
-    /// Version of what it speaks; `None` = not known.
+    /// Its protocol version, if known.
     pub version: Option<u32>,
     /// The time of a ping from the answering sentinel.
     pub round_trip_us: Option<u64>,
@@ -38,37 +38,37 @@ pub struct MemberDescription {
     pub disk: Option<crate::peer::DiskReport>,
 }
 
-/// One name.
+/// Whether the cluster may fail over one master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberMasterDescription {
-    /// It.
+    /// The master's name.
     pub name: MasterName,
-    /// The group may act on it, unless suspended.
+    /// Failover is enabled, although it may be suspended.
     pub enabled: bool,
-    /// The group that acts on it instead; `None` = not suspended.
+    /// The cluster that manages the master instead; `None` = not suspended.
     pub suspended_for: Option<u64>,
-    /// Classic sentinels that were heard.
+    /// How many Redis Sentinels send hellos about this master.
     pub redis_sentinels: u32,
-    /// Why nothing acts; `None` = the group acts.
+    /// Why failover is disabled, if it is.
     pub reason: Option<String>,
 }
 
-/// The group.
+/// The reply to `SENTINEL RAFT MEMBERS`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MembersDescription {
-    /// It; `None` = the sentinel is lone.
+    /// The cluster ID; `None` if the sentinel has not joined a cluster.
     pub cluster_id: Option<u64>,
-    /// All names.
+    /// All masters.
     pub names: Vec<MemberMasterDescription>,
-    /// Voters that may fail while a majority is left.
+    /// How many voters can fail without losing the majority.
     pub failures_tolerated: u64,
-    /// Why nothing acts at all; `None` = see the names.
+    /// Why failover is disabled for all masters. If `None`, each master may still have its own reason.
     pub reason: Option<String>,
-    /// Members, then those who are none.
+    /// The members, followed by known sentinels that are not members.
     pub members: Vec<MemberDescription>,
 }
 
-/// A group as it is written everywhere.
+/// Formats a cluster ID in its standard form: 16 hexadecimal digits.
 #[must_use]
 pub fn cluster_id_text(cluster_id: u64) -> String {
     format!("{cluster_id:016x}")
@@ -156,7 +156,7 @@ impl From<&MembersDescription> for Frame {
     }
 }
 
-/// REMOVE: `prediction` says what is the case afterwards. DRYRUN answers the same, or the error that REMOVE would.
+/// The reply to RAFT REMOVE, which describes the cluster after the removal. DRYRUN gives the same reply or error.
 #[must_use]
 pub fn removal(result: Result<String, ErrorReply>) -> Frame {
     match result {

@@ -42,7 +42,7 @@ fn leading() -> MemberDescription {
     }
 }
 
-/// Everything that may be missing is.
+/// A sentinel with every optional field missing.
 fn expected() -> MemberDescription {
     MemberDescription {
         disk: None,
@@ -65,7 +65,7 @@ fn bulk(text: &str) -> String {
     format!("${}\r\n{text}\r\n", text.len())
 }
 
-/// Bulk strings, and what is given as it is where it is a header.
+/// Encodes items as bulk strings, except for array and map headers, which are passed through.
 fn wire(items: &[&str]) -> String {
     let is_header = |item: &str| item.len() > 1 && item.starts_with(['*', '%']);
     let item = |item: &&str| match is_header(item) {
@@ -113,7 +113,7 @@ fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
 }
 
 #[test]
-fn a_lone_sentinel_and_a_suspended_name_say_why() {
+fn an_unjoined_sentinel_and_a_suspended_master_report_their_reasons() {
     let suspended = MemberMasterDescription {
         suspended_for: Some(0xdead_beef),
         redis_sentinels: 3,

@@ -1,4 +1,4 @@
-//! Typed replies and their frames, byte for byte those of Redis Sentinel.
+//! Builds the replies to clients. Those that Redis Sentinel also has match it byte for byte.
 //!
 //! | Module | Replies |
 //! |---|---|

@@ -1,11 +1,11 @@
-//! Subscription confirmations and messages. All of them are pushes: arrays for a RESP2 client.
+//! Builds Pub/Sub confirmations and messages. They are pushes in RESP3, and arrays in RESP2.
 
 use bytes::Bytes;
 
 use crate::event::Event;
 use crate::resp::Frame;
 
-/// Which confirmation.
+/// The subscription change that is confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
     /// `subscribe`.
@@ -29,8 +29,8 @@ impl Change {
     }
 }
 
-/// One confirmation; `None` for the channel only when everything was to be unsubscribed and nothing was
-/// subscribed. `count` = channels plus patterns of this client afterwards.
+/// Confirms one change. `channel` is `None` only when a client without subscriptions unsubscribes from everything.
+/// `count` is the client's number of channels and patterns afterwards.
 #[must_use]
 pub fn confirmation(change: Change, channel: Option<Bytes>, count: usize) -> Frame {
     Frame::Push(vec![

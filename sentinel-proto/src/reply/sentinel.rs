@@ -1,4 +1,4 @@
-//! Replies of SENTINEL subcommands other than the instance descriptions.
+//! Builds the replies to the `SENTINEL` subcommands, other than those in `instance.rs` and `members.rs`.
 
 use bytes::Bytes;
 
@@ -7,7 +7,7 @@ use super::session::integer;
 use crate::resp::Frame;
 use crate::types::{HostPort, SentinelId};
 
-/// GET-MASTER-ADDR-BY-NAME; `None` = unknown name (or an answer that may not be given): a null array.
+/// GET-MASTER-ADDR-BY-NAME. `None` gives a null array, for an unknown master or an address that is withheld.
 #[must_use]
 pub fn master_address(address: Option<&HostPort>) -> Frame {
     address.map_or(Frame::NullArray, |address| {
@@ -18,7 +18,7 @@ pub fn master_address(address: Option<&HostPort>) -> Frame {
     })
 }
 
-/// BOOT-ROLE: `master`; `replica`, host and port of whom; or `wait` and for what.
+/// BOOT-ROLE: `master`, `replica <host> <port>`, or `wait <reason>`.
 #[must_use]
 pub fn boot_role(role: &str, of: Option<&HostPort>, reason: Option<String>) -> Frame {
     let mut words = vec![Frame::bulk(role)];
@@ -36,7 +36,7 @@ pub fn myid(id: &SentinelId) -> Frame {
     Frame::bulk(id.as_str())
 }
 
-/// IS-MASTER-DOWN-BY-ADDR: whether it is down here, and the executor and epoch of the open plan (`*` and 0 = none).
+/// IS-MASTER-DOWN-BY-ADDR: this sentinel's verdict, and the leader and epoch of the failover in progress (`*` and 0 = none).
 #[must_use]
 pub fn is_master_down(down: bool, failover_leader: Option<(&SentinelId, u64)>) -> Frame {
     let (id, failover_epoch) =
@@ -48,7 +48,7 @@ pub fn is_master_down(down: bool, failover_leader: Option<(&SentinelId, u64)>) -
     ])
 }
 
-/// CKQUORUM: `usable` sentinels, this one included, of `known` in all.
+/// CKQUORUM. `usable` includes this sentinel.
 ///
 /// Sentinel's majority is that of all known sentinels; here it is that of the Raft voters, so the caller
 /// says whether it is reached.
@@ -93,7 +93,7 @@ pub struct CachedInfo {
     pub text: Option<Bytes>,
 }
 
-/// INFO-CACHE: for each known name its instances, the master first.
+/// INFO-CACHE: each master's name followed by its servers, with the master first.
 #[must_use]
 pub fn info_cache(groups: impl IntoIterator<Item = (String, Vec<CachedInfo>)>) -> Frame {
     let entry = |cached: CachedInfo| {

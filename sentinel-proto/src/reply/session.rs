@@ -1,4 +1,4 @@
-//! HELLO, ROLE, PING and the lines of CLIENT LIST.
+//! Builds the replies to HELLO, ROLE, PING, CLIENT LIST and CLIENT INFO.
 
 use std::fmt::{self, Write as _};
 
@@ -68,13 +68,13 @@ pub struct ClientLine {
     pub age_s: u64,
     /// Seconds since the last request.
     pub idle_s: u64,
-    /// Channels.
+    /// The number of subscribed channels.
     pub channels: usize,
-    /// Patterns.
+    /// The number of subscribed patterns.
     pub patterns: usize,
     /// Bytes of input that are not answered yet.
     pub query_bytes: usize,
-    /// Room in the input buffer beyond them.
+    /// Free space in the input buffer.
     pub query_free_bytes: usize,
     /// Size of the reply buffer.
     pub reply_buffer_bytes: usize,
@@ -82,7 +82,7 @@ pub struct ClientLine {
     pub reply_bytes: usize,
     /// Messages that wait behind the reply buffer.
     pub queued: usize,
-    /// Their bytes.
+    /// The total size of the queued messages.
     pub queued_bytes: usize,
     /// The last command, as in the command table; empty = none yet (`NULL`).
     pub command: String,

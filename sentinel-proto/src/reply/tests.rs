@@ -112,7 +112,7 @@ fn the_number_of_other_sentinels_is_element_33() {
 }
 
 #[test]
-fn conditional_fields_stand_in_their_places() {
+fn conditional_fields_are_in_the_right_order() {
     let mut master = master();
     master.summary.s_down_ms = Some(5);
     master.o_down_ms = Some(4);
@@ -316,7 +316,7 @@ fn help_ends_as_clients_expect() {
 }
 
 #[test]
-fn client_lines_can_be_split_at_blanks() {
+fn client_lines_can_be_split_at_spaces() {
     let line = session::ClientLine {
         id: 4,
         address: "127.0.0.1:57088".to_owned(),
@@ -336,7 +336,7 @@ fn client_lines_can_be_split_at_blanks() {
 }
 
 #[test]
-fn texts_of_own_errors() {
+fn noquorum_and_the_failover_epoch_are_formatted() {
     assert_eq!(
         ErrorReply::noquorum("1 of 3 voters reachable").to_string(),
         "NOQUORUM 1 of 3 voters reachable"

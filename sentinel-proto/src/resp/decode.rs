@@ -1,4 +1,4 @@
-//! Incremental decoder of any RESP2 or RESP3 value: replies and pushes.
+//! Incrementally decodes RESP2 and RESP3 replies and pushes.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -9,8 +9,8 @@ use super::number::{parse_integer, position_from};
 /// Turns the bytes of one connection into [`Frame`]s.
 ///
 /// Nested values are kept on a stack of at most [`Limits::max_depth`] entries instead of the call stack;
-/// nothing is reserved by an announced length. RESP3 attributes are read and dropped; streamed types
-/// (`$?`) are not known. After an error every further call gives the same error.
+/// nothing is preallocated from a declared length. RESP3 attributes are read and dropped; streamed types
+/// (`$?`) are not supported. After an error, every further call returns the same error.
 #[derive(Debug)]
 pub struct FrameDecoder {
     limits: Limits,
@@ -178,11 +178,11 @@ impl FrameDecoder {
     }
 
     /// Puts a complete value into the innermost open aggregate, and closes those that it completes.
-    /// The outermost value, when it is complete.
+    /// Returns the outermost value once it is complete.
     fn close(&mut self, mut value: Frame) -> Option<Frame> {
         loop {
             let Some(mut top) = self.stack.pop() else {
-                // There is a decoder for each of thousands of servers.
+                // Free the stack's allocation, because each of thousands of servers has a decoder.
                 self.stack = Vec::new();
                 return Some(value);
             };
@@ -197,7 +197,7 @@ impl FrameDecoder {
     }
 }
 
-/// A finished aggregate; `None` for an attribute, which is no value.
+/// Builds a finished aggregate. Returns `None` for an attribute, which is discarded.
 fn aggregate(kind: u8, items: Vec<Frame>) -> Option<Frame> {
     match kind {
         b'%' => {

@@ -1,4 +1,4 @@
-//! Frames to bytes, for protocol 2 or 3.
+//! Encodes frames as RESP2 or RESP3.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
@@ -70,7 +70,7 @@ pub fn encode_command<T: AsRef<[u8]>>(words: &[T], out: &mut BytesMut) {
 }
 
 impl Frame {
-    /// The frame as bytes of its own; [`encode`] appends to an existing buffer instead.
+    /// Encodes the frame into a new buffer. [`encode`] appends to an existing one.
     #[must_use]
     pub fn to_bytes(&self, protocol: Protocol) -> Bytes {
         let mut out = BytesMut::new();

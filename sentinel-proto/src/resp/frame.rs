@@ -4,20 +4,20 @@ use bytes::Bytes;
 
 /// One RESP value. The same value is written differently for protocol 2 and 3, see [`super::encode`].
 ///
-/// Numbers with a fraction are carried as text: nothing here computes with them.
+/// Doubles are kept as text, because this project never computes with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
-    /// `+text`: never contains CR or LF on the wire (they are written as blanks).
+    /// `+text`. CR and LF are written as spaces.
     Simple(Bytes),
-    /// `-CODE text`: without the minus sign; CR and LF are written as blanks.
+    /// `-CODE text`, stored without the minus sign. CR and LF are written as spaces.
     Error(Bytes),
     /// `:n`.
     Integer(i64),
     /// `$n`: binary-safe text.
     Bulk(Bytes),
-    /// Absence of a bulk string: `$-1` in RESP2, `_` in RESP3.
+    /// A null bulk string: `$-1` in RESP2, `_` in RESP3.
     NullBulk,
-    /// Absence of an array: `*-1` in RESP2, `_` in RESP3. A decoded `_` is [`Frame::NullBulk`].
+    /// A null array: `*-1` in RESP2, `_` in RESP3. A decoded `_` is [`Frame::NullBulk`].
     NullArray,
     /// `*n`.
     Array(Vec<Frame>),
@@ -132,7 +132,7 @@ impl Frame {
         }
     }
 
-    /// True for both absences.
+    /// Whether this is a null bulk string or a null array.
     #[must_use]
     pub fn is_null(&self) -> bool {
         matches!(self, Self::NullBulk | Self::NullArray)

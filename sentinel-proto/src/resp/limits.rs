@@ -1,4 +1,4 @@
-//! Limits of the decoders, and their errors with Redis's texts.
+//! Defines the decoders' size limits and protocol errors. The errors use Redis's messages.
 
 /// Upper bounds that a decoder enforces before it allocates anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl Limits {
     /// Bytes of a word before the client has authenticated (Redis: `unauthenticated bulk length`).
     pub const UNAUTHENTICATED_BULK_BYTES: usize = 16_384;
 
-    /// For clients: generous for a sentinel, whose longest honest request is some kilobytes.
+    /// The limits for client requests. They are generous: a sentinel's longest legitimate request is a few kilobytes.
     pub const CLIENT: Self = Self {
         max_args: 64 * 1024,
         max_bulk_bytes: 16 * 1024 * 1024,
@@ -33,7 +33,7 @@ impl Limits {
         max_total: 32 * 1024 * 1024,
     };
 
-    /// For replies of a server that we talk to (INFO of a node with thousands of replicas, CLIENT LIST).
+    /// The limits for server replies, which must fit CLIENT LIST, or the INFO of a master with thousands of replicas.
     pub const REPLY: Self = Self {
         max_args: 1024 * 1024,
         max_bulk_bytes: 64 * 1024 * 1024,
@@ -43,8 +43,8 @@ impl Limits {
     };
 }
 
-/// Why bytes are not RESP, or more than is allowed. `Display` is Redis's text without the leading `ERR `;
-/// the connection is closed after it was sent.
+/// The input is not RESP, or exceeds a limit. `Display` gives Redis's message without the leading `ERR `.
+/// The connection is closed after the message is sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProtocolError {
     /// An array header that is not a number, or above [`Limits::max_args`].
@@ -74,18 +74,18 @@ pub enum ProtocolError {
     /// An inline command with an open quote.
     #[error("Protocol error: unbalanced quotes in request")]
     UnbalancedQuotes,
-    /// A whole request or reply above [`Limits::max_total`]. Not a text of Redis, which closes silently.
+    /// A whole request or reply above [`Limits::max_total`]. Redis closes the connection without a message.
     #[error("Protocol error: too big request")]
     TotalTooBig,
     /// A reply nested deeper than [`Limits::max_depth`].
     #[error("Protocol error: nested too deeply")]
     TooDeep,
-    /// A reply whose first byte, or whose content, is none of RESP's.
+    /// A reply with an unknown type byte or invalid content.
     #[error("Protocol error: malformed reply of type '{}'", .0.escape_ascii())]
     MalformedReply(u8),
 }
 
-/// The byte as it is where it is one that shows; an end of a line as a blank.
+/// Formats a byte for an error message. CR and LF become a space, and other unprintable bytes are escaped.
 fn shown(byte: u8) -> String {
     match byte {
         b'\r' | b'\n' => " ".to_owned(),

@@ -1,11 +1,10 @@
-//! RESP2 and RESP3: the value type, the encoder and two incremental decoders.
+//! Implements RESP2 and RESP3: the value type, the encoder, the proxy's boundary scanners, and two incremental decoders.
 //!
 //! - [`RequestDecoder`]: what a client sends to a server (arrays of bulk strings, inline commands);
-//! - [`FrameDecoder`]: anything a server answers (tests, tools, and replies of data nodes).
+//! - [`FrameDecoder`]: any reply from a server.
 //!
-//! Both keep their position between calls (every byte is looked at once, however the input is cut), check
-//! every [`Limits`] value against the *announced* length before anything is allocated for it, and hold no
-//! more than the bytes that really arrived.
+//! Both decoders keep their position between calls, so each byte is scanned once however the input is split. They check
+//! *declared* lengths against [`Limits`] before allocating, and store only the bytes that have arrived.
 
 mod decode;
 mod encode;

@@ -1,4 +1,4 @@
-//! Integers and line ends as Redis reads them.
+//! Parses integers and finds line endings in the same way as Redis.
 
 /// An integer as Redis reads it in headers, arguments and directives (`util.c: string2ll`): an optional minus, digits
 /// without leading zeros, nothing else.

@@ -1,4 +1,4 @@
-//! Incremental decoder of what clients send (`networking.c: processMultibulkBuffer, processInlineBuffer`).
+//! Incrementally decodes client requests (`networking.c: processMultibulkBuffer, processInlineBuffer`).
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -26,9 +26,9 @@ pub struct RequestDecoder {
 enum State {
     /// Between requests.
     Start,
-    /// In an array: so many words are missing, the next byte is a bulk header.
+    /// Expecting a bulk header, with `missing` words still to come.
     Header { missing: usize },
-    /// In an array: a word of `len` bytes comes; `missing` includes it.
+    /// Expecting a word of `len` bytes, which `missing` includes.
     Word { len: usize, missing: usize },
 }
 
@@ -107,7 +107,7 @@ impl RequestDecoder {
                         return Ok(None);
                     }
                     self.words.push(input.split_to(len).freeze());
-                    // Like Redis: the two bytes that end a word are not looked at.
+                    // Like Redis, skip the two terminating bytes without checking that they are CR LF.
                     input.advance(2);
                     self.finish_word(missing)
                 }
@@ -132,7 +132,7 @@ impl RequestDecoder {
         }
     }
 
-    /// A header line without its CR LF and its first byte; `None` = incomplete.
+    /// Returns the position of the CR that ends a header line, or `None` if the line is incomplete.
     fn header_line(&mut self, input: &[u8], too_long: ProtocolError) -> Result<Option<usize>, ProtocolError> {
         let end = line_end(input, b'\r', &mut self.scanned);
         let length = end.unwrap_or(input.len());

@@ -1,6 +1,6 @@
-//! Finds where requests and replies end, without decoding them. Bulk bodies are skipped by their length.
+//! Finds where requests and replies end, so that the proxy need not decode them. Bulk bodies are skipped by their length.
 //!
-//! Both scanners take any split of their stream. They are stricter than Redis, so that the two never disagree on a boundary.
+//! The input may be split at any byte. The scanners are stricter than Redis, so that they never disagree with it on a boundary.
 
 use super::split_words;
 
@@ -10,10 +10,10 @@ const NAME_BYTES: usize = 16;
 const INLINE_BYTES: usize = 64 * 1024;
 /// Redis rejects a request with more words from a client that has not logged in. Its other limits are higher.
 const ALWAYS_ACCEPTED_WORDS: u64 = 10;
-/// What a kept argument costs beside its bytes.
+/// The overhead charged for each kept argument.
 const WORD_BYTES: usize = 32;
 
-/// The rest of the stream cannot be followed.
+/// The stream is invalid, so no further boundaries can be found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Malformed;
 
@@ -66,7 +66,7 @@ fn with_ending(length: i64) -> Result<usize, Malformed> {
     length.checked_add(2).ok_or(Malformed)
 }
 
-/// Follows what a server sends.
+/// Finds the ends of a server's replies.
 #[derive(Debug, Default)]
 pub struct ReplyScanner {
     at: ReplyPart,
@@ -79,7 +79,7 @@ pub struct ReplyScanner {
 enum ReplyPart {
     #[default]
     Type,
-    /// With whether its last byte so far is a carriage return.
+    /// Inside a line. The flag is set if the previous byte was a carriage return.
     Line(bool),
     Header(u8),
     Body(usize),
@@ -172,7 +172,7 @@ pub enum Scanned {
     Complete,
 }
 
-/// Follows what a client sends.
+/// Finds the command names and ends of a client's requests.
 #[derive(Debug, Default)]
 pub struct RequestScanner {
     at: RequestPart,
@@ -182,7 +182,7 @@ pub struct RequestScanner {
     is_named: bool,
     name: [u8; NAME_BYTES],
     name_length: usize,
-    /// `None` once they have outgrown their room.
+    /// The arguments kept so far; `None` if none were requested, or they exceeded the byte limit.
     kept: Option<Vec<Vec<u8>>>,
     /// How many arguments to keep, and how many more bytes.
     room: (usize, usize),

@@ -97,7 +97,7 @@ fn request_errors_have_redis_texts() {
 }
 
 #[test]
-fn clients_before_auth_have_less_room() {
+fn unauthenticated_clients_have_lower_limits() {
     let mut decoder = RequestDecoder::new(Limits::CLIENT, false);
     let mut input = BytesMut::from("*11\r\n");
     assert_eq!(
@@ -137,7 +137,7 @@ fn a_request_is_bounded_as_a_whole() {
     let empty_words = format!("*100\r\n{}", "$0\r\n\r\n".repeat(100));
     let (_, error) = requests(limits, empty_words.as_bytes(), &[]);
     assert_eq!(error, Some(ProtocolError::TotalTooBig));
-    // Many small requests are not one big one.
+    // The limit applies to each request, not to a pipeline.
     let (found, error) = requests(limits, "*1\r\n$4\r\nPING\r\n".repeat(100).as_bytes(), &[]);
     assert_eq!((found.len(), error), (100, None));
 }
@@ -194,7 +194,7 @@ fn frames_are_written_for_each_protocol() {
 }
 
 #[test]
-fn numbers_are_written_as_everywhere() {
+fn integers_are_encoded_in_standard_decimal_form() {
     for number in [i64::MIN, -10, -1, 0, 9, 10, 4096, i64::MAX] {
         let bytes = Frame::Integer(number).to_bytes(Protocol::Resp2);
         assert_eq!(bytes, format!(":{number}\r\n"));
@@ -305,7 +305,7 @@ proptest! {
     }
 
     #[test]
-    fn cuts_do_not_matter(input in nearly_resp(), cuts in vec(any::<usize>(), 0..40)) {
+    fn splitting_the_input_does_not_change_the_result(input in nearly_resp(), cuts in vec(any::<usize>(), 0..40)) {
         let small = Limits { max_args: 4, max_bulk_bytes: 4, max_inline_bytes: 16, max_depth: 3, max_total: 400 };
         for limits in [Limits::CLIENT, small] {
             prop_assert_eq!(requests(limits, &input, &cuts), requests(limits, &input, &[]));

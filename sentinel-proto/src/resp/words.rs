@@ -1,10 +1,10 @@
-//! Redis's way to split a line into words (`sds.c: sdssplitargs`): inline commands and the configuration file.
+//! Splits inline commands and configuration lines into words, as Redis does (`sds.c: sdssplitargs`).
 
 /// Splits a line into words. `None` when a quote is not closed, or a closing quote is followed by
 /// something other than white space.
 ///
-/// `"..."` knows `\n \r \t \b \a \xHH`, any other escaped byte stands for itself; `'...'` only knows
-/// `\'`; quotes may open in the middle of a word; `""` is an empty word. A NUL byte ends the line.
+/// `"..."` supports `\n \r \t \b \a \xHH`, and any other escaped byte stands for itself. `'...'` supports only `\'`.
+/// Quotes may open in the middle of a word, `""` is an empty word, and a NUL byte ends the line.
 #[must_use]
 pub fn split_words(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let end = line.iter().position(|byte| *byte == 0).unwrap_or(line.len());
