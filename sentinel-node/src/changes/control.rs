@@ -1,4 +1,4 @@
-//! Writes that clients may ask for. RESP and admin requests go through [`Control`], never to an actor directly.
+//! Defines the writes that clients can request. RESP and admin requests go through [`Control`], never directly to an actor.
 
 use futures::future::BoxFuture;
 use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
@@ -8,16 +8,16 @@ use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-/// Why a write was not done.
+/// Why a write failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
-    /// The replicated state says no.
+    /// The state machine rejected the command.
     #[error("{0}")]
     Rejected(Rejection),
     /// No Raft majority: replied as `-NOQUORUM <text>`.
     #[error("{0}")]
     NoMajority(String),
-    /// Not known whether it was done: replied as `-NOQUORUM outcome unknown: <text>`.
+    /// The write may or may not have been applied: replied as `-NOQUORUM outcome unknown: <text>`.
     #[error("outcome unknown: {0}")]
     Unknown(String),
     /// `-INPROG Failover already in progress`.
@@ -26,12 +26,11 @@ pub enum ControlError {
     /// `-NOGOODSLAVE No suitable replica to promote`.
     #[error("No suitable replica to promote")]
     NoGoodReplica,
-    /// It must not be done now; the text says why, and what to do. Replied as `-ERR <text>`.
+    /// The write is not allowed now. The text gives the reason and the remedy. Replied as `-ERR <text>`.
     #[error("{0}")]
     Refused(String),
 }
 
-/// In the words of the command.
 impl From<NoChoice> for ControlError {
     fn from(why: NoChoice) -> Self {
         match why {
@@ -62,18 +61,18 @@ impl From<Denial> for ControlError {
     }
 }
 
-/// What somebody wants to have changed: the one form in which the Redis port, the admin API and the command line reach the log.
+/// A requested change. The Redis port, the admin API and the CLI reach the log only through this type.
 #[derive(Debug, Clone)]
 pub enum Write {
-    /// One command of the log, as it is.
+    /// Commits one log command.
     Commit(Box<Command>),
-    /// `SENTINEL MONITOR`: a new master, which every sentinel watches.
+    /// `SENTINEL MONITOR`: adds a master, which every sentinel monitors.
     Monitor(MasterName, HostPort, Box<GroupOptions>),
-    /// `SENTINEL FAILOVER`: opens a forced plan, or one in which the master itself hands over.
+    /// `SENTINEL FAILOVER`: starts a forced or coordinated failover.
     Failover(MasterName, FailoverKind),
-    /// `SENTINEL ACCEPT-LOSS` under `durability sync`: promotes this server, or else the fullest, without proof.
+    /// `SENTINEL ACCEPT-LOSS` under `durability sync`: promotes this server, or the one with the most data, even if it lacks writes.
     Override(MasterName, Option<HostPort>),
-    /// About the group of sentinels itself.
+    /// Changes the cluster's membership.
     Members(MembersWrite),
 }
 
@@ -83,32 +82,32 @@ impl From<Command> for Write {
     }
 }
 
-/// What takes more than an entry of the log.
+/// A membership change, which takes more than one log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembersWrite {
-    /// `SENTINEL RAFT FOUND`: a group with this node alone.
+    /// `SENTINEL RAFT FOUND`: bootstraps a cluster with only this node.
     Bootstrap,
     /// `SENTINEL RESET`: forgets members that are not connected.
     ForgetAbsent,
-    /// `recover`; answered with what becomes of each master.
+    /// `recover`: rebuilds the cluster. The reply gives the outcome for each master.
     Recover {
-        /// Only that answer.
+        /// Only report what would happen.
         dry_run: bool,
     },
-    /// `SENTINEL RAFT REMOVE`; answered with what is the case afterwards.
+    /// `SENTINEL RAFT REMOVE`: removes a sentinel. The reply describes the resulting cluster.
     Remove {
-        /// Whom.
+        /// The sentinel to remove.
         myid: SentinelId,
-        /// Only that answer.
+        /// Only report what would happen.
         dry_run: bool,
     },
 }
 
-/// Comes within about 2 s.
+/// The result of a request, which normally arrives within about 2 s.
 pub type Answer<T> = BoxFuture<'static, Result<T, ControlError>>;
 
-/// The command as it is proposed for somebody. While a sentinel of an earlier build is in the group, nothing is signed: it could not
-/// read that. Then only this sentinel's log tells who it was.
+/// Attaches the author to a command, for the audit log. While a member runs an earlier release that cannot decode this, the
+/// command is left unchanged and only this sentinel's log file names the author.
 #[must_use]
 pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
     if state.takes_signatures() {
@@ -125,17 +124,17 @@ pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
     command
 }
 
-/// What the servers of clients and operators may ask of the rest of the node.
+/// The requests that the client and admin servers can make of the rest of the node.
 pub trait Control: Send + Sync + 'static {
-    /// Answered when the asker's next read shows it (a failover: when it is opened), with what there is to say beside "done": mostly nothing.
+    /// Resolves once reads show the write, or a failover has started. Returns a message for the operator, usually empty.
     fn write(&self, by: Attribution, write: Write) -> Answer<String>;
-    /// Whom that failover would promote, after the same checks; `None` = another sentinel would choose. Nothing is changed.
+    /// Dry-runs a failover, and returns the replica that it would promote. `None` means that another sentinel would choose.
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>>;
     /// The server that [`Write::Override`] would keep by default. Nothing is changed.
     fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>>;
-    /// `SENTINEL SIMULATE-FAILURE`: replaces the armed set.
+    /// `SENTINEL SIMULATE-FAILURE`: replaces the set of simulated crashes.
     fn simulate(&self, failures: Vec<SimulatedFailure>);
-    /// `PUBLISH __sentinel__:hello`: a classic sentinel that knows this node.
+    /// Handles a hello that a Redis Sentinel sent to this node with `PUBLISH __sentinel__:hello`.
     fn heard(&self, hello: Hello);
     /// Raft status as the field/value pairs of `SENTINEL RAFT STATUS`, in order.
     fn raft_status(&self) -> Vec<(&'static str, String)>;

@@ -14,7 +14,7 @@ const FACT: &str = "runtime-credentials";
 const USER: &[u8] = b"sentinel-user";
 const PASSWORD: &[u8] = b"sentinel-pass";
 const ACL_USER: &[u8] = b"user ";
-/// Saves that wait. Overflow policy: refused, with a warning.
+/// Capacity of the save queue. Further saves are refused with a warning.
 const QUEUE: usize = 64;
 
 type Save = (Credentials, oneshot::Sender<Result<(), String>>);
@@ -69,7 +69,7 @@ impl CredentialStore {
         Ok(Self(Some(sender)))
     }
 
-    /// Returns when they are on disk, or a warning is logged.
+    /// Returns when the credentials are on disk, or after logging a warning.
     pub(crate) async fn save(&self, users: &Users, parameters: &Parameters) {
         let Some(sender) = &self.0 else { return };
         let (done, answer) = oneshot::channel();

@@ -1,16 +1,11 @@
-//! Whether a Raft majority stands behind this node: asked once for all orders of a moment.
+//! Confirms that this node has a Raft majority before it sends a command to a Redis server.
 //!
-//! ```text
-//! an order ──> answered a moment ago? ── yes ──────────────────────> may be given
-//!                    └─ no: ask a majority, or hear that one has committed what this node proposed meanwhile ──^
-//! ```
+//! A confirmation, or the commit of one of this node's proposals, acts as a short lease that all commands share. A planned
+//! failover sends four commands in a row while clients wait, and a mass failure needs thousands, so one round each is too slow.
 //!
-//! An answer counts for 10 ms from the *question*, by clocks that go on while the process is stopped or its machine
-//! suspended. Whoever takes over a failover waits for twice that before it closes the connections of its predecessor
-//! ([`sentinel_core::operation::LEASE_MS`]): nothing that was permitted before comes behind that.
-//!
-//! Replaced: a question for each order. A planned failover gives four in a row while clients wait, and many masters that die at once
-//! want thousands.
+//! The lease lasts 10 ms from the *request*, on clocks that keep running while the process is stopped or its machine is
+//! suspended. A sentinel that takes over a failover waits twice as long ([`sentinel_core::operation::LEASE_MS`]) before it closes
+//! its predecessor's connections, so that the predecessor's lease has expired by then.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,10 +18,10 @@ use tokio::sync::watch;
 use crate::clock::Moment;
 use crate::deadlines::MAJORITY_CHECK;
 
-/// For so long after the question an answer counts.
+/// The length of the lease, measured from the request.
 const COUNTS_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
 
-/// See the module's description. Cheap to clone; all clones are one.
+/// A handle to this node's lease, which all clones share.
 #[derive(Clone)]
 pub struct MajorityCheck {
     raft: RaftHandle,
@@ -34,25 +29,25 @@ pub struct MajorityCheck {
 }
 
 impl MajorityCheck {
-    /// Of this node, which nobody has confirmed yet.
+    /// Creates the handle, without a lease.
     #[must_use]
     pub fn new(raft: RaftHandle) -> Self {
         let until = Arc::default();
         Self { raft, until }
     }
 
-    /// What this node has applied.
+    /// The applied state.
     #[must_use]
     pub fn state(&self) -> Arc<State> {
         self.raft.state()
     }
 
-    /// A majority has answered, or committed, what this node asked or proposed at that time; and that is applied here.
+    /// Extends the lease: a majority has confirmed or committed a request made at `asked`, and this node has applied it.
     pub fn heard(&self, asked: Moment) {
         heard(&self.until, asked);
     }
 
-    /// Asks now, for orders that are to come. Who gets no answer in time finds that out with the first of them.
+    /// Renews the lease ahead of upcoming commands. A failure is ignored, because the first command checks again.
     pub async fn renew(&self) {
         let asked = Moment::now();
         let answer = tokio::time::timeout(COUNTS_FOR, self.raft.confirm_authority(MAJORITY_CHECK));
@@ -61,10 +56,10 @@ impl MajorityCheck {
         }
     }
 
-    /// Returns when a majority stands behind this node, with all applied that was committed when it was asked.
+    /// Returns once a majority is confirmed, and everything that was committed at the time of that request is applied.
     ///
     /// # Errors
-    /// Text that says what is missing.
+    /// The reason why no majority was confirmed.
     pub async fn confirm(&self) -> Result<(), String> {
         let mut until = self.until.subscribe();
         tokio::select! {
@@ -77,7 +72,7 @@ impl MajorityCheck {
     /// Like [`Self::confirm`], but relies on no earlier answer, and so on no clock.
     ///
     /// # Errors
-    /// Text that says what is missing.
+    /// The reason why no majority was confirmed.
     pub async fn confirm_afresh(&self) -> Result<(), String> {
         let asked = Moment::now();
         match self.raft.confirm_authority(MAJORITY_CHECK).await {
@@ -106,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_answer_counts_for_a_moment_from_the_question() {
+    async fn the_lease_is_measured_from_the_request_and_expires() {
         let until = watch::Sender::default();
         let is_supported = || counts(&until.borrow());
         assert!(!is_supported());

@@ -1,8 +1,8 @@
-//! What clients, operators and the file want to have changed, on its way into the log.
+//! Commits the changes that clients, operators and the configuration file request, and writes changes back to the file.
 //!
 //! ```text
-//! RESP, admin API, CLI --Write--> Proposals --Command--> Raft --applied--> shown in `read`, then answered
-//! lines of the file --seeding-----------'
+//! RESP, admin API, CLI --Write--> Proposals --Command--> Raft --applied--> visible in `views`, then answered
+//! configuration file --seeding----------------------------^
 //! ```
 
 pub mod control;

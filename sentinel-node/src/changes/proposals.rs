@@ -1,9 +1,9 @@
-//! Proposals: what clients ([`Control`]) and actors ([`ProposePort`]) want to have in the log.
+//! Proposes log entries for clients ([`Control`]) and actors ([`ProposePort`]).
 //!
-//! * Every proposal runs on the main runtime and has a deadline: "no majority" is an answer, not a hang.
-//! * "Unknown" is passed on as such: whoever proposes again relies on `apply`, which refuses what is stale.
-//! * A forced failover takes its executor from a port, which also says whether anybody could be promoted; its epoch is the next one, and when another
-//!   failover took that epoch in the meantime, it is tried with the next again.
+//! * Every proposal has a deadline, so a missing majority is an error instead of a hang. Clients' proposals run on the main runtime.
+//! * An unknown outcome is reported as such. Retrying is safe, because `apply` rejects stale commands.
+//! * A manual failover first asks the quorum actor for a failover leader, and whether any replica can be promoted. It takes the
+//!   next epoch, and retries if another failover took that one first.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,45 +30,45 @@ use crate::deadlines::{NO_MAJORITY, RESET_REPLY, TASK, WRITE_VISIBLE};
 /// Attempts to get a free failover epoch: others open failovers at the same time.
 const EPOCH_ATTEMPTS: usize = 16;
 
-/// What a forced failover is opened with.
+/// The parameters with which a manual failover starts.
 #[derive(Debug, Clone)]
 pub struct ForcedChoice {
-    /// Who executes.
+    /// The sentinel that carries out the failover.
     pub failover_leader: NodeId,
-    /// What was asked for, with the replica as the group spells it.
+    /// The request, with its target address in the recorded form.
     pub requested: FailoverRequest,
-    /// Whom it would promote at this moment; `None` = that is for another node to say.
+    /// The replica that would be promoted now, or `None` if another sentinel chooses it.
     pub target: Option<HostPort>,
 }
 
-/// Chooses the executor of a forced failover, and says whether there is anybody to promote.
+/// Chooses the leader of a manual failover, and checks that a replica can be promoted.
 pub type ForcedChoicePort = Arc<dyn Fn(FailoverRequest) -> Answer<ForcedChoice> + Send + Sync>;
 
 /// Takes the crashes armed by `SENTINEL SIMULATE-FAILURE`.
 pub type SimulatePort = Arc<dyn Fn(Vec<SimulatedFailure>) + Send + Sync>;
-/// Takes hellos of classic sentinels.
+/// Receives hellos from Redis Sentinels.
 pub type HeardPort = Arc<dyn Fn(Hello) + Send + Sync>;
-/// Changes the group of sentinels.
+/// Changes the cluster's membership.
 pub type MembersPort = Arc<dyn Fn(Attribution, MembersWrite) -> Answer<String> + Send + Sync>;
 
-/// Proposes what clients and operators want; cheap to clone, usable from every thread.
+/// Proposes clients' and operators' writes. Cheap to clone, and usable from any thread.
 #[derive(Clone)]
 pub struct Proposals {
     /// The log.
     pub raft: RaftHandle,
     /// Where proposals run.
     pub main: runtime::Handle,
-    /// For the times in commands.
+    /// Provides the timestamps in commands.
     pub clock: SharedClock,
     /// Index of the state that clients read.
     pub snapshot: watch::Receiver<u64>,
-    /// Chooses for forced failovers.
+    /// Prepares manual failovers.
     pub forced_choice: ForcedChoicePort,
     /// Takes simulated crashes.
     pub simulate: SimulatePort,
-    /// Is told of classic sentinels.
+    /// Receives hellos from Redis Sentinels.
     pub heard: HeardPort,
-    /// Changes the group of sentinels.
+    /// Changes the cluster's membership.
     pub members: MembersPort,
     /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
     pub survey: SurveyPort,
@@ -76,7 +76,7 @@ pub struct Proposals {
     pub gone: GonePort,
 }
 
-/// The port of the actors: `Some` = applied at that index. They drop no proposal, so it runs on their thread.
+/// Creates the actors' `ProposePort`. It can run on their thread, because they never cancel a proposal.
 #[must_use]
 pub fn propose_port(raft: RaftHandle, majority: MajorityCheck) -> ProposePort {
     Arc::new(move |command| {
@@ -97,7 +97,7 @@ async fn within<T>(
     in_time.map_err(|_| ControlError::Unknown("no answer in time".to_owned()))?
 }
 
-/// The index at which it was applied.
+/// Proposes a command, and returns the index at which it was applied.
 async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
     let cluster_id = raft.cluster_id();
     let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
@@ -137,7 +137,7 @@ fn answer(proposal: Proposal) -> Result<u64, ControlError> {
 }
 
 impl Proposals {
-    /// It runs to its end on the main runtime, even when nobody waits for the answer any more.
+    /// Runs `work` to completion on the main runtime, even if the caller stops waiting.
     fn on_main<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, ControlError>> + Send + 'static,
@@ -169,10 +169,10 @@ impl Proposals {
                 };
                 sync::admit(&self.raft.state(), &self.survey, &monitor).await?;
                 self.commit(by, monitor).await?;
-                // A name that no file has is watched by every sentinel.
+                // The master is in no configuration file, so every sentinel monitors it.
                 ask(&self.raft, Command::WatchByAll { master }).await?;
             }
-            // Answered at once: a sentinel that is to crash (SIMULATE-FAILURE) does so when the plan is shown.
+            // Reply at once: under SIMULATE-FAILURE, the sentinel may crash as soon as its actors see the failover.
             Write::Failover(master, kind) => {
                 within(TASK, self.failover(by, requested(master, kind))).await?;
                 return Ok(words);
@@ -182,7 +182,7 @@ impl Proposals {
             }
             Write::Members(write) => words = within(TASK, self.on_main((self.members)(by, write))).await?,
         }
-        // The actors take over each entry a moment after the log has applied it.
+        // The view shows an entry a moment after the log has applied it.
         let applied = self.raft.state().last_applied;
         let _ = tokio::time::timeout(
             WRITE_VISIBLE,
@@ -235,7 +235,7 @@ impl Proposals {
                 tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
             }
             match ask(&self.raft, attributed(&state, by.clone(), command)).await {
-                // Another failover took the epoch, or the group was switched: look again.
+                // Another failover took the epoch, or the master changed, so retry.
                 Err(ControlError::Rejected(Rejection::Stale(_))) => {}
                 other => return other.map(|_| ()),
             }
@@ -245,7 +245,7 @@ impl Proposals {
         )))
     }
 
-    /// The checks of a failover without the failover: those of its opening, too.
+    /// Runs all of a failover's checks without starting it.
     async fn try_dry(self, requested: FailoverRequest) -> Result<Option<HostPort>, ControlError> {
         let chosen = (self.forced_choice)(requested).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
@@ -303,7 +303,7 @@ impl Control for Proposals {
     }
 }
 
-/// Fields of `SENTINEL RAFT STATUS`, in order. Sentinels are shown by `myid` where it is known, else by node id. Pure.
+/// The fields of `SENTINEL RAFT STATUS`, in order. Sentinels are identified by `myid` if known, and otherwise by Raft ID.
 fn status_fields(status: &RaftStatus, state: &State) -> Vec<(&'static str, String)> {
     let name = |node: &NodeId| {
         state

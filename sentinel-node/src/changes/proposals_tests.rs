@@ -42,7 +42,7 @@ fn at(port: u16) -> HostPort {
     HostPort::new("127.0.0.1", port)
 }
 
-/// A node founded with itself and these other, unreachable members.
+/// Bootstraps a node, and adds `others` as unreachable members.
 async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempDir) {
     let root = tempfile::tempdir().unwrap();
     let dir = DataDir::open(&root.path().join("raft"), &DirOptions::default()).unwrap();
@@ -61,7 +61,7 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
     for other in others.iter().map(|n| NodeId(*n)) {
         let within = Duration::from_secs(2);
         config = raft.add_learner(other, config, within).await.unwrap().index;
-        // It cannot be committed: that one does not answer.
+        // The promotion cannot commit, because the new voter does not answer.
         let promoted = raft
             .promote(other, BTreeSet::new(), config, Duration::from_millis(100))
             .await;
@@ -163,7 +163,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
         at: now,
     };
     assert!(as_actor(&raft, add).await.is_some());
-    // Nothing may act on it before the group has settled it.
+    // Failover is not enabled for this master yet.
     assert!(matches!(
         handle.change(by(), failover(name())).await,
         Err(ControlError::NoMajority(_))
@@ -189,7 +189,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_are_signed_once_all_members_understand_that() {
+async fn changes_are_attributed_once_all_members_support_it() {
     let (handle, raft, _, _root) = node(&[]).await;
     led(&raft).await;
     assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
@@ -204,7 +204,7 @@ async fn changes_are_signed_once_all_members_understand_that() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_the_answer_is_no_within_two_seconds() {
+async fn a_write_without_a_majority_fails_within_two_seconds() {
     let (handle, raft, _, _root) = node(&[8]).await;
     let asked = tokio::time::timeout(Duration::from_millis(2_000), handle.change(by(), monitor(6379)));
     let answer = asked.await.expect("within 2 s");
@@ -242,7 +242,7 @@ async fn the_choice_of_a_forced_failover_comes_from_its_port() {
 }
 
 #[test]
-fn who_is_missing_is_told_by_address() {
+fn missing_sentinels_are_named_by_address() {
     let mut state = State::default();
     let (node, myid) = (
         NodeId(11_692_315_155_689_942_098),
@@ -303,7 +303,7 @@ fn by() -> Attribution {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn words_about_the_group_reach_who_changes_it_and_are_not_cut_off() {
+async fn membership_writes_are_forwarded_and_continue_after_a_timeout() {
     let (mut handle, _raft, _, _root) = node(&[]).await;
     let (words, mut said) = mpsc::unbounded_channel();
     let go_on = Arc::new(Notify::new());

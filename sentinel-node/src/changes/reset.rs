@@ -1,4 +1,4 @@
-//! The replicas that `SENTINEL RESET` forgets. All sentinels share them, so only those that are seen to be gone may go.
+//! Forgets replicas after `SENTINEL RESET`. All sentinels share the list, so only replicas that are seen to be gone are removed.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ async fn forget_in(raft: &RaftHandle, gone: &GonePort, group: Arc<Group>, at: Wa
     let Some(current) = raft.state().groups.get(&master).cloned() else {
         return;
     };
-    // Beside a sentinel of an earlier release, `Reset` itself forgets them all.
+    // While a member runs an earlier release, `Reset` itself forgets all replicas.
     let forgot_all = !raft.state().reset_keeps_replicas();
     let is_dropped =
         |replica: &&HostPort| forgot_all && !current.has_server(replica) && !gone.contains(replica);

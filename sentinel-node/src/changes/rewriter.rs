@@ -1,22 +1,22 @@
-//! Asks for the configuration file to be written ([`super::rewriting`] does it).
+//! Decides whether the configuration file is rewritten, and sends requests to the task in [`super::rewriting`].
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::config::Config;
 
-/// Requests that wait. Overflow policy: refused.
+/// Capacity of the request queue. Further requests are refused.
 const REQUESTS: usize = 64;
 
-/// Somebody waits for the file.
+/// A request to write the file now.
 pub(crate) struct Request {
-    /// FLUSHCONFIG: an edit of the file is overwritten.
+    /// Overwrite an operator's edits, as FLUSHCONFIG does.
     pub(crate) force: bool,
-    /// Whether it is as it should be.
+    /// Receives false if the write failed.
     pub(crate) done: oneshot::Sender<bool>,
 }
 
-/// Asks for the file to be written; cheap to clone.
+/// A handle for requesting rewrites. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Rewriter {
     requests: Option<mpsc::Sender<Request>>,
@@ -54,7 +54,7 @@ pub(crate) fn mark_new_directory(facts: &raft_store::LocalFacts) {
 }
 
 impl Rewriter {
-    /// The handle, and what the task reads where the file is to be written.
+    /// Creates the handle and, if rewriting is enabled, the task's end of the queue.
     #[must_use]
     pub fn new(is_wanted: bool) -> (Self, Option<Requests>) {
         if !is_wanted {
@@ -80,8 +80,7 @@ impl Rewriter {
         }
     }
 
-    /// Writes the file now; `force` overwrites an operator's edit, too. True when it is as it should be, or is not to be
-    /// written at all.
+    /// Writes the file now, if rewriting is enabled. `force` also overwrites an operator's edits. Returns false on failure.
     pub async fn save(&self, force: bool) -> bool {
         let Some(requests) = &self.requests else {
             return true;

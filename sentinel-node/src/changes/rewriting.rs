@@ -1,17 +1,16 @@
-//! `sentinel rewrite-config`: keeps `sentinel.conf` as Sentinel would have written it.
+//! Implements `sentinel rewrite-config`, which keeps `sentinel.conf` as Redis Sentinel would have written it.
 //!
 //! ```text
 //! applied entries (status of the log) --+
-//! SENTINEL CONFIG SET, FLUSHCONFIG -----+--> task --blocking thread--> file::rewritten --> file
+//! SENTINEL CONFIG SET, FLUSHCONFIG -----+--> task --blocking thread--> config::rewritten --> file
 //! ```
 //!
-//! - The file says what the applied state says; nothing is read from it before the next start.
-//! - Nothing waits for it: entries are written together after a short pause, and not at all before the switch while a
-//!   failover is open.
-//! - It begins when the file's own lines have been brought to the log (`seeding`): before that, they are the news.
-//! - Its lines are not an operator's edit at the next start: they are remembered (`seeding::Remembered`) before and after
-//!   they are written.
-//! - An operator's edit of such a line is not overwritten, except by FLUSHCONFIG: the file rests until the next start.
+//! - The file mirrors the applied state. No setting is read from it until the next start.
+//! - Log entries never wait for the file. They are written in batches after a short pause, and not while a failover has yet to
+//!   switch its master.
+//! - Rewriting starts after `seeding` has imported the file, which until then may be newer than the log.
+//! - Written lines are recorded in `seeding::Remembered`, so that the next start does not take them for an operator's edit.
+//! - If an operator edits such a line, rewriting stops until FLUSHCONFIG or the next start.
 //!
 //! References: sentinel.c `sentinelFlushConfig`; config.c `rewriteConfig`, `rewriteConfigOverwriteFile`.
 
@@ -32,29 +31,26 @@ use crate::views::view::NodeView;
 
 /// Entries that come in quick succession are written together.
 const PAUSE: Duration = Duration::from_millis(250);
-/// A write that failed is tried again so often.
+/// The interval between retries of a failed write.
 const RETRY: Duration = Duration::from_secs(5);
 /// A write fails if another program interrupts it more often than this.
 const RESTARTS: u8 = 3;
 
-/// Where the lines come from.
+/// The data from which the file is generated.
 pub struct Source {
     /// The file as it was at start.
     pub(crate) config: Config,
-    /// The applied state. Not that of the view, which is told a little later: a file made from it could lack a master that
-    /// was just brought to the log.
+    /// Provides the applied state. The view lags slightly, so a file generated from it could lack a newly imported master.
     pub(crate) raft: RaftHandle,
     /// This node's identity and scripts.
     pub(crate) view: Arc<NodeView>,
-    /// Its users.
     pub(crate) acl: Acl,
-    /// What SENTINEL CONFIG SET changes, as it is now.
+    /// Returns the current values of the `SENTINEL CONFIG SET` parameters.
     pub(crate) parameters: Box<dyn Fn() -> Arc<Parameters> + Send + Sync>,
     /// Where this node remembers the lines.
     pub(crate) facts: LocalFacts,
 }
 
-/// What became of a write.
 enum Outcome {
     Saved,
     Unchanged,
@@ -62,7 +58,7 @@ enum Outcome {
     Failed(String),
 }
 
-/// What the task knows from one write to the next.
+/// The state that the task keeps between writes.
 struct Writer {
     source: Arc<Source>,
     /// The file as this process last read or wrote it.
@@ -72,7 +68,7 @@ struct Writer {
 }
 
 impl Source {
-    /// Runs until the process ends, once the file's lines were brought to the log.
+    /// Runs until the process ends. Call it after the file has been imported.
     pub async fn run(self, requests: Requests) {
         let known = Arc::from(self.config.main_text.as_str());
         let mut writer = Writer {
@@ -105,7 +101,7 @@ impl Source {
                     let _ = tokio::time::timeout(PAUSE, switched).await;
                     status.borrow_and_update();
                     let state = writer.source.raft.state();
-                    // The status also tells of entries on their way, and of other nodes.
+                    // The status also changes for entries in flight, and for other nodes' progress.
                     if !Arc::ptr_eq(&state, &written) && !is_switching(&state) {
                         writer.write(false, false).await;
                         written = state;
@@ -118,7 +114,7 @@ impl Source {
         }
     }
 
-    /// One write; the new text when there is one. It starts again up to `restarts` times if the file changes meanwhile.
+    /// Writes the file, and returns its new text. Starts over up to `restarts` times if the file changes meanwhile.
     fn write(&self, known: &str, force: bool, asked: bool, restarts: u8) -> (Outcome, Option<Rewritten>) {
         let path = &self.config.path;
         let on_disk = match std::fs::read(path) {
@@ -127,7 +123,7 @@ impl Source {
             Err(error) => return (Outcome::Failed(os_text(&error)), None),
         };
         let present = match present_text(&on_disk) {
-            // Gone or emptied: everything that was in it is written again.
+            // Restore the last known text of a deleted or emptied file.
             Ok(text) if text.trim().is_empty() => known.to_owned(),
             Ok(text) => text,
             Err(why) => return (Outcome::Failed(why), None),
@@ -200,7 +196,7 @@ fn has_switched(state: &State, written: &State) -> bool {
     })
 }
 
-/// A failover that has not switched yet has the disk for itself.
+/// Whether a failover has yet to switch its master. A rewrite must not compete with it for the disk.
 fn is_switching(state: &State) -> bool {
     let open = state.groups.values().filter_map(|group| group.plan.as_deref());
     open.into_iter()
@@ -208,7 +204,7 @@ fn is_switching(state: &State) -> bool {
 }
 
 impl Writer {
-    /// True when the file is as it should be. `asked`: by a client.
+    /// Returns false if the write failed. `asked` means that it was requested explicitly.
     async fn write(&mut self, force: bool, asked: bool) -> bool {
         let (source, known) = (Arc::clone(&self.source), Arc::clone(&self.known));
         let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked, RESTARTS)).await;
@@ -233,7 +229,7 @@ impl Writer {
                 );
             }
             Outcome::Failed(why) => {
-                // A disk that stays full is no news each time.
+                // Do not repeat the warning on every retry.
                 if asked || !failed_before {
                     tracing::warn!(
                         "WARNING: Sentinel was not able to save the new configuration on disk!!!: {why}"

@@ -1,4 +1,7 @@
-//! Brings the file's per-master lines into the log at start (docs/reference/CONFIGURATION.md, "Edits"; the rule itself: `file::seed`).
+//! Imports the configuration file's per-master lines into the Raft log at startup.
+//!
+//! The data directory keeps the lines that were last applied, so that an operator's edits can be detected. The rules are in
+//! `config::seed`, and under "Edits" in docs/reference/CONFIGURATION.md.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,12 +29,12 @@ const NEXT: &str = "config-lines-next";
 const FIRST: &str = "config-lines-first";
 /// The lines as the operator wrote them. It exists once this node has rewritten the file.
 const OPERATOR: &str = "config-lines-operator";
-/// Pause after a round that did not go through.
+/// The delay after a failed attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// A new or upgraded cluster needs a moment to commit its version.
 const VERSION_TRIES: u32 = 20;
 
-/// Runs until the file is applied, in the name of `by`; a node without a group or a majority tries again until it has them.
+/// Applies the file, attributed to `by`, and retries while there is no majority. Returns the edits that are not yet safe.
 pub async fn run(
     config: &crate::config::Config,
     facts: &LocalFacts,
@@ -88,7 +91,7 @@ pub async fn run(
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    // Another node's file may have come first with other values: say where they differ.
+    // Another node's file may have been applied first, so warn about values that differ.
     let state = raft.state();
     let canonicalized = canonicalized(masters, remembered.as_deref(), &state, names);
     let differences = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
@@ -157,8 +160,8 @@ async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> 
     Some(())
 }
 
-/// The file of another node may have brought the same master under another spelling of its address: no difference. Only
-/// at the first start: later an edited address is meant as it is written.
+/// Uses the committed form of an equivalent address, since another node's file may have written it differently. This applies
+/// only to the first start: a later edit of an address is taken literally.
 fn canonicalized(
     masters: &[MasterConfig],
     remembered: Option<&str>,
@@ -198,22 +201,22 @@ async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<Mas
     masters
 }
 
-/// A lone node takes them as its settings, and asks nobody.
+/// Returns at once on a node that has not joined, because it applies changes to its local settings.
 async fn wait_for_majority(raft: &RaftHandle) {
     let mut status = raft.watch();
-    // An error means that the engine is gone, and with it the reason to wait; the proposal will say so.
+    // An error means that Raft has stopped, which the proposal will report.
     let _ = status
         .wait_for(|s| s.role == RaftRole::Unjoined || (s.has_majority && s.raft_leader.is_some()))
         .await;
 }
 
-/// Proposes in order; `false` = to be planned again.
+/// Proposes the commands in order. Returns false if they must be computed again.
 async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Attribution) -> bool {
     for command in commands {
         let what = describe(&command);
         let is_import = matches!(command, Command::Import { .. });
-        // What a lone node reads in its file is nobody's change, and most of what a new member reads neither: that is no reason to
-        // say that it cannot be signed yet.
+        // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
+        // an operator's change.
         let state = raft.state();
         let command = match !state.is_unjoined() && state.takes_signatures() {
             true => attributed(&state, by(), command),
@@ -292,8 +295,8 @@ async fn remember(facts: &LocalFacts, lines: String, operator: Option<String>) {
     let _ = written.await;
 }
 
-/// The file's per-master lines as this node knows them. Where the node itself writes the file they are put down before and
-/// after: if it stops in between, either may be what the file says. All functions block on the disk.
+/// The stored copies of the file's per-master lines. They are recorded both before and after a rewrite, because a crash in
+/// between may leave either version in the file. All methods block on the disk.
 #[derive(Debug)]
 pub(crate) struct Remembered<'a> {
     facts: &'a LocalFacts,
@@ -304,7 +307,7 @@ impl<'a> Remembered<'a> {
         Self { facts }
     }
 
-    /// What the file's `lines` are to be compared with: what they were before anybody edited them.
+    /// The baseline for detecting edits: the stored version from which the file's `lines` derive.
     fn recall(&self, lines: &str) -> Option<String> {
         match (self.get(FACT), self.get(NEXT)) {
             (Some(last), Some(next)) => Some(nearer(lines, last, next)),
@@ -333,12 +336,12 @@ impl<'a> Remembered<'a> {
             .map_or(Ok(()), |lines| self.put(OPERATOR, &lines))
     }
 
-    /// These lines are about to be written.
+    /// Records lines that are about to be written.
     pub(crate) fn announce(&self, lines: &str) -> Result<(), String> {
         self.put(NEXT, lines)
     }
 
-    /// These lines were applied, or written.
+    /// Records lines that were applied or written.
     pub(crate) fn store(&self, lines: &str) {
         let first = self
             .get(FACT)
@@ -349,10 +352,10 @@ impl<'a> Remembered<'a> {
         }
     }
 
-    /// The lines announced were not written.
+    /// Undoes `announce` after a failed write.
     pub(crate) fn take_back(&self) {
         if let Some(last) = self.get(FACT) {
-            // The next start compares with both.
+            // A failure is harmless, because the next start compares with both versions.
             let _ = self.announce(&last);
         }
     }

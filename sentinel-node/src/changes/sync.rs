@@ -1,4 +1,4 @@
-//! Surveys the servers for `durability sync`: before it is enabled, and regularly afterwards.
+//! Checks that the servers' settings are suitable for `durability sync`: before it is enabled, and regularly afterwards.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::control::ControlError;
 use crate::actors::messages::ToQuorum;
 
 const ROUND: Duration = Duration::from_secs(1);
-/// While the guarantee is in force and nothing was found, a group is surveyed in one of this many rounds.
+/// A group whose guarantee is in force and that had no problems is surveyed once in this many rounds.
 const ROUNDS_IN_FORCE: u8 = 5;
 const GROUPS_AT_ONCE: usize = 8;
 
@@ -61,7 +61,7 @@ pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient
     }
 }
 
-/// Returns the group's name if something was found.
+/// Returns the group's name if the survey found a problem.
 async fn review(
     group: Arc<Group>,
     raft: &RaftHandle,

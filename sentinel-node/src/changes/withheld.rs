@@ -1,4 +1,5 @@
-//! An edit of one file applies to the whole cluster, so a mistake in it could switch failover off everywhere. These edits wait:
+//! Delays risky edits of the configuration file. An edit of one file applies to the whole cluster, so a mistake in it could
+//! disable failover everywhere.
 //!
 //! | Edit | Waits until |
 //! |---|---|
@@ -130,9 +131,9 @@ impl Edit {
     }
 }
 
-/// An edit that waits.
+/// An edit that is delayed until it is safe.
 pub struct Withheld {
-    /// As the file has it.
+    /// The master's configuration as written in the file.
     master: MasterConfig,
     committed: Edit,
     edited: Edit,

@@ -1,4 +1,4 @@
-//! Whose word counts, as the core sees it. Pure.
+//! Builds the list of peers whose Raft requests and opinions are accepted, from the membership core's state.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use sentinel_core::time::MonoTime;
 
 use crate::peers::{Allowlist, AllowlistEntry};
 
-/// The members of the applied state, and proven senders of our group who are taken at their word.
+/// Lists the members in the applied state, and verified peers whose claim to be in this cluster is trusted.
 pub(super) fn allowlist(core: &MembershipCore, now: MonoTime) -> Allowlist {
     let raft = core.raft();
     let members = raft.state.members.iter().map(|(node, member)| {

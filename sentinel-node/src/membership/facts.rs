@@ -1,4 +1,4 @@
-//! What Raft says, in the words of the core. Pure.
+//! Converts the Raft status and the monitors' observations to inputs for the membership core.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::views::view::NodeView;
 use crate::views::view::ReportedRole;
 use sentinel_core::membership::{Input, recovery::Roles};
 
-/// `None` = the engine was exchanged between one look and the next: look again.
+/// Returns `None` if the store changed cluster while the arguments were being read. The caller should read them again.
 pub(super) fn raft_facts(
     status: &RaftStatus,
     generation: &Generation,
     state: &Arc<State>,
     leads: bool,
 ) -> Option<RaftFacts> {
-    // Until the group's log is here the engine shows the settings; they are not the group's.
+    // Until the cluster's log arrives, the store returns this node's local settings instead of the cluster's state.
     let of_group = state.membership.cluster_id == generation.cluster_id;
     if status.generation != generation.number
         || status.cluster_id != generation.cluster_id
@@ -63,7 +63,7 @@ pub(super) fn raft_facts(
     })
 }
 
-/// Servers that say that they are masters.
+/// The connected servers that report the master role.
 pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
     let mut masters: BTreeMap<MasterName, Vec<HostPort>> = BTreeMap::new();
     for ((name, address), cell) in view.instances.load().iter() {
@@ -121,7 +121,7 @@ pub(super) fn reports(view: &NodeView) -> sentinel_core::membership::recovery::R
     masters.collect()
 }
 
-/// Supposed masters that stream from another server, while failover is not enabled for them.
+/// Recorded masters that replicate from another server, while failover is not enabled for them.
 pub(super) fn replicating(view: &NodeView) -> Vec<Input> {
     let state = view.state.load();
     let not_enabled = state

@@ -1,4 +1,4 @@
-//! What operators ask of the group of sentinels.
+//! Carries out operators' membership requests: bootstrapping, recovery, and removing or forgetting sentinels.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +27,7 @@ const NOTICED_WITHIN: Duration = CONTACT.saturating_add(NO_MAJORITY);
 const LINGER: Duration = Duration::from_secs(6);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// A question to the task.
+/// A request to the membership task.
 #[derive(Debug)]
 pub(super) enum Ask {
     /// `SENTINEL RAFT FOUND` or `recover`.
@@ -38,12 +38,12 @@ pub(super) enum Ask {
     IsNeeded(oneshot::Sender<bool>),
     /// What `recover` would do.
     Recovery(oneshot::Sender<Result<String, RecoverRefusal>>),
-    /// `SENTINEL RAFT REMOVE`: what it would do, and the membership it is judged by.
+    /// What `SENTINEL RAFT REMOVE` would do, and the index of the membership on which that is based.
     Removal(SentinelId, oneshot::Sender<Result<(Removal, u64), String>>),
 }
 
 impl Ask {
-    /// Runs in the task. Returns what the core is to be told because of it.
+    /// Handles the request in the task. Returns the input for the core, if there is one.
     pub(super) fn put_to(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
         match self {
             Self::Operator(word) => Some(Input::Operator(word)),
@@ -66,7 +66,7 @@ impl Ask {
                 let judged = core
                     .removal(&myid)
                     .map(|removal| (removal, core.raft().config.index));
-                // Whoever asked may have given up.
+                // The caller may have given up.
                 let _ = answer.send(judged.map_err(|why| why.to_string()));
                 None
             }
@@ -74,7 +74,7 @@ impl Ask {
     }
 }
 
-/// What commands reach the task with. Cheap to clone.
+/// A handle for sending requests to the membership task. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct MembersHandle {
     inputs: Inputs,
@@ -86,7 +86,7 @@ impl MembersHandle {
         Self { inputs, raft }
     }
 
-    /// Where operators' words about the group go.
+    /// Wraps the handle as the callback for membership writes.
     #[must_use]
     pub fn port(self) -> MembersPort {
         Arc::new(move |by, write| Box::pin(self.clone().write(by, write)))
@@ -173,7 +173,7 @@ impl MembersHandle {
         Ok(())
     }
 
-    /// Looks again whenever Raft's status changes; never ends once that is stopped.
+    /// Waits for a condition, which is tested whenever the Raft status changes. Never returns once Raft has stopped.
     async fn until(&self, holds: impl Fn() -> bool) {
         let mut status = self.raft.watch();
         while !holds() {
@@ -183,11 +183,11 @@ impl MembersHandle {
         }
     }
 
-    /// Who founded the group is the first entry of its audit. It is founded without that, too.
+    /// Records in the audit log who bootstrapped the cluster. The bootstrap succeeds even if this fails.
     async fn note_bootstrapper(&self, by: Attribution) {
         let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
         let ready = self.until(|| is_ready(&self.raft.state()));
-        // Not ready in time: somebody of an earlier build is about to join. That is said where it is signed.
+        // A timeout means that a sentinel of an earlier release is about to join. `attributed` logs that.
         let _ = tokio::time::timeout(AUDIT_READY, ready).await;
         let understand = Command::Understand {
             version: SIGNATURES_SINCE,
@@ -228,7 +228,7 @@ impl MembersHandle {
                 }
             }
             Removal::Member { nodes, keys, .. } => {
-                // Before it is out, or it could be let in again if nothing more comes of this.
+                // Ban the keys first, so that the sentinel cannot rejoin if this request is interrupted.
                 for (node, key) in keys {
                     self.propose_for(&by, Command::Bar { node, key }).await?;
                 }

@@ -1,4 +1,4 @@
-//! What happened, as inputs of the core.
+//! Converts peer events and hello messages to inputs for the membership core, and queues them for its task.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,39 +14,39 @@ use crate::peers::{self, PeerPorts};
 use crate::redis::hello::{HelloEvent, PublishResult};
 use crate::views::counters::Mailbox;
 
-/// Inputs waiting. Members say little; but at a start the hellos about all names come at once, eight for each. With less room those
-/// of the same names would be lost each time, and these never be settled.
+/// Queue capacity. At startup, eight hellos per master arrive at once. A smaller queue would drop those of the same masters
+/// each time, and failover would never be enabled for them.
 const QUEUE: usize = 32 * 1024;
-/// Places that hellos leave free: those of hundreds of masters come all the time, and what connections say is told only once.
+/// Slots that hellos may not use. Hellos are repeated constantly, but connection events are sent only once.
 const NOT_FOR_HELLOS: usize = 2048;
 
-/// What the task is told.
+/// A message to the membership task.
 #[derive(Debug)]
 pub(super) enum Notice {
-    /// An input as it is.
+    /// An input for the core.
     Input(Box<Input>),
-    /// Somebody says that it reached this node there.
+    /// A peer claims to have reached this node at this address.
     DialedAs(PublicKey, HostPort),
     /// An address that we dialled is our own.
     Myself(HostPort),
-    /// One of our addresses, from the side of a connection.
+    /// The local IP of one of this node's connections.
     Local(IpAddr),
-    /// One of our hellos, with the server that delivered it.
+    /// A hello in this implementation's format, with the server that delivered it.
     Heard(sentinel_proto::MasterName, HostPort, Box<ClusterHello>),
     /// A message of a merge, not yet decoded.
     Merge(PublicKey, MergeMessage),
-    /// A word of an operator.
+    /// An operator's request.
     Ask(super::handle::Ask),
 }
 
-/// The end of the queue that others hold; cheap to clone.
+/// The sending end of the queue. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Inputs {
     queue: mpsc::Sender<Notice>,
     overflowed: Arc<AtomicBool>,
 }
 
-/// The other end.
+/// The receiving end of the queue.
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) queue: mpsc::Receiver<Notice>,
@@ -54,7 +54,6 @@ pub(super) struct Received {
 }
 
 impl Inputs {
-    /// Both ends.
     pub(super) fn new() -> (Self, Received) {
         let (queue, received) = mpsc::channel(QUEUE);
         let overflowed = Arc::new(AtomicBool::new(false));
@@ -65,7 +64,7 @@ impl Inputs {
         (Self { queue, overflowed }, received)
     }
 
-    /// Queues it; what does not fit is noticed by the task.
+    /// Queues a message, or flags an overflow for the task to handle.
     pub(super) fn tell(&self, notice: Notice) {
         if self.queue.try_send(notice).is_err() {
             self.overflowed.store(true, Ordering::Release);
@@ -77,7 +76,7 @@ impl Inputs {
         self.tell(Notice::Input(Box::new(input)));
     }
 
-    /// What was heard or published on a server. What does not fit is lost: it is repeated each second.
+    /// Queues a hello event. It is dropped if the queue is nearly full, because hellos repeat every second.
     pub fn hello(&self, notice: &HelloEvent) {
         if self.queue.capacity() <= NOT_FOR_HELLOS {
             metrics::counter!("sentinel_hellos_dropped_total").increment(1);
@@ -114,7 +113,7 @@ impl Inputs {
     }
 }
 
-/// Passes news of the connections on: members to this task, opinions and liveness to the actors.
+/// Routes peer events: membership events to the membership task, and opinions about masters and liveness to the actors.
 #[derive(Debug)]
 pub struct Listener {
     inputs: Inputs,
@@ -122,7 +121,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// `actors`: who gets opinions and liveness.
+    /// Creates a listener that forwards to `inputs` and `actors`.
     #[must_use]
     pub fn new(inputs: Inputs, actors: Arc<dyn PeerPorts>) -> Self {
         Self { inputs, actors }
@@ -208,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_of_hellos_leaves_room_for_what_is_told_once() {
+    fn a_flood_of_hellos_leaves_room_for_other_inputs() {
         let (inputs, received) = Inputs::new();
         for _ in 0..2 * QUEUE {
             inputs.hello(&HelloEvent::Local([127, 0, 0, 1].into()));

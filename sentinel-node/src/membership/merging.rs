@@ -1,4 +1,5 @@
-//! The messages of a merge, between their form on the wire and the core's.
+//! Encodes and decodes the messages of a merge, in which a node offers its former cluster's state to the Raft leader of the
+//! cluster that it joins (rule R20 in docs/dev/MEMBERSHIP.md).
 
 use std::sync::Arc;
 

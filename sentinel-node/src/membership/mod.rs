@@ -1,17 +1,17 @@
-//! The shell of [`sentinel_core::membership`]: one task that feeds the core and does what it asks for.
+//! Drives [`sentinel_core::membership`] from one task. docs/dev/MEMBERSHIP.md describes the protocol.
 //!
 //! ```text
-//! connections (peers) --PeerPorts--\                            /--> peers: whom to dial, what to say, whose word counts
-//! links to servers ---HelloSink-----> queue -> MembersTask ----<---> raft-store: found, enter, leave, propose, change members
-//! operators -------MembersControl--/    ^  tick, RaftStatus      \--> links to servers: PUBLISH
-//!                                       |                         \-> NodeView::members, lone_met: what operators see
+//! peer connections --PeerPorts------\                    /--> peers: dial targets, statement, allowlist
+//! links to servers --HelloSink-------> queue --> Task --+---> raft-store: bootstrap, join, leave, propose, change members
+//! operators ---------MembersHandle--/             ^     +---> links to servers: PUBLISH
+//!                                  tick, RaftStatus      \--> NodeView::members, NodeView::unjoined_peers
 //! ```
 //!
-//! * Nothing is decided here: `inputs` translates what happened, `task` runs effects, `facts` copies what Raft says.
-//! * What takes time (a proposal, a change of the membership, another generation) runs in a task of its own, whose end is an
-//!   input again; the core asks for the next one only then.
-//! * The queue is bounded. What comes from connections is told once: when it is full, the connections are made anew, so that
-//!   nothing is believed that is not so.
+//! * This module makes no decisions: `inputs` and `facts` build the core's inputs, and `task` runs its effects.
+//! * Slow work (a proposal, a membership change, a change of cluster) runs in a separate task. Its completion is another input,
+//!   and the core requests no more of that work until then.
+//! * The queue is bounded, and connection events are sent only once. After an overflow all peer connections are therefore
+//!   re-established, so that the core keeps no stale state.
 
 mod allowlist;
 mod facts;

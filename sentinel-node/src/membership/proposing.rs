@@ -1,4 +1,4 @@
-//! What the members' task proposes.
+//! Proposes the membership core's commands to the Raft log.
 
 use std::mem::discriminant;
 
@@ -9,10 +9,10 @@ use sentinel_core::commit::merge::MergeStep;
 use sentinel_core::time::WallTime;
 
 use crate::deadlines::NO_MAJORITY;
-/// A file may have a thousand names: so many commands are on their way at once, and share their fsyncs.
+/// The number of proposals in flight. A file may have a thousand masters, and concurrent proposals share their fsyncs.
 const AT_ONCE: usize = 64;
 
-/// Proposes all of them. Whether the state has an answer to each: then there is nothing to be repeated.
+/// Returns whether every command was either applied or rejected, so that none needs a retry.
 pub(super) async fn propose_all(raft: &RaftHandle, commands: Vec<Command>, at: WallTime) -> bool {
     // A Raft leader that was replaced a moment ago must not have its decisions forwarded to its successor.
     if raft.leads() {
@@ -23,7 +23,7 @@ pub(super) async fn propose_all(raft: &RaftHandle, commands: Vec<Command>, at: W
             return false;
         }
     }
-    // One kind may rest on the one before: a name is known first, and then watched.
+    // Each kind of command may depend on the previous kind: a master must exist before it can be monitored.
     for kind in commands.chunk_by(|a, b| discriminant(a) == discriminant(b)) {
         let propose = |command: &Command| propose_one(raft, stamped(command.clone(), at));
         let answers = stream::iter(kind.iter().map(propose)).buffered(AT_ONCE);
@@ -49,7 +49,7 @@ async fn propose_one(raft: &RaftHandle, command: Command) -> bool {
     }
 }
 
-/// The core knows no wall clock.
+/// Fills in the timestamps, because the core has no wall clock.
 fn stamped(mut command: Command, now: WallTime) -> Command {
     match &mut command {
         Command::Import { at, .. } | Command::AddReplicas { at, .. } => *at = now,

@@ -1,4 +1,4 @@
-//! The task: inputs in, effects out.
+//! The task that feeds the membership core with inputs and runs its effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -31,36 +31,36 @@ use crate::peers::{Allowlist, OwnAddress, Peers, own_address, own_address_change
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 
-/// An unchanged reason is logged again after this.
+/// How often an unchanged reason for disabled failover is logged again.
 const REPEAT_MS: u64 = 60_000;
-/// A reason that passes by itself is not worth a line in the log.
+/// A reason is logged only after it has lasted this long.
 const QUIET_MS: u64 = 10_000;
-/// The group whose log has what this node's file says.
+/// The key under which `LocalFacts` stores the ID of the cluster that imported this node's configuration file.
 const LINES_FACT: &str = "lines-gid";
-/// Own addresses that are remembered.
+/// The maximum number of this node's own addresses to remember.
 const MAX_ADDRESSES: usize = 64;
 
-/// What the task is made of.
+/// The membership task's dependencies.
 pub struct MembersParts {
-    /// Who this node is, and what its file says.
+    /// This node's identity and configuration.
     pub own: Local,
     /// The log.
     pub raft: RaftHandle,
-    /// Connections.
+    /// The connections to other sentinels.
     pub peers: Peers,
-    /// What operators see.
+    /// The snapshots that the task reads and publishes.
     pub view: Arc<NodeView>,
     /// Clock of the process.
     pub clock: SharedClock,
     /// Where hellos are published.
     pub supervisor: Recipient<ToSupervisor>,
-    /// Small durable facts.
+    /// Small values stored in the data directory.
     pub facts: LocalFacts,
-    /// The addresses of `bind`; empty = all that this machine has.
+    /// The addresses in `bind`. Empty means all interfaces.
     pub bound: Vec<IpAddr>,
 }
 
-/// The inputs' two ends, made before anything that uses them.
+/// The membership task before it starts. Its queue must exist first, because its dependencies send to it.
 #[derive(Debug)]
 pub struct Members {
     inputs: Inputs,
@@ -74,20 +74,20 @@ impl Default for Members {
 }
 
 impl Members {
-    /// Both ends of the queue.
+    /// Creates the queue.
     #[must_use]
     pub fn new() -> Self {
         let (inputs, received) = Inputs::new();
         Self { inputs, received }
     }
 
-    /// Where news goes.
+    /// The sending end of the queue.
     #[must_use]
     pub fn inputs(&self) -> Inputs {
         self.inputs.clone()
     }
 
-    /// The group whose log has the file's lines, as remembered; 0 = none. Blocks on the disk.
+    /// The ID of the cluster that imported the configuration file, or 0. Blocks on the disk.
     #[must_use]
     pub fn recall_lines(facts: &LocalFacts) -> u64 {
         let text = facts.get(LINES_FACT).ok().flatten();
@@ -96,24 +96,24 @@ impl Members {
             .unwrap_or(0)
     }
 
-    /// Starts the task on the present runtime.
+    /// Starts the task on the current runtime.
     #[must_use]
     pub fn start(self, parts: MembersParts) -> Running {
         let handle = MembersHandle::new(self.inputs.clone(), parts.raft.clone());
         let mut task = Task::new(parts, self.inputs);
-        // Nobody is to see a sentinel without members, names or a reason.
+        // Publish a snapshot now, so that clients never see an empty one.
         task.on_tick();
         let task = tokio::spawn(task.run(self.received)).abort_handle();
         Running { handle, task }
     }
 }
 
-/// The task that runs.
+/// The running membership task.
 #[derive(Debug)]
 pub struct Running {
-    /// What commands reach it with.
+    /// Sends requests to the task.
     pub handle: MembersHandle,
-    /// Ends it.
+    /// Stops the task.
     pub task: AbortHandle,
 }
 
@@ -125,9 +125,9 @@ struct Task {
     address: OwnAddress,
     names: Arc<Hostnames>,
     allowlist: Arc<Allowlist>,
-    /// Until when what is applied waits.
+    /// Raft status changes are not processed before this time.
     rests_until: MonoTime,
-    /// Reasons that were logged, and when; and since when each holds.
+    /// For each master: the current reason, when it began or was last logged, and whether it has been logged.
     said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
 }
 
@@ -139,11 +139,11 @@ impl Task {
             fallback_host: first.unwrap_or_else(|| "127.0.0.1".to_owned()),
             ..OwnAddress::default()
         };
-        // Nothing exchanges generations but this task.
+        // The facts are consistent, because only this task makes the store change cluster.
         let raft = raft_facts(&parts.raft).unwrap_or_default();
         let here = HostPort::new(address.fallback_host.clone(), 0);
         let own = parts.own.clone();
-        // The core has them, and lets go of what it does not need.
+        // Drop this reference, so that the core can free the settings when it no longer needs them.
         parts.own.settings = Arc::default();
         let core = MembershipCore::new(own, raft, here, parts.clock.mono());
         Self {
@@ -162,7 +162,7 @@ impl Task {
     async fn run(mut self, mut received: Received) {
         let mut status = self.parts.raft.watch();
         let mut tick = crate::clock::ticks(Duration::from_millis(TICK_MS));
-        // When the next tick would be due, were it not quiet.
+        // When the next tick would be due if it had not been postponed while idle.
         let mut put_off: Option<MonoTime> = None;
         loop {
             if let Some(due) = put_off.take_if(|_| self.core.has_input()) {
@@ -207,7 +207,7 @@ impl Task {
                 }
             }
             if received.overflowed.swap(false, Ordering::AcqRel) {
-                // Something about a connection was not heard: nobody is believed to be there any more.
+                // A connection event was lost, so reconnect to rebuild the core's knowledge of its peers.
                 tracing::warn!("the queue of peer messages overflowed: reconnecting to the other sentinels");
                 self.parts
                     .peers
@@ -225,7 +225,7 @@ impl Task {
                 }
                 self.step(*input);
             }
-            // Anybody can say so; it moves nothing unless it comes from somebody who is trusted.
+            // Any peer can make this claim, so only a trusted one may affect this node's address.
             Notice::DialedAs(key, address) => {
                 if self.core.trusts(key, self.parts.clock.mono()) {
                     self.reached_at(address);
@@ -298,7 +298,7 @@ impl Task {
 
     fn read_raft_status(&mut self) {
         let Some(raft) = raft_facts(&self.parts.raft) else {
-            // The end of the exchange is news again.
+            // The store is changing cluster, and updates its status again when it has finished.
             return;
         };
         self.step(Input::Raft(Box::new(raft)));
@@ -310,7 +310,7 @@ impl Task {
         }
     }
 
-    /// A lone node is the only member of its own settings: its monitors judge, and nobody is asked.
+    /// Makes a node that has not joined the only member of its local state, so that it can monitor on its own.
     fn keep_own_settings(&self) {
         let raft = self.core.raft();
         let member = Member {
@@ -321,13 +321,13 @@ impl Task {
             let (handle, node) = (self.parts.raft.clone(), raft.raft_id);
             tokio::spawn(async move {
                 let member = Box::new(member);
-                // It is proposed again with the next look.
+                // A failure is retried when the Raft status is next read.
                 let _ = handle.propose(Command::Admit { node, member }, NO_MAJORITY).await;
             });
         }
     }
 
-    /// What the group has of us stays as long as it is right.
+    /// Updates this node's address. The committed address is kept for as long as it is right.
     fn check_address(&mut self) {
         let (announce_host, announce_port) = self.parts.peers.announced();
         self.address.announce_host = announce_host;
@@ -379,7 +379,7 @@ impl Task {
             Effect::Say(statement) => self.say(statement),
             Effect::Dial(targets) => peers.dial(targets),
             Effect::Close(key, why) => peers.close(key, &why),
-            // What is lost on the way is asked again.
+            // The core repeats a request that is lost.
             Effect::AskJoin(key, cluster_id) => peers.ask_join(key, cluster_id),
             Effect::AnswerJoin(key, cluster_id, answer) => peers.answer_join(key, cluster_id, answer),
             Effect::Bootstrap { by, base, member } => self.bootstrap(by, *member, base.understood),
@@ -424,7 +424,7 @@ impl Task {
         self.parts.peers.say(statement);
     }
 
-    /// Runs a change of the generation; the core waits for its end.
+    /// Switches the store to a new generation, which is the log of another cluster. The core waits for the result.
     fn exchange(&self, change: impl Future<Output = Result<Generation, ExchangeError>> + Send + 'static) {
         let inputs = self.inputs.clone();
         tokio::spawn(async move {
@@ -444,7 +444,7 @@ impl Task {
         };
         tracing::info!("bootstrapping cluster {cluster_id:016x}: {how}");
         let raft = self.parts.raft.clone();
-        // The settings as they are then: what was set since the core decided is in them, and was acknowledged.
+        // Use the settings at the time of the switch, which include writes acknowledged since the core decided.
         self.exchange(async move {
             raft.bootstrap(cluster_id, cluster_id, move |raft_id, settings| State {
                 understood,
@@ -531,7 +531,7 @@ impl Task {
             match &changed {
                 Ok(config) => {
                     tracing::info!("{text}");
-                    // The next one is decided on what the status says, which follows a moment later.
+                    // The next change is decided from the status, which lags slightly.
                     let mut status = raft.watch();
                     let snapshot = status.wait_for(|status| status.config.index >= config.index);
                     let _ = tokio::time::timeout(MEMBERSHIP_VISIBLE, snapshot).await;
@@ -546,17 +546,17 @@ impl Task {
         let facts = self.parts.facts.clone();
         tokio::task::spawn_blocking(move || {
             if let Err(why) = facts.put(LINES_FACT, format!("{cluster_id:016x}").as_bytes()) {
-                // They are proposed once more after a restart, which changes nothing.
+                // The import is then repeated after a restart, which is harmless.
                 tracing::warn!("cannot record which cluster imported the configuration: {why}");
             }
         });
     }
 
-    /// What operators and clients read.
+    /// Publishes the snapshots that operators and clients read.
     fn show(&self) {
         let (now, view) = (self.parts.clock.mono(), &self.parts.view);
         view.members.store(Arc::new(self.core.snapshot(now)));
-        // Who enters a group has nothing of its log at first, and is still asked about the names of its settings.
+        // Use the view's state: a joining node has no log yet, but clients still ask about its configured masters.
         let state = view.state.load();
         let mut met = self.core.met(now);
         met.retain(|name, _| state.groups.contains_key(name));
@@ -565,7 +565,7 @@ impl Task {
         }
     }
 
-    /// Reasons that last are logged: when they change, then every minute.
+    /// Logs why failover is disabled: once a reason has persisted, and then every minute.
     fn say_reasons(&mut self) {
         let now = self.parts.clock.mono().0;
         let mut reasons: BTreeMap<Option<MasterName>, String> = self
@@ -606,12 +606,12 @@ fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts>
     facts::raft_facts(&raft.status(), &raft.identity(), &raft.state(), raft.leads())
 }
 
-/// Never 0.
+/// Never returns 0, which means "not joined".
 fn random_cluster_id() -> u64 {
     rand::random::<u64>().max(1)
 }
 
-/// Asked once nothing changes any more: a Settle may have come after the core had looked.
+/// Checked after the log has stopped changing, because failover may have been enabled since the core decided to leave.
 fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
     if why == LeftBecause::HalfMade && !held.state.membership.enabled.is_empty() {
         return Err("failover is already enabled for a master".to_owned());

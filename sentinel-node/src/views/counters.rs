@@ -1,4 +1,4 @@
-//! Metrics that are counted when something happens; the others are read from the snapshots (`admin/metrics`).
+//! Records the metrics that count events. `admin/metrics` derives all others from the snapshots.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use sentinel_core::decide::groups::Delay;
 use sentinel_core::operators::Obstacle;
 use sentinel_proto::MasterName;
 
-/// From a fast disk to the deadline of a proposal, in seconds.
+/// Histogram buckets in seconds, from a fast disk's latency to the deadline of a proposal.
 const BUCKETS: [f64; 11] = [
     0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.5,
 ];
-/// Samples are kept one by one until they are sorted into buckets: also where nobody ever asks.
+/// How often samples are folded into buckets. Otherwise they would accumulate on a node that is never scraped.
 const UPKEEP_EVERY: Duration = Duration::from_secs(30);
 
-/// Who could not take a message.
+/// The queues whose overflows are counted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Mailbox {
     Quorum,
@@ -41,7 +41,7 @@ impl Mailbox {
     }
 }
 
-/// Begins to count, on the present runtime; a second node in one process goes without.
+/// Installs the global recorder on the current runtime. Returns `None` if another node in this process already has.
 pub(crate) fn install() -> Option<PrometheusHandle> {
     let handle = PrometheusBuilder::new()
         .set_buckets(&BUCKETS)
@@ -70,7 +70,7 @@ pub(crate) fn install() -> Option<PrometheusHandle> {
         "sentinel_names_refused_total",
         "Host name lookups skipped because of the limit."
     );
-    // A series that begins with 1 has no increase.
+    // Start at 0, because Prometheus sees no increase in a series that first appears as 1.
     for mailbox in [
         Mailbox::Quorum,
         Mailbox::Supervisor,
@@ -103,13 +103,13 @@ pub(crate) fn declare(master: &MasterName) {
     }
 }
 
-/// A master is down, and is not replaced.
+/// Counts a delayed failover.
 pub(crate) fn held(master: &MasterName, hold: &Delay) {
     let reason = Obstacle::Held(hold.clone()).name();
     counter!("sentinel_holds_total", "master" => master.to_string(), "reason" => reason).increment(1);
 }
 
-/// An entry was applied for the first time.
+/// Counts the failovers that an entry ends. Not for replayed entries.
 pub(crate) fn applied(changes: &[Change]) {
     for change in changes {
         if let Change::PlanClosed { master, outcome, .. } = change {

@@ -1,19 +1,18 @@
-//! Until when what this node shows may be taken for what the group has committed.
+//! Maintains the read lease, during which this node's published state counts as the cluster's committed state.
 //!
 //! ```text
-//! asked ──> the raft_leader, by a majority: entry i is the last ──> i is shown here ──> fresh until asked + lease
+//! request ──> the Raft leader confirms index i with a majority ──> i is published here ──> fresh until request + lease
 //! ```
 //!
-//! * The deadline is compared at each read, by clocks that go on while this process is stopped or its machine suspended: who
-//!   wakes is not fresh, whatever it was before.
-//! * It counts from the question, never from what arrives: heartbeats that lay in a socket while this process was stopped say
-//!   nothing, and a heartbeat says nothing of a log that is behind.
+//! * Every read checks the deadline, on clocks that keep running while the process is stopped or its machine is suspended. A
+//!   node that resumes therefore does not serve its old state as fresh.
+//! * The lease starts at the request, never at the arrival of a message. A heartbeat may have waited in a socket while the
+//!   process was stopped, and does not show whether this node's log is behind.
 //!
-//! On a slow link a confirmation takes longer than the lease. It then counts until the next one is due, and whatever needs certainty
-//! waits for a new one.
+//! On a slow link a confirmation takes longer than the lease. It then counts until the next one is due, and callers that need
+//! certainty wait for a new one.
 //!
-//! Cost: one request to the raft_leader about ten times a second; it answers by the
-//! heartbeats that it sends anyway.
+//! This costs about ten requests a second to the Raft leader, which confirms them with its regular heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,17 +26,17 @@ use crate::clock::{Moment, SharedClock};
 use crate::deadlines::{CATCH_UP, CONTACT, NO_MAJORITY, STEP};
 use crate::views::view::NodeView;
 
-/// Between two questions at least. The answer comes with a heartbeat, and the next one is asked then: nobody is woken for it.
+/// The minimum interval between requests. Each reply follows a heartbeat and triggers the next request, which saves a wake-up.
 const PAUSE: Duration = Duration::from_millis(40);
-/// Between two looks whether an entry is shown.
+/// The polling interval while waiting for an entry to be published.
 const LOOK: Duration = Duration::from_millis(2);
 
-/// The process notes this often that it runs ...
+/// How often the process records that it is running.
 const PULSE: Duration = Duration::from_millis(200);
-/// ... so a longer gap is a suspension.
+/// A longer gap between those records counts as a suspension.
 const SUSPENSION: Duration = Duration::from_millis(700);
 
-/// See the module's description.
+/// The state of the read lease.
 #[derive(Debug, Default)]
 pub struct Freshness {
     confirmed: ArcSwapOption<Confirmed>,
@@ -45,7 +44,7 @@ pub struct Freshness {
     awake: ArcSwapOption<Awake>,
 }
 
-/// An unbroken time in which this process has run.
+/// A period in which the process has run without a suspension.
 #[derive(Debug)]
 struct Awake {
     since: Moment,
@@ -68,7 +67,7 @@ impl Freshness {
             .is_some_and(|confirmed| until(confirmed).is_to_come())
     }
 
-    /// Whether the applied state may be read to clients as that of the cluster.
+    /// Whether the applied state may be served to clients as current.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.holds(|confirmed| confirmed.asked.plus(confirmed.lasts))
@@ -95,7 +94,7 @@ impl Freshness {
         self.is_fresh()
     }
 
-    /// A question of that time was answered: for so long nobody else is elected.
+    /// Records the confirmation of a request made at `asked`. No other Raft leader is elected within `lease` of that time.
     pub fn extend(&self, asked: Moment, lease: Duration) {
         self.renew(asked, lease, Duration::ZERO);
     }
@@ -108,7 +107,7 @@ impl Freshness {
         self.renewed.notify_waiters();
     }
 
-    /// Notes that this process runs.
+    /// Records that the process is running.
     pub fn pulse(&self) {
         let (now, awake) = (Moment::now(), self.awake.load());
         let unbroken = awake
@@ -127,13 +126,13 @@ impl Freshness {
         !self.is_fresh() && self.awake.load().as_ref().is_some_and(is_early)
     }
 
-    /// It is not, until it is extended.
+    /// Ends the lease.
     pub fn end(&self) {
         self.confirmed.store(None);
     }
 }
 
-/// Keeps the freshness of `view`, for ever.
+/// Renews the read lease of `view` until the task is aborted.
 pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
     let pulse = async {
         let mut ticks = crate::clock::ticks(PULSE);
@@ -147,7 +146,7 @@ pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
 
 async fn confirm(raft: &RaftHandle, view: &NodeView, clock: &SharedClock) {
     let (lease, mut usual_ms) = (raft.lease(), RoundTrip::default());
-    // A first measurement counts alone, and might include an election.
+    // Start from zero: otherwise the first sample, which may include an election, would set the estimate alone.
     usual_ms.measured(0);
     loop {
         let began = clock.mono();
@@ -166,7 +165,7 @@ async fn confirm(raft: &RaftHandle, view: &NodeView, clock: &SharedClock) {
     }
 }
 
-/// Waits until the entry is shown to clients: the state of this node's group, and so far.
+/// Waits until the view holds the current cluster's state, up to at least `index`.
 async fn shown(raft: &RaftHandle, view: &NodeView, index: u64) {
     loop {
         let is_shown = {
@@ -185,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_counts_from_the_question_and_ends_by_itself() {
+    fn the_read_lease_is_measured_from_the_request_and_expires() {
         let (freshness, asked) = (Freshness::default(), Moment::now());
         assert!(!freshness.is_fresh());
         freshness.extend(asked, Duration::from_secs(600));

@@ -1,4 +1,5 @@
-//! The holds that this sentinel asks of proxies, and which proxies have drained. None of it is in the log.
+//! Tracks holds, with which this sentinel asks proxies to pause their clients during a planned failover, and which proxies
+//! have drained their requests. Holds are not in the Raft log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::clock::Moment;
 /// What `SENTINEL HOLD` answers.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HoldStatus {
-    /// The failover epoch of the plan that asks for it, or 0 to resume.
+    /// The epoch of the failover that requests the hold, or 0 to resume.
     pub number: u64,
     /// The master's config epoch when the hold began or ended.
     pub config_epoch: u64,
@@ -53,7 +54,7 @@ impl Holds {
             .await;
     }
 
-    /// A proxy says for which hold it has drained. Answers when that is out of date, and otherwise after a while.
+    /// Records the hold for which a proxy has drained. Returns when the current hold differs from it, or after a timeout.
     pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained: u64) -> HoldStatus {
         let proxy = Proxy {
             master: master.clone(),
@@ -69,7 +70,7 @@ impl Holds {
         of(&self.asked.borrow())
     }
 
-    /// A client has disconnected.
+    /// Forgets a client that has disconnected.
     pub(crate) fn forget(&self, client: u64) {
         self.proxies
             .send_if_modified(|proxies| proxies.remove(&client).is_some());

@@ -1,9 +1,9 @@
-//! From the snapshots to instance descriptions: MASTERS, MASTER, REPLICAS and address queries. SENTINELS: [`super::sentinels`].
+//! Answers MASTERS, MASTER, REPLICAS and address queries from the snapshots. [`super::sentinels`] handles SENTINELS.
 //!
-//! - Lists show the names that this node watches, as a sentinel that has no others in its file. Whoever asks for a name is
-//!   answered for all names of the group; the servers of one that is not watched here show `disconnected`.
+//! - As in Redis Sentinel, lists contain only the masters that this node monitors. A query by name works for every master in the
+//!   cluster, but servers that this node does not monitor show `disconnected`.
 //! - A healthy, connected master shows exactly `master`.
-//! - `failover_in_progress` and `failover-state` only at the executing node: node-redis refuses a sentinel
+//! - Only the failover leader shows `failover_in_progress` and `failover-state`, because node-redis refuses a sentinel
 //!   that shows them.
 //! - An instance whose monitor has not published anything yet shows `disconnected`.
 
@@ -28,7 +28,7 @@ use crate::views::view::{
 /// Redis's default `replica-priority`, shown until the first report.
 const DEFAULT_PRIORITY: i64 = 100;
 
-/// One consistent look at the snapshots, taken once per request.
+/// The snapshots, loaded once per request so that the reply is consistent.
 pub(crate) struct Reader<'a> {
     pub(crate) view: &'a NodeView,
     pub(crate) state: Guard<Arc<State>>,
@@ -108,12 +108,12 @@ impl<'a> Reader<'a> {
         self.has_majority
     }
 
-    /// A group by its name as it came over the wire.
+    /// Looks up a group by the name that a client sent.
     pub(crate) fn group(&self, name: &str) -> Option<&Arc<Group>> {
         self.state.groups.get(name)
     }
 
-    /// The group that has this server, and its address as the log spells it.
+    /// The server's group, and the recorded form of its address.
     pub(crate) fn of_server(&self, server: &HostPort) -> Option<(&Arc<Group>, HostPort)> {
         self.state.groups.values().find_map(|group| {
             let mut all = group.servers();
@@ -145,7 +145,7 @@ impl<'a> Reader<'a> {
         self.now.ms_since(since)
     }
 
-    /// Whether this node may name the group's master, see [`StaleReads::may_name`].
+    /// Whether clients may be given the master's address. See [`StaleReads::may_name`].
     pub(crate) fn may_name(&self, group: &Group) -> bool {
         may_name(
             self.view,
@@ -169,7 +169,7 @@ impl<'a> Reader<'a> {
                 ))
     }
 
-    /// An address as clients are told it.
+    /// The form of an address that clients are given.
     pub(crate) fn announced(&self, address: &HostPort) -> HostPort {
         self.view.names.announced(address)
     }
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The path that this node runs.
+    /// The path of the script on this node.
     fn script(&self, kind: ScriptKind, group: &Group) -> Option<String> {
         let paths = self.view.script_paths.load();
         paths.path(kind, &group.name, &self.state)
@@ -258,7 +258,7 @@ impl<'a> Reader<'a> {
         addresses.map(|address| self.replica(group, address)).collect()
     }
 
-    /// Whether this node is promoting the replica (flag `promoted`): only its executor shows a plan, as in Sentinel.
+    /// Whether this node is promoting the replica. As in Redis Sentinel, only the failover leader shows the `promoted` flag.
     fn promotes(&self, group: &Group, address: &HostPort) -> bool {
         let plan = group
             .plan

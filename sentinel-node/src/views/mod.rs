@@ -1,7 +1,7 @@
-//! What clients, the admin API and the scripts read: immutable snapshots, each with one writer, and until when they count.
+//! Holds the immutable snapshots that clients, the admin API and scripts read, and tracks whether they are up to date.
 //!
-//! A read asks no actor and waits for nothing. Nothing is decided here, and no decision rests on it: what a core has to know comes to
-//! it as an input.
+//! Each snapshot has one writer, and reading it never waits for an actor. The cores do not read the snapshots: they receive
+//! everything that they need as inputs.
 
 pub(crate) mod counters;
 pub mod freshness;

@@ -1,4 +1,4 @@
-//! The replicas that may serve reads, for load balancers and proxies, and which of them the proxies use.
+//! Tells load balancers and proxies which replicas may serve reads, and tracks which of them the proxies use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +39,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Answers a proxy's `SENTINEL READABLE`. It counts as using the replicas in the answer too.
+    /// Answers a proxy's `SENTINEL READABLE`. The proxy counts as using both `used` and the replicas in the reply.
     pub(crate) fn readable(
         &self,
         group: &Group,
@@ -76,7 +76,7 @@ impl Reader<'_> {
 pub struct ReplicaUsers(watch::Sender<BTreeMap<u64, (Vec<HostPort>, Moment)>>);
 
 impl ReplicaUsers {
-    /// Waits until the proxies have left a replica, or have had the time to.
+    /// Waits until no proxy uses the replica, for at most one lease.
     pub(crate) async fn left(&self, replica: &HostPort) {
         let uses =
             |(replicas, at): &(Vec<HostPort>, Moment)| replicas.contains(replica) && at.elapsed() < LEASE;
@@ -85,7 +85,7 @@ impl ReplicaUsers {
         let _ = tokio::time::timeout(LEASE, left).await;
     }
 
-    /// A client has disconnected.
+    /// Forgets a client that has disconnected.
     pub(crate) fn forget(&self, client: u64) {
         self.0.send_if_modified(|users| users.remove(&client).is_some());
     }

@@ -1,10 +1,10 @@
-//! The sentinels of one name, as SENTINELS, INFO, CKQUORUM and MASTER show and count them.
+//! Lists and counts the sentinels of a master, for SENTINELS, INFO, CKQUORUM and MASTER.
 //!
-//! | Who | is shown |
+//! | Sentinel | Reported as |
 //! |---|---|
-//! | members that watch the name | with what the connection to them says |
-//! | `known-sentinel`s of it that a member's file names and that did not come yet | `s_down`, `disconnected` |
-//! | trusted sentinels that watch the name and are no members yet | connected |
+//! | A member that monitors the master | The state of its connection |
+//! | Expected: a `known-sentinel` in a member's file that has not connected yet | `s_down`, `disconnected` |
+//! | A trusted sentinel that monitors the master, but is not a member yet | Connected |
 
 use sentinel_core::commit::{Group, Member};
 use sentinel_core::observe::delegation::monitors_here;
@@ -14,7 +14,7 @@ use sentinel_proto::{HostPort, NodeId, SentinelId};
 
 use super::instances::Reader;
 
-/// Another sentinel of a name.
+/// Another sentinel of a master.
 enum Other<'a> {
     Member(NodeId, &'a Member),
     Expected(&'a SentinelId, &'a HostPort),
@@ -22,7 +22,7 @@ enum Other<'a> {
 }
 
 impl Reader<'_> {
-    /// Whether this node watches the name. If not, its users do not find it in lists.
+    /// Whether this node monitors the master. Other masters are omitted from lists.
     pub(crate) fn monitors(&self, group: &Group) -> bool {
         monitors_here(&self.state, self.me, &group.name)
     }
@@ -39,7 +39,7 @@ impl Reader<'_> {
             let id = e.myid.as_ref().filter(|id| *id != myid && !is_connected(id))?;
             Some(Other::Expected(id, &e.address))
         });
-        // They may have become members since that was written.
+        // They may have become members since the snapshot was written.
         let is_new = move |(id, _): &&(SentinelId, HostPort)| !state.members.values().any(|m| m.myid == *id);
         let met = met.iter().filter(is_new);
         members
@@ -48,12 +48,12 @@ impl Reader<'_> {
             .chain(met.map(|(id, address)| Other::PeerConnected(id, address)))
     }
 
-    /// Sentinels of the name other than this node, those that are expected among them.
+    /// Counts the master's other sentinels, including expected ones.
     pub(crate) fn other_sentinels(&self, group: &Group) -> usize {
         self.others(group).count()
     }
 
-    /// Sentinels of the name that are there: this node, and the others that are not subjectively down.
+    /// Counts the master's sentinels that are up and whose disks work, including this node.
     pub(crate) fn usable_sentinels(&self, group: &Group) -> usize {
         let usable = |other: &Other<'_>| match other {
             Other::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
@@ -66,7 +66,7 @@ impl Reader<'_> {
         ))
     }
 
-    /// Members that are not subjectively down, this node included, whatever they watch.
+    /// Counts the members that are not subjectively down, including this node, whichever masters they monitor.
     pub(crate) fn usable_members(&self) -> usize {
         let members = self.state.members.keys();
         let others = members
@@ -79,7 +79,7 @@ impl Reader<'_> {
         self.peer(node).is_none_or(|peer| peer.sdown_since.is_none())
     }
 
-    /// Every sentinel of the name but this node.
+    /// Describes the master's other sentinels.
     pub(crate) fn sentinels(&self, group: &Group) -> Vec<SentinelDescription> {
         self.others(group)
             .map(|other| match other {
@@ -105,7 +105,7 @@ impl Reader<'_> {
         flags.master_down =
             opinion.is_some_and(|(opinion, _)| opinion.down && opinion.address == group.address);
         let pending = peer.and_then(|peer| {
-            // Over no connection nothing is sent; as in Sentinel it counts as asked since it was lost.
+            // As in Redis Sentinel, a ping counts as pending from the time that the connection was lost.
             let lost = (!peer.connected).then_some(peer.last_ok);
             peer.ping_pending_since.or(lost)
         });
@@ -135,7 +135,7 @@ impl Reader<'_> {
         }
     }
 
-    /// One that is no member. `down_ms`: for how long it has been away; `None` = it is there.
+    /// Describes a non-member. `down_ms` is how long it has been unreachable, or `None` if it is connected.
     fn stranger(
         &self,
         group: &Group,

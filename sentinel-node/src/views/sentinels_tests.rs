@@ -19,7 +19,7 @@ fn name(text: &str) -> MasterName {
     MasterName::new(text).unwrap()
 }
 
-/// Sentinels 1 to 3 watch `m`, 3 and 4 `other`; one more is expected for `m` by its id, and one by its address only.
+/// Sentinels 1 to 3 monitor `m`, and 3 and 4 monitor `other`. Two more are expected for `m`: one by ID, one only by address.
 fn state() -> State {
     let mut state = State::default();
     let mut index = 0;
@@ -71,7 +71,7 @@ fn reader(view: &NodeView) -> Reader<'_> {
 }
 
 #[test]
-fn the_watchers_of_a_name_and_those_that_are_expected_by_id_are_counted_and_shown() {
+fn monitoring_members_and_sentinels_expected_by_id_are_listed() {
     let view = view(state());
     let reader = reader(&view);
     let group = reader.group("m").unwrap();
@@ -89,7 +89,7 @@ fn the_watchers_of_a_name_and_those_that_are_expected_by_id_are_counted_and_show
 }
 
 #[test]
-fn a_name_that_is_not_watched_here_is_answered_but_not_listed() {
+fn a_master_that_is_not_monitored_here_is_answered_but_not_listed() {
     let view = view(state());
     let reader = reader(&view);
     let listed: Vec<&str> = reader.listed().map(|group| group.name.as_str()).collect();
@@ -102,7 +102,7 @@ fn a_name_that_is_not_watched_here_is_answered_but_not_listed() {
 }
 
 #[test]
-fn those_that_a_node_has_met_are_shown_each_once() {
+fn each_connected_sentinel_is_listed_once() {
     let mut unjoined = state();
     unjoined.membership = std::sync::Arc::default();
     unjoined.members.retain(|node, _| *node == NodeId(1));
@@ -123,7 +123,7 @@ fn those_that_a_node_has_met_are_shown_each_once() {
         assert_eq!(reader.listed().count(), 2);
         assert!(reader.may_name(m), "its own settings are its word");
     }
-    // In a group, those that are not members yet are shown, too, and each sentinel once: 2 is a member, 9 is expected.
+    // In a cluster, non-members are listed too, without duplicates: 2 is also a member, and 9 is also expected.
     view.state.store(std::sync::Arc::new(state()));
     meet(&[2, 7, 9]);
     let reader = reader(&view);

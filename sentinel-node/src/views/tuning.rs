@@ -1,14 +1,14 @@
-//! `SENTINEL DEBUG`: times of this process, never kept, never told to others.
+//! Holds the timing parameters of `SENTINEL DEBUG`. They apply only to this process, and are not persisted.
 //!
 //! | Name | Effect here |
 //! |---|---|
-//! | INFO-PERIOD, PING-PERIOD | longest gap between two INFOs and two probes |
-//! | DEFAULT-DOWN-AFTER, DEFAULT-FAILOVER-TIMEOUT | masters that `SENTINEL MONITOR` adds through this node |
-//! | TILT-TRIGGER | a pause of this process that is TILT |
-//! | TILT-PERIOD | length of TILT, once set; else it ends when this node has looked at everything again |
-//! | SLAVE-RECONF-TIMEOUT | a replica that is this late no longer holds the others up |
-//! | SCRIPT-MAX-RUNTIME, SCRIPT-RETRY-DELAY | limits of a script, pause before it is run again |
-//! | all others | only shown: what they time does not exist here, or follows other rules |
+//! | INFO-PERIOD, PING-PERIOD | The longest interval between INFOs, and between probes |
+//! | DEFAULT-DOWN-AFTER, DEFAULT-FAILOVER-TIMEOUT | Defaults for masters that `SENTINEL MONITOR` adds through this node |
+//! | TILT-TRIGGER | How long a stall of this process must be to cause TILT |
+//! | TILT-PERIOD | The length of TILT, if set. Otherwise TILT ends when this node has refreshed its observations |
+//! | SLAVE-RECONF-TIMEOUT | How long a slow replica delays the reconfiguration of the others |
+//! | SCRIPT-MAX-RUNTIME, SCRIPT-RETRY-DELAY | A script's time limit, and the delay before it is retried |
+//! | All others | None: the mechanism does not exist here, or follows other rules |
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -34,7 +34,7 @@ const TIMES: [(&str, u64); 13] = [
     ("SCRIPT-RETRY-DELAY", 30_000),
 ];
 
-/// The times in force; 0 = the default, for a time that is set is never 0.
+/// The current parameters. Zero stands for the default, since a parameter is never set to zero.
 #[derive(Debug, Default)]
 pub struct Tuning {
     values: [AtomicU64; TIMES.len()],
@@ -42,21 +42,21 @@ pub struct Tuning {
 }
 
 impl Tuning {
-    /// The value of a time in milliseconds; 0 for an unknown name. `name` in upper case.
+    /// The value in milliseconds of the upper-case parameter `name`, or 0 if there is no such parameter.
     #[must_use]
     pub fn ms(&self, name: &str) -> u64 {
         let default = TIMES.iter().find(|(known, _)| *known == name);
         self.set_ms(name).or(default.map(|(_, ms)| *ms)).unwrap_or(0)
     }
 
-    /// The value of a time in milliseconds, if it was ever set. `name` in upper case.
+    /// The value in milliseconds of the upper-case parameter `name`, if it has been set.
     #[must_use]
     pub fn set_ms(&self, name: &str) -> Option<u64> {
         let value = self.cell(name)?.load(Ordering::Relaxed);
         (value != 0).then_some(value)
     }
 
-    /// Says "changed" at once, and after each change.
+    /// A receiver that is notified at once, and after each change.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<()> {
         let mut changes = self.changes.subscribe();
@@ -64,7 +64,7 @@ impl Tuning {
         changes
     }
 
-    /// How often instances are asked.
+    /// The probe and INFO intervals.
     #[must_use]
     pub fn periods(&self) -> Periods {
         Periods {
@@ -73,7 +73,7 @@ impl Tuning {
         }
     }
 
-    /// The times by which groups are judged.
+    /// The TILT and reconfiguration timeouts.
     #[must_use]
     pub fn groups(&self) -> Times {
         let tilt = TiltTimes {
@@ -88,7 +88,7 @@ impl Tuning {
         }
     }
 
-    /// Limits of scripts.
+    /// The time limits for scripts.
     #[must_use]
     pub fn scripts(&self) -> ScriptTimes {
         ScriptTimes {
@@ -97,7 +97,7 @@ impl Tuning {
         }
     }
 
-    /// Changes a time; `name` in any case. False: there is no such time.
+    /// Sets a parameter, ignoring the case of `name`. Returns false if there is no such parameter.
     pub fn set(&self, name: &str, ms: u64) -> bool {
         let name = name.to_ascii_uppercase();
         let cell = self.cell(&name);
@@ -106,12 +106,12 @@ impl Tuning {
         found
     }
 
-    /// All times in the order of the reply.
+    /// All parameters, in the order of the reply.
     pub fn shown(&self) -> impl Iterator<Item = (&'static str, String)> {
         TIMES.iter().map(|(name, _)| (*name, self.ms(name).to_string()))
     }
 
-    /// Whether there is such a time; `name` in any case.
+    /// Whether a parameter exists, ignoring case.
     #[must_use]
     pub fn knows(name: &str) -> bool {
         TIMES.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))

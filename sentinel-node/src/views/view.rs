@@ -1,16 +1,16 @@
-//! What client queries read: immutable snapshots, each with one writer, swapped atomically.
+//! Defines the immutable snapshots that client queries read. Each has one writer, which swaps it atomically.
 //!
 //! | Snapshot | Writer | Source |
 //! |---|---|---|
 //! | [`NodeView::state`] | gateway | applied log |
 //! | [`NodeView::instances`] | supervisor (the map), each monitor (its entry) | probes |
-//! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum | opinions, ODOWN, what this node executes |
+//! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum actor | opinions, ODOWN, failovers that this node leads |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
-//! | [`NodeView::members`] | members | the membership core, a few times a second |
-//! | [`NodeView::unjoined_peers`] | the membership | connections to other lone sentinels |
+//! | [`NodeView::members`] | membership task | the membership core, a few times a second |
+//! | [`NodeView::unjoined_peers`] | membership task | connections to sentinels that are not members yet |
 //! | [`NodeView::scripts`] | the script queue | scripts waiting and running |
-//! | [`NodeView::script_paths`] | the start of the process | the file |
-//! | [`NodeView::names`] | the table of names | lookups |
+//! | [`NodeView::script_paths`] | startup | the configuration file |
+//! | [`NodeView::names`] | DNS task | lookups |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use crate::views::tuning::Tuning;
 /// Key of an instance: its group and its address.
 pub type InstanceKey = (MasterName, HostPort);
 
-/// Other lone sentinels by name: `myid` and address.
+/// For each master, the `myid` and address of connected sentinels that are not members yet.
 pub type UnjoinedPeers = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 
 /// All snapshots of this process. One exists; it is shared by `Arc`.
@@ -51,40 +51,40 @@ pub struct NodeView {
     pub state: ArcSwap<State>,
     /// Instances, as their monitors see them.
     pub instances: ArcSwap<BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>>,
-    /// Per-group soft state. The map is exchanged when names come or go, and an entry when that group changes.
+    /// Observations per group. The map is swapped when masters are added or removed, and an entry when its group changes.
     pub groups: ArcSwap<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>,
-    /// When each sentinel last said that its calm opinions in [`Self::groups`] still stand.
+    /// When each sentinel last confirmed, with a digest, its opinions of healthy masters in [`Self::groups`].
     pub confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
     /// The other sentinels.
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
-    /// Round trips and disks, written with `peers`.
+    /// Measured round trips and disk states, written together with `peers`.
     pub measured: ArcSwap<sentinel_core::observe::infrastructure::Measurements>,
     /// Why other sentinels refuse this one's connections, by address.
     pub refusals: ArcSwap<BTreeMap<HostPort, String>>,
-    /// The group of sentinels, and why it does not act where it does not. Empty until it is known for the first time.
+    /// The cluster's membership, and any reasons why failover is disabled. Empty until the membership task starts.
     pub members: ArcSwap<ClusterSnapshot>,
     /// Scripts waiting and running, oldest first.
     pub scripts: ArcSwap<Vec<ScriptJob>>,
     /// Which scripts may be run here.
     pub script_paths: ArcSwap<ScriptPaths>,
-    /// Trusted lone nodes that this one has met while it is lone, by the names that both watch.
+    /// Trusted, connected sentinels that are not members yet, by the masters that both nodes monitor.
     pub unjoined_peers: ArcSwap<UnjoinedPeers>,
-    /// Until when [`NodeView::state`] is what a majority stands behind (see `sentinel stale-reads`). Of a lone node never: see
-    /// `StaleReads::may_name`.
+    /// Whether a majority has confirmed [`NodeView::state`] recently (see `sentinel stale-reads`). A node that has not joined
+    /// is never fresh: see `StaleReads::may_name`.
     pub freshness: Freshness,
     /// When TILT was entered, in [`MonoTime`] milliseconds; 0 = not in TILT.
     pub tilt_since: AtomicU64,
-    /// Times that TILT was entered.
+    /// How often TILT was entered.
     pub total_tilt: AtomicU64,
-    /// This process gets too little CPU for what it watches.
+    /// This process gets too little CPU for the servers that it monitors.
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
     /// The file's lines are not applied yet. One may name another master, so no failover or repair begins.
     pub is_seeding: AtomicBool,
-    /// Times that SENTINEL DEBUG changes.
+    /// The parameters of `SENTINEL DEBUG`.
     pub tuning: Arc<Tuning>,
-    /// What proxies are asked during a planned failover.
+    /// Requests to proxies to hold their clients during a planned failover.
     pub holds: super::holds::Holds,
     /// The replicas that proxies send clients to.
     pub replica_users: super::replicas::ReplicaUsers,
@@ -99,8 +99,8 @@ impl NodeView {
         self.freshness.has_majority() && !self.members.load().is_stalled()
     }
 
-    /// Whether the server at one of a group's addresses belongs to another deployment: it is unrelated under data rule 5, or it
-    /// replicates from an outside server and shows nothing of the group's history.
+    /// Whether a group's server belongs to another deployment: it is unrelated under rule 5 of docs/DATA.md, or it replicates
+    /// from an outside server and shares none of the group's replication history.
     #[must_use]
     pub fn is_foreign(&self, name: &MasterName, server: &HostPort) -> bool {
         let (state, instance) = (self.state.load(), self.instance(name, server));
@@ -167,18 +167,18 @@ impl NodeView {
         }
     }
 
-    /// This node's Raft identity: another one in each group of sentinels that it enters.
+    /// This node's Raft ID, which is different in each cluster that it joins.
     #[must_use]
     pub fn node(&self) -> NodeId {
         NodeId(self.node.load(Ordering::Acquire))
     }
 
-    /// Written by the gateway, before the first state in which it is this one.
+    /// Called by the gateway before it publishes the first state that uses this ID.
     pub(crate) fn set_node(&self, node: NodeId) {
         self.node.store(node.0, Ordering::Release);
     }
 
-    /// Written by the gateway: clients read this state from now on.
+    /// Publishes a state to clients. Called by the gateway.
     pub(crate) fn show(&self, state: Arc<State>) {
         let index = state.last_applied;
         self.state.store(state);
@@ -206,8 +206,8 @@ impl NodeView {
     }
 }
 
-/// The last probe of a healthy instance and its answer, and its offset: all that changes of most instances from one second to the
-/// next, so the monitor writes these numbers in place, where a new snapshot would cost more than the probe.
+/// The times of a healthy server's last probe and reply, and its offset. Usually nothing else changes between probes, so the
+/// monitor updates these in place: a new snapshot would cost more than the probe.
 #[derive(Debug, Default)]
 pub struct LastAnswer {
     times: AtomicU64,
@@ -215,10 +215,10 @@ pub struct LastAnswer {
 }
 
 impl LastAnswer {
-    /// How many bits hold the time between the two.
+    /// The number of low bits that hold the round-trip time.
     const BITS: u32 = 16;
 
-    /// Written by the monitor; `None` = what its snapshot says is all there is.
+    /// Called by the monitor. With `None`, readers use the times in the snapshot.
     pub fn set(&self, sent_and_answered: Option<(MonoTime, MonoTime)>, offset: u64) {
         self.offset.store(offset, Ordering::Release);
         let packed = sent_and_answered.map_or(0, |(sent, answered)| {
@@ -237,11 +237,10 @@ impl LastAnswer {
 
 /// One instance as its monitor sees it. Times are monotonic; readers turn them into ages.
 ///
-/// As long as an instance is well, its monitor makes a new snapshot only for what is new: the times of the last probe are read
-/// by the methods.
+/// A healthy server's snapshot is not replaced after every probe, so read the probe times and the offset through the methods.
 #[derive(Debug, Clone)]
 pub struct InstanceView {
-    /// Written in place.
+    /// The latest probe's results, updated in place.
     pub last_answer: Arc<LastAnswer>,
     /// All needed links are up.
     pub connected: bool,
@@ -257,15 +256,15 @@ pub struct InstanceView {
     pub last_reply: MonoTime,
     /// Since when subjectively down; `None` = up.
     pub sdown_since: Option<MonoTime>,
-    /// Last evidence.
+    /// The latest evidence about the server's liveness.
     pub class: EvidenceClass,
-    /// First of the present row of that class.
+    /// Since when the evidence has been of that class.
     pub class_since: MonoTime,
     /// Role last reported.
     pub role: ReportedRole,
     /// Since when that role is reported.
     pub role_since: MonoTime,
-    /// It has told what it is on the present connection.
+    /// The server has reported its state on the current connection.
     pub has_current_snapshot: bool,
     /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
     pub no_hand_over_after: Option<MonoTime>,
@@ -279,13 +278,13 @@ pub struct InstanceView {
     pub master_link_up: bool,
     /// Replica: how long that link has been down, in milliseconds, as last reported.
     pub master_link_down_ms: u64,
-    /// Replica: the master it follows; `None` until known.
+    /// Replica: the master that it replicates from; `None` until known.
     pub follows: Option<HostPort>,
     /// Replica: `slave_priority`.
     pub priority: u32,
     /// See [`Self::offset()`].
     pub offset: u64,
-    /// Bytes a second that it grew by lately, at most.
+    /// The recent peak growth of the offset, in bytes per second.
     pub rate: u64,
     /// Replica: `replica_announced`.
     pub announced: bool,
@@ -293,7 +292,7 @@ pub struct InstanceView {
     pub rebooting: bool,
     /// Told to kill its script (`script_kill_sent`).
     pub script_kill_sent: bool,
-    /// Replica: `reconf_sent`, `reconf_inprog` or `reconf_done`, while a plan runs; executor only.
+    /// Replica: `reconf_sent`, `reconf_inprog` or `reconf_done` during a failover. Set only on the failover leader.
     pub reconf_flag: Option<Reconf>,
 }
 
@@ -312,7 +311,7 @@ impl InstanceView {
         self.last_ok().max(self.last_reply)
     }
 
-    /// When the last probe that was answered acceptably was sent; `None` = none in the present role.
+    /// When the last acceptably answered probe was sent; `None` if there has been none in the current role.
     #[must_use]
     pub fn answered_probe(&self) -> Option<MonoTime> {
         self.last_answer
@@ -345,20 +344,20 @@ impl InstanceView {
     }
 }
 
-/// Soft state of a group at this node.
+/// This node's observations of a group.
 #[derive(Debug, Clone, Default)]
 pub struct GroupView {
     /// Since when objectively down; `None` = not.
     pub odown_since: Option<MonoTime>,
-    /// Why ODOWN does not lead to a failover right now (replica witness, no majority, ...); `None` = nothing holds.
+    /// Why ODOWN does not lead to a failover now, for example a missing majority; `None` if nothing delays it.
     pub hold: Option<String>,
-    /// The failover that this node executes.
+    /// The failover that this node leads.
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.
     pub opinions: Opinions,
     /// What this node saw of the failovers.
     pub timeline: Timeline,
-    /// The servers that data rule 5 has found to be unrelated.
+    /// The servers that are unrelated to the group, under rule 5 of docs/DATA.md.
     pub unrelated: Vec<HostPort>,
 }
 
@@ -371,7 +370,7 @@ pub struct PeerView {
     pub myid: SentinelId,
     /// Where clients and peers reach it.
     pub address: HostPort,
-    /// A connection is up, on which its key was proved, both sides said their statements, and pings are answered.
+    /// A connection has completed its handshake, and the peer answers pings.
     pub connected: bool,
     /// Oldest unanswered ping; `None` = none pending.
     pub ping_pending_since: Option<MonoTime>,
@@ -379,6 +378,6 @@ pub struct PeerView {
     pub last_ok: MonoTime,
     /// Last opinions frame: shown as `last-hello-message`.
     pub last_opinions: MonoTime,
-    /// Subjectively down since.
+    /// Since when it is subjectively down.
     pub sdown_since: Option<MonoTime>,
 }
