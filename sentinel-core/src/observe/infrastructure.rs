@@ -121,8 +121,8 @@ impl Infrastructure {
         }
     }
 
-    /// What slow links and disks add to one step of a failover: a command on a new connection, its confirmation by a majority, and a commit.
-    /// A follower needs up to three round trips for a confirmation and two for a commit, and may wait for two syncs.
+    /// What slow links and disks add to one step of a failover: a command on a new connection, its confirmation by a majority,
+    /// and a commit. A follower needs up to three round trips for a confirmation and two for a commit, and may wait for two syncs.
     #[must_use]
     pub fn slack_ms(&self, server_round_trip_ms: u64) -> u64 {
         let parts = [

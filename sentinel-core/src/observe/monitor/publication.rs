@@ -58,7 +58,7 @@ impl Publication {
         self.at = now;
         match (goes_on, repeated) {
             (false, _) => Change::Significant,
-            // Full facts are sent once more after a significant change, because the engine drops those of a group it does not know yet.
+            // Full facts are sent twice, because the engine drops those of a group that it does not know yet.
             (true, false) => Change::Details,
             (true, true) => unpublished,
         }

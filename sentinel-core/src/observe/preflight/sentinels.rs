@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn another_clock_and_another_version_are_found() {
+    fn clock_skew_and_differing_versions_are_found() {
         assert_eq!(found(Access::Open, |_| {}), [""; 0]);
         let both = found(Access::Open, |[_, other]| {
             let sight = other.servers.as_mut().unwrap();
