@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 /// The timeout of a commit, or of a request to a connected peer. Only a fault, such as a hung disk, takes this long.
-pub(crate) const BROKEN: Duration = Duration::from_secs(10);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A Raft leader that no majority has acknowledged for this long pauses its sending for as long. Otherwise the followers that
 /// still hear it would never vote for another.

@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::clock::{Instant, left, now};
-use crate::deadlines::{BROKEN, DRAIN_DEADLINE, UNACKNOWLEDGED};
+use crate::deadlines::{REQUEST_TIMEOUT, DRAIN_DEADLINE, UNACKNOWLEDGED};
 use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
@@ -238,7 +238,7 @@ impl ClusterEngine {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
             return false;
         }
-        let led = self.raft.wait(Some(BROKEN));
+        let led = self.raft.wait(Some(REQUEST_TIMEOUT));
         let applied = led.metrics(
             |m| {
                 let term_of = m.last_applied.as_ref().map(|id| id.leader_id.term);
@@ -350,7 +350,7 @@ impl Stores {
 /// Waits for openraft's first metrics, which describe the recovered log. Until then they describe an empty node.
 async fn engine_started(raft: &Raft) -> Result<(), OpenError> {
     let mut metrics = raft.metrics();
-    match tokio::time::timeout(BROKEN, metrics.changed()).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, metrics.changed()).await {
         Ok(_) => Ok(()),
         Err(_) => Err(OpenError::Raft("the engine did not start in time".to_owned())),
     }

@@ -252,7 +252,7 @@ impl Shared {
         let switched = with_dir(&mut slot, move |dir| {
             let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.unjoined_file(), &e))?;
             let settings = match why {
-                LeftBecause::Dissolved | LeftBecause::HalfMade => {
+                LeftBecause::Dissolved | LeftBecause::HalfFormed => {
                     Some(carried_over(dir.unjoined_settings(&base)?, &held.state))
                 }
                 LeftBecause::SuccessorSeen => Some(departed(
@@ -264,7 +264,7 @@ impl Shared {
             if let Some(settings) = settings {
                 layout::write(&dir.unjoined_file(), crate::sealed::Kind::Unjoined, &settings)?;
             }
-            dir.put_in_force(next)?;
+            dir.activate(next)?;
             dir.unjoined_settings(&base)
         });
         let settings = match switched.await {
@@ -378,7 +378,7 @@ impl Shared {
         let before = self.running.load_full();
         let generation = next.clone();
         let switched = with_dir(slot, move |dir| {
-            dir.put_in_force(next)?;
+            dir.activate(next)?;
             Stores::open(dir.path(), dir.generation())
         });
         let stores = match switched.await {

@@ -194,7 +194,7 @@ mod tests {
         Left {
             raft_id: generation.raft_id,
             cluster_id: generation.cluster_id,
-            why: LeftBecause::HalfMade,
+            why: LeftBecause::HalfFormed,
             others: Vec::new(),
         }
     }

@@ -253,7 +253,7 @@ impl DataDir {
     }
 
     /// Activates a prepared generation. After an error, either generation may be active until `CURRENT` is read again.
-    pub(crate) fn put_in_force(&mut self, next: Generation) -> Result<(), OpenError> {
+    pub(crate) fn activate(&mut self, next: Generation) -> Result<(), OpenError> {
         generation::write(&self.path, &next)?;
         self.step("CURRENT")?;
         let previous = std::mem::replace(&mut self.generation, next);

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
 use crate::codec;
-use crate::deadlines::BROKEN;
+use crate::deadlines::REQUEST_TIMEOUT;
 use crate::rpc::{Envelope, Reply, Request};
 use crate::transport::{Transport, TransportError};
 use crate::types::{Snapshot, SnapshotBytes, TypeConfig, Vote, index_of};
@@ -140,14 +140,14 @@ type RpcError = RPCError<TypeConfig>;
 impl Link {
     async fn ask(&self, body: Request, action: RPCTypes) -> Result<Reply, RpcError> {
         self.peers
-            .call(self.target, body, BROKEN)
+            .call(self.target, body, REQUEST_TIMEOUT)
             .await
             .map_err(|e| match e {
                 CallError::Transport(TransportError::Timeout) => RPCError::Timeout(Timeout {
                     action,
                     id: self.peers.me,
                     target: self.target,
-                    timeout: BROKEN,
+                    timeout: REQUEST_TIMEOUT,
                 }),
                 CallError::Transport(e) => unreachable_peer(e.to_string()),
                 CallError::Refused(why) => unreachable_peer(format!("refused: {why}")),

@@ -10,7 +10,7 @@
 //! A Raft leader that is not connected to a majority appends nothing. A proposal is retried only if it was certainly not
 //! accepted, because a retry after an unknown outcome could apply the command twice.
 //!
-//! The caller's deadline applies while no majority is reachable. With a slow majority, a request waits up to [`BROKEN`].
+//! The caller's deadline applies while no majority is reachable. With a slow majority, a request waits up to [`REQUEST_TIMEOUT`].
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use sentinel_core::commit::{Command, Outcome, limits};
 use sentinel_proto::types::NodeId;
 
 use crate::clock::{Instant, now};
-use crate::deadlines::BROKEN;
+use crate::deadlines::REQUEST_TIMEOUT;
 use crate::engine::ClusterEngine;
 use crate::handle::{Authority, Proposal};
 use crate::network::CallError;
@@ -34,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 /// How long one request waits: until `least` in any case, and until `most` while a majority is heard.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct RequestDeadline {
     least: Instant,
     most: Instant,
     /// The caller's deadline, which is passed on to the Raft leader.
@@ -42,20 +42,20 @@ pub(crate) struct Patience {
 }
 
 impl ClusterEngine {
-    pub(crate) fn patience(&self, deadline: Duration) -> Patience {
-        Patience {
+    pub(crate) fn patience(&self, deadline: Duration) -> RequestDeadline {
+        RequestDeadline {
             least: now() + deadline,
-            most: now() + deadline.max(BROKEN),
+            most: now() + deadline.max(REQUEST_TIMEOUT),
             deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
         }
     }
 
-    fn is_over(&self, patience: Patience) -> bool {
+    fn is_over(&self, patience: RequestDeadline) -> bool {
         now() >= patience.most || now() >= patience.least && !self.observer.hears_a_majority()
     }
 
     /// Awaits `work`, or returns `None` on a timeout.
-    async fn within<T>(&self, patience: Patience, work: impl Future<Output = T>) -> Option<T> {
+    async fn within<T>(&self, patience: RequestDeadline, work: impl Future<Output = T>) -> Option<T> {
         let over = async {
             // A last attempt gets time to be refused, so that its outcome is known.
             tokio::time::sleep_until(patience.least.max(now() + PAUSE * 10)).await;
@@ -75,7 +75,7 @@ impl ClusterEngine {
         &self,
         raft_leader: u64,
         request: Request,
-        patience: Patience,
+        patience: RequestDeadline,
     ) -> Result<Reply, CallError> {
         let mut statuses = self.status.clone();
         let known = statuses.borrow().raft_leader;
@@ -83,7 +83,7 @@ impl ClusterEngine {
             .wait_for(|s| s.raft_leader != known && s.raft_leader.is_some_and(|node| node.0 != raft_leader));
         tokio::select! {
             biased;
-            Some(answer) = self.within(patience, self.peers.call(raft_leader, request, BROKEN)) => answer,
+            Some(answer) = self.within(patience, self.peers.call(raft_leader, request, REQUEST_TIMEOUT)) => answer,
             _ = self.within(patience, replaced) => Err(CallError::Transport(TransportError::Timeout)),
         }
     }
@@ -131,7 +131,7 @@ impl ClusterEngine {
     }
 
     /// Proposes on this node, if it is the Raft leader.
-    pub(crate) async fn propose_here(&self, command: Command, until: Patience) -> Proposed {
+    pub(crate) async fn propose_here(&self, command: Command, until: RequestDeadline) -> Proposed {
         if !self.observer.may_commit() {
             return Proposed::NotAccepted { raft_leader: None };
         }
@@ -148,7 +148,7 @@ impl ClusterEngine {
         }
     }
 
-    async fn propose_there(&self, raft_leader: u64, command: Command, until: Patience) -> Proposed {
+    async fn propose_there(&self, raft_leader: u64, command: Command, until: RequestDeadline) -> Proposed {
         let deadline_ms = until.deadline_ms;
         match self
             .ask_leader(raft_leader, Request::Propose { command, deadline_ms }, until)
@@ -164,7 +164,7 @@ impl ClusterEngine {
         }
     }
 
-    async fn find_leader(&self, hint: Option<u64>, until: Patience) -> Option<u64> {
+    async fn find_leader(&self, hint: Option<u64>, until: RequestDeadline) -> Option<u64> {
         if hint.is_some() {
             return hint;
         }
@@ -178,7 +178,7 @@ impl ClusterEngine {
     }
 
     /// Waits until this node has applied `index`. Returns `false` on a timeout.
-    async fn wait_applied(&self, index: u64, until: Patience) -> bool {
+    async fn wait_applied(&self, index: u64, until: RequestDeadline) -> bool {
         let mut view = self.view.clone();
         let applied = view.wait_for(|v| v.index.is_some_and(|at| at >= index));
         matches!(self.within(until, applied).await, Some(Ok(_)))
@@ -238,7 +238,7 @@ impl ClusterEngine {
         }
     }
 
-    async fn ask_read_index(&self, raft_leader: u64, how: Confirm, until: Patience) -> Result<u64, String> {
+    async fn ask_read_index(&self, raft_leader: u64, how: Confirm, until: RequestDeadline) -> Result<u64, String> {
         let deadline_ms = until.deadline_ms;
         let request = match how {
             Confirm::AtOnce => Request::ReadIndex { deadline_ms },
@@ -260,9 +260,9 @@ impl ClusterEngine {
 
     /// Runs ReadIndex on the Raft leader, counting only heartbeats sent after this call. A lease would save the round trip,
     /// but is safe only if all clocks keep running at the same rate.
-    pub(crate) async fn read_index(&self, how: Confirm, until: Patience) -> Result<u64, String> {
+    pub(crate) async fn read_index(&self, how: Confirm, until: RequestDeadline) -> Result<u64, String> {
         let confirm = LinearizerOption::new(Some(Duration::ZERO), how == Confirm::AtOnce);
-        let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(BROKEN));
+        let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(REQUEST_TIMEOUT));
         match self.within(until, read).await {
             Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Some(Err(e)) => Err(e.to_string()),

@@ -11,7 +11,7 @@ use sentinel_proto::types::NodeId;
 
 use crate::clock::now;
 use crate::codec;
-use crate::deadlines::BROKEN;
+use crate::deadlines::REQUEST_TIMEOUT;
 use crate::engine::{ClusterEngine, Engine};
 use crate::propose::Confirm;
 use crate::rpc::{Envelope, Proposed, Reply, Request};
@@ -59,7 +59,7 @@ impl ClusterEngine {
         }
         self.peers.heard(envelope.from);
         // The sender has given up by then. Closing the request keeps a hung disk from using up the connection's slots.
-        let answer = tokio::time::timeout(BROKEN * 2, self.answer(envelope.from, envelope.body));
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT * 2, self.answer(envelope.from, envelope.body));
         answer
             .await
             .unwrap_or_else(|_| Reply::Proposed(Proposed::Unknown("no answer in time".to_owned())))
@@ -173,5 +173,5 @@ impl ClusterEngine {
 }
 
 fn ms(ms: u64) -> Duration {
-    Duration::from_millis(ms).min(BROKEN)
+    Duration::from_millis(ms).min(REQUEST_TIMEOUT)
 }

@@ -164,7 +164,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::RecordLineage { .. }
         | Command::Import { .. }
         | Command::Claim { .. }
-        | Command::WatchByAll { .. } => true,
+        | Command::MonitorByAll { .. } => true,
         Command::Admit { node, .. } => *node == me,
         Command::Attributed { command, .. } => is_setting(command, me),
         _ => false,

@@ -110,7 +110,7 @@ impl Moment {
 
     /// Whether this moment is in the future on both clocks.
     #[must_use]
-    pub fn is_to_come(&self) -> bool {
+    pub fn is_future(&self) -> bool {
         let now = Self::now();
         now.mono < self.mono && now.boot < self.boot
     }

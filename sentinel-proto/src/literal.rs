@@ -16,7 +16,7 @@ pub fn literal_ip(text: &str) -> Option<IpAddr> {
 fn numbers_and_dots(text: &str) -> Option<IpAddr> {
     let parts = text.split('.').map(number).collect::<Option<Vec<u32>>>()?;
     let (last, bytes) = parts.split_last()?;
-    let left = 4u32.checked_sub(u32::try_from(bytes.len()).ok()?)?;
+    let left = 4u32.checked_sub(u32::try_from(bytes.len()).ok()?).filter(|left| *left > 0)?;
     let span = 256u64.checked_pow(left).filter(|span| u64::from(*last) < *span)?;
     let front = bytes.iter().try_fold(0u64, |front, byte| {
         let byte = u8::try_from(*byte).ok()?;

@@ -134,7 +134,7 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         left: vec![Left {
             raft_id: NodeId(1),
             cluster_id: 2,
-            why: LeftBecause::HalfMade,
+            why: LeftBecause::HalfFormed,
             others: vec![address.clone()],
         }],
         monitors_all: true,

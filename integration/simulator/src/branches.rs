@@ -59,7 +59,7 @@ impl Node {
                     options: GroupOptions::with_quorum(2),
                     at: WallTime(cx.now),
                 };
-                vec![monitor, Command::WatchByAll { master: name(1) }]
+                vec![monitor, Command::MonitorByAll { master: name(1) }]
             }
             Order::Record => vec![Command::SetOptions {
                 master: name(0),

@@ -138,7 +138,7 @@ impl Coverage {
 fn left(why: LeftBecause) -> &'static str {
     match why {
         LeftBecause::Dissolved => "left dissolved",
-        LeftBecause::HalfMade => "left half-made",
+        LeftBecause::HalfFormed => "left half-made",
         LeftBecause::Rebuilt => "left refounded",
         LeftBecause::SuccessorSeen => "left successor-met",
         LeftBecause::Removed => "left removed",

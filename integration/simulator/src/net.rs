@@ -11,7 +11,7 @@ pub(crate) const BREAKS_MS: u64 = 2_000;
 
 #[derive(Debug)]
 pub(crate) struct Net {
-    pub(crate) steady: crate::steady::Steady,
+    pub(crate) steady: crate::steady::BaseLatency,
     /// For each sender, the slots that it cannot reach.
     cut: [Bits; SLOTS],
     /// For each master, the slots that cannot reach its servers.

@@ -160,7 +160,7 @@ pub(crate) struct Schedule {
     pub(crate) late_servers: u64,
     /// Proposals wait for seconds before Raft takes them.
     pub(crate) sluggish: bool,
-    pub(crate) steady: crate::steady::Steady,
+    pub(crate) steady: crate::steady::BaseLatency,
     /// Whether an operator sends RESET to nodes that wait for sentinels that do not exist.
     pub(crate) operator: bool,
     /// The groups in which a second server claims to be master, such as a former master or a manually promoted replica.
@@ -231,7 +231,7 @@ impl Schedule {
             forged: false,
             late_servers: 0,
             sluggish: false,
-            steady: crate::steady::Steady::of(seed),
+            steady: crate::steady::BaseLatency::of(seed),
             operator: rng.chance(8_000),
             rivals: 0,
             events: Vec::new(),

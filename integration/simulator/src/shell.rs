@@ -488,7 +488,7 @@ impl Node {
             why,
             others,
         });
-        let half_made = why == LeftBecause::HalfMade;
+        let half_made = why == LeftBecause::HalfFormed;
         cx.notes.push(Note::Leaves {
             raft_id,
             cluster_id,

@@ -5,12 +5,12 @@ pub const SLOW_SEEDS: u64 = 1_000_000_000;
 
 /// Constant latencies, in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Steady {
+pub(crate) struct BaseLatency {
     pub(crate) round_trip: u64,
     pub(crate) fsync: u64,
 }
 
-impl Steady {
+impl BaseLatency {
     pub(crate) fn of(seed: u64) -> Self {
         const KINDS: [(u64, u64); 6] = [(70, 0), (150, 0), (300, 0), (0, 200), (0, 500), (150, 200)];
         let (round_trip, fsync) = match seed.checked_sub(SLOW_SEEDS) {

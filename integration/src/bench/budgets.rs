@@ -15,9 +15,9 @@ impl Budgets {
     /// Adds a row. A figure that could not be measured is NaN, and misses its budget.
     pub fn judge(&mut self, what: &str, ours: f64, stock: f64, budget: f64) {
         let ratio = ours / stock;
-        let is_connected = ratio <= budget;
-        self.misses += usize::from(!is_connected);
-        let verdict = if is_connected { "met" } else { "MISSED" };
+        let is_met = ratio <= budget;
+        self.misses += usize::from(!is_met);
+        let verdict = if is_met { "met" } else { "MISSED" };
         self.rows.push(format!(
             "| {what} | {stock:.2} | {ours:.2} | {ratio:.3} | {budget} | {verdict} |"
         ));

@@ -129,7 +129,7 @@ impl Group {
             .try_for_each(|writer| writer.wait_more(if clients == 1 { 50 } else { 1 }, PATIENCE))?;
         match is_crash {
             true => self.cluster.server_at_mut(old)?.kill()?,
-            false => self.cluster.node(0)?.do_it(&["SENTINEL", "FAILOVER", GROUP])?,
+            false => self.cluster.node(0)?.expect_ok(&["SENTINEL", "FAILOVER", GROUP])?,
         }
         let new = self.cluster.wait_new_master(old, PATIENCE)?;
         writers
@@ -217,15 +217,15 @@ struct Verdicts(u32);
 
 impl Verdicts {
     fn judge(&mut self, value: f64, sign: &str, budget: f64) -> String {
-        let is_connected = if sign == "<=" {
+        let is_met = if sign == "<=" {
             value <= budget
         } else {
             value >= budget
         };
-        self.0 += u32::from(!is_connected);
+        self.0 += u32::from(!is_met);
         format!(
             "{value:.2} ({sign} {budget}: {})",
-            if is_connected { "met" } else { "MISSED" }
+            if is_met { "met" } else { "MISSED" }
         )
     }
 }

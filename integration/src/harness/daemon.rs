@@ -360,7 +360,7 @@ impl Daemon {
     }
 
     /// Runs a command, and fails unless the reply is OK.
-    pub fn do_it(&self, words: &[&str]) -> Result<()> {
+    pub fn expect_ok(&self, words: &[&str]) -> Result<()> {
         let reply = self.command(words)?;
         ensure!(reply.is_ok(), "{} was answered {reply}", words.join(" "));
         Ok(())

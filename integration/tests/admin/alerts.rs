@@ -151,7 +151,7 @@ fn rules_and_dashboard_use_exported_metrics() {
         })?;
 
         after_a_failover_every_panel_has_data(cluster, port)?;
-        is_by_convention(cluster, monitoring.folder.path())?;
+        lint_metrics(cluster, monitoring.folder.path())?;
         a_master_by_hand_is_noticed(cluster, port)?;
         every_rule_has_data(port)?;
 
@@ -329,7 +329,7 @@ fn has_data(port: u16, expression: &str) -> Result<bool> {
 }
 
 /// Checks metric names, units and help texts with `promtool check metrics`.
-fn is_by_convention(cluster: &Cluster, folder: &Path) -> Result<()> {
+fn lint_metrics(cluster: &Cluster, folder: &Path) -> Result<()> {
     let (_, page) = get(cluster.node(0)?.admin_port(), "/metrics")?;
     let counted = format!("sentinel_failovers_total{{master=\"{GROUP}\",outcome=\"done\"}} 1");
     ensure!(page.contains(&counted), "{page}");

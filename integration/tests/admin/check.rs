@@ -132,7 +132,7 @@ fn reads_need_no_backlog() {
     scenario("reads_need_no_backlog", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.server_at(cluster.master_port()?)?;
-        master.do_it(&["CONFIG", "SET", "appendonly", "yes"])?;
+        master.expect_ok(&["CONFIG", "SET", "appendonly", "yes"])?;
         let key = "k".repeat(1_000_000);
         wait_for("check is silent under heavy reads", PATIENCE, || {
             master.command(&["GET", &key])?;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use integration::harness::sentinel::Program;
-use sentinel_core::commit::options::{GroupOptions, OPTIONS, QUORUM, Takes};
+use sentinel_core::commit::options::{GroupOptions, OPTIONS, QUORUM, ValueKind};
 
 fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
@@ -20,9 +20,9 @@ fn every_alert_and_every_reason_is_explained() {
     let alerts = alerts
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "));
-    let advice = read("sentinel-core/src/decide/quorum/advice.rs");
+    let advice = read("sentinel-core/src/operators/advice.rs");
     let (_, names) = advice.split_once("impl Obstacle {").unwrap();
-    let (names, _) = names.split_once("/// What is the case.").unwrap();
+    let (names, _) = names.split_once("pub fn text(").unwrap();
     // Every second part is a string literal.
     let reasons = names.split('"').skip(1).step_by(2);
     let wanted: Vec<&str> = alerts.chain(reasons).collect();
@@ -97,12 +97,12 @@ fn options() -> String {
         .filter(|option| option.name != QUORUM)
         .map(|option| {
             let value = match option.takes {
-                Takes::Ms(..) => "MS",
-                Takes::SyncAsync(_) => "async/sync",
-                Takes::Count(_) => "N",
-                Takes::YesNo(_) => "yes/no",
-                Takes::Word(_) | Takes::Secret(_) => "TEXT",
-                Takes::Script(_) => "PATH",
+                ValueKind::Ms(..) => "MS",
+                ValueKind::SyncAsync(_) => "async/sync",
+                ValueKind::Count(_) => "N",
+                ValueKind::YesNo(_) => "yes/no",
+                ValueKind::Word(_) | ValueKind::Secret(_) => "TEXT",
+                ValueKind::Script(_) => "PATH",
             };
             let default = option.of(&GroupOptions::with_quorum(1)).value();
             format!(

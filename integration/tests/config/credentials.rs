@@ -32,7 +32,7 @@ fn accepts(node: &Daemon, password: &str) -> Result<bool> {
 }
 
 fn tell_all(daemons: &[Daemon], words: &[&str]) -> Result<()> {
-    daemons.iter().try_for_each(|daemon| daemon.do_it(words))
+    daemons.iter().try_for_each(|daemon| daemon.expect_ok(words))
 }
 
 fn fails_over(cluster: &mut Cluster) -> Result<()> {
@@ -91,7 +91,7 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
             cluster.require_ours();
             cluster
                 .node(0)?
-                .do_it(&["SENTINEL", "SET", GROUP, "auth-pass", "old"])?;
+                .expect_ok(&["SENTINEL", "SET", GROUP, "auth-pass", "old"])?;
             tell_all(&cluster.servers, &["CONFIG", "SET", "masterauth", "old"])?;
             tell_all(&cluster.servers, &["CONFIG", "SET", "requirepass", "old"])?;
             cluster
@@ -134,7 +134,7 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
 /// One sentinel monitors one server under `count` names, and restarts with a password that the server does not know yet.
 fn withhold_edits(world: &mut Deployment, count: usize, more: &str) -> Result<()> {
     world.server(Access::Open, &format!("maxclients {}\n", count + 100))?;
-    world.servers[0].do_it(&["CONFIG", "SET", "requirepass", "old"])?;
+    world.servers[0].expect_ok(&["CONFIG", "SET", "requirepass", "old"])?;
     world.servers[0].set_credentials(login("old"));
     let mut operator = world.servers[0].client()?;
     let (server, port) = (world.servers[0].port(), world.port()?);
@@ -205,7 +205,7 @@ fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
         withhold_edits(world, 1, "")?;
         let node = &mut world.nodes[0];
         await_lines(node, "repeat the edit", 0)?;
-        node.do_it(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
+        node.expect_ok(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
         node.stop()?;
         restart_with(node, "sentinel parallel-syncs m0 7")?;
         await_lines(node, "parallel-syncs 7", 1)?;

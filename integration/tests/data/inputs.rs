@@ -64,7 +64,7 @@ fn an_unneeded_password_changes_nothing_and_is_logged_once() {
         &|world| {
             let nodes = acting(world, 1_000)?;
             for word in ["auth-pass", "auth-user"] {
-                world.nodes[nodes[0]].do_it(&["SENTINEL", "SET", NAME, word, "s3"])?;
+                world.nodes[nodes[0]].expect_ok(&["SENTINEL", "SET", NAME, word, "s3"])?;
                 wait_for("all are connected again", PATIENCE, || {
                     nobody_is_missed(world, &nodes)
                 })?;

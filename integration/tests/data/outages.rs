@@ -192,7 +192,7 @@ fn a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator() {
             wait_for(
                 "this sentinel has applied the end of the failover",
                 PATIENCE,
-                || cluster.node(0)?.do_it(&["SENTINEL", "PAUSE", GROUP]),
+                || cluster.node(0)?.expect_ok(&["SENTINEL", "PAUSE", GROUP]),
             )?;
             remove_snapshot(cluster, old)?;
             cluster.server_at_mut(old)?.restart()?;

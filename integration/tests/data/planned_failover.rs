@@ -135,7 +135,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     let dies = matches!(case.fault, Fault::TargetStops | Fault::FailoverLeaderDies);
     let stands = dies && round % 2 == 0;
     if stands {
-        set_standing(cluster, target, true)?;
+        set_paused(cluster, target, true)?;
     }
     let mut words = vec!["SENTINEL", "FAILOVER", GROUP];
     if coordinated {
@@ -161,7 +161,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     wait_for("writes go on", PATIENCE, || {
         // The target may have caught up before it stalled. It then becomes the master, and this test's pause blocks writes.
         if stands && case.fault != Fault::TargetStops && cluster.master_port()? == target {
-            set_standing(cluster, target, false)?;
+            set_paused(cluster, target, false)?;
         }
         // A stop that came after the switch would cause a second, unplanned failover.
         if case.fault == Fault::TargetStops && !stands && cluster.master_port()? == target {
@@ -175,7 +175,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         cluster.server_at_mut(target)?.process()?.thaw()?;
     }
     if stands {
-        set_standing(cluster, target, false)?;
+        set_paused(cluster, target, false)?;
     }
     match case.fault {
         Fault::FailoverLeaderDies => cluster.node_mut(asked)?.start()?,
@@ -233,7 +233,7 @@ fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
     Ok(())
 }
 
-fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
+fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
     let server = cluster.server_at(replica)?;
     let reply = match stand {
         true => server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?,

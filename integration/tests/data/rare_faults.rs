@@ -62,7 +62,7 @@ enum Stale {
 
 /// The master dies while the sentinels are down, and one replica is promoted manually and written to. After a power loss,
 /// that server and the other, stale replica restart.
-fn helped_himself(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
+fn manual_promotion(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale) {
     scenario(name, short_grace(), |cluster| {
         let (old, made, stale) = filled(cluster, has_aof)?;
         let nodes = cluster.end_sentinels()?;
@@ -141,7 +141,7 @@ fn named(cluster: &mut Cluster, made: u16, stale: u16) -> Result<()> {
 
 #[test]
 fn manual_promotion_with_a_late_stale_replica() {
-    helped_himself(
+    manual_promotion(
         "manual_promotion_with_a_late_stale_replica",
         false,
         false,
@@ -151,12 +151,12 @@ fn manual_promotion_with_a_late_stale_replica() {
 
 #[test]
 fn manual_promotion_with_snapshots() {
-    helped_himself("manual_promotion_with_snapshots", false, false, Stale::First);
+    manual_promotion("manual_promotion_with_snapshots", false, false, Stale::First);
 }
 
 #[test]
 fn manual_promotion_with_snapshots_and_config_rewrite() {
-    helped_himself(
+    manual_promotion(
         "manual_promotion_with_snapshots_and_config_rewrite",
         false,
         true,
@@ -166,12 +166,12 @@ fn manual_promotion_with_snapshots_and_config_rewrite() {
 
 #[test]
 fn manual_promotion_with_aof() {
-    helped_himself("manual_promotion_with_aof", true, false, Stale::First);
+    manual_promotion("manual_promotion_with_aof", true, false, Stale::First);
 }
 
 #[test]
 fn manual_promotion_with_aof_and_config_rewrite() {
-    helped_himself(
+    manual_promotion(
         "manual_promotion_with_aof_and_config_rewrite",
         true,
         true,

@@ -183,7 +183,7 @@ impl Real {
 
     /// Retries, because SAVE fails during a full sync.
     fn save(&self, server: usize) -> Result<()> {
-        wait_for("it is saved", PATIENCE, || self.daemons[server].do_it(&["SAVE"]))
+        wait_for("it is saved", PATIENCE, || self.daemons[server].expect_ok(&["SAVE"]))
     }
 
     fn write(&mut self, server: usize, count: u64, ttl: &[&str]) -> Result<()> {
@@ -255,13 +255,13 @@ impl Servers for Real {
         }
         let daemon = &self.daemons[server];
         match order {
-            Order::Flush => daemon.do_it(&["FLUSHALL"]),
+            Order::Flush => daemon.expect_ok(&["FLUSHALL"]),
             Order::Save => self.save(server),
             Order::Follow(master) => {
                 let port = self.daemons[master].port().to_string();
-                daemon.do_it(&["REPLICAOF", "127.0.0.1", &port])
+                daemon.expect_ok(&["REPLICAOF", "127.0.0.1", &port])
             }
-            _ => daemon.do_it(&["REPLICAOF", "NO", "ONE"]),
+            _ => daemon.expect_ok(&["REPLICAOF", "NO", "ONE"]),
         }
     }
 

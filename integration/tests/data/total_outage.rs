@@ -32,7 +32,7 @@ const LAST: &str = "last";
 
 /// What the servers keep on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Keeps {
+enum Persistence {
     Rdb,
     Aof,
     Nothing,
@@ -63,7 +63,7 @@ enum Waits {
     Briefly,
 }
 
-fn rounds(name: &str, keeps: Keeps, waits: Waits) {
+fn rounds(name: &str, keeps: Persistence, waits: Waits) {
     let grace_ms = match (waits, full()) {
         (Waits::Briefly, true) => 5_000,
         (Waits::Briefly, false) => 1_000,
@@ -100,17 +100,17 @@ fn full() -> bool {
 }
 
 /// Sets each server's persistence mode, and returns the modes.
-fn configure(cluster: &mut Cluster, keeps: Keeps, rng: &mut StdRng) -> Result<Vec<Keeps>> {
+fn configure(cluster: &mut Cluster, keeps: Persistence, rng: &mut StdRng) -> Result<Vec<Persistence>> {
     let mut kept = Vec::new();
     // Any three of these have both kinds.
-    let mut mixed = [Keeps::Rdb, Keeps::Rdb, Keeps::Aof, Keeps::Aof];
+    let mut mixed = [Persistence::Rdb, Persistence::Rdb, Persistence::Aof, Persistence::Aof];
     mixed.shuffle(rng);
     for (server, drawn) in cluster.servers.iter().zip(mixed) {
         let own = match keeps {
-            Keeps::Mixed => drawn,
+            Persistence::Mixed => drawn,
             other => other,
         };
-        if own == Keeps::Aof {
+        if own == Persistence::Aof {
             let mut client = server.client()?;
             for (key, value) in [("appendfsync", "always"), ("appendonly", "yes")] {
                 ensure!(client.command(&["CONFIG", "SET", key, value])?.is_ok());
@@ -150,7 +150,7 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
 /// Runs one outage and tallies its outcome.
 fn one(
     cluster: &mut Cluster,
-    kept: &[Keeps],
+    kept: &[Persistence],
     (written, waits): (&mut u64, Waits),
     rng: &mut StdRng,
     tally: &mut Tally,
@@ -183,10 +183,10 @@ fn one(
     let has_all_of_the_old = disks.iter().any(|(port, had)| *port == master && last >= *had);
     if last >= best {
         tally.best += 1;
-    } else if kept.iter().all(|keeps| *keeps == Keeps::Nothing) {
+    } else if kept.iter().all(|keeps| *keeps == Persistence::Nothing) {
         // Without persistence, the only snapshots are leftovers of old full syncs.
         tally.nobody_kept_anything += 1;
-    } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Keeps::Aof) {
+    } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Persistence::Aof) {
         // For a master with an AOF, only its own data is guaranteed.
         tally.hidden_by_append_only_files += 1;
     } else {
@@ -278,7 +278,7 @@ fn is_said_to_be_held(cluster: &Cluster, port: u16) -> bool {
     })
 }
 
-fn keeps_of(cluster: &Cluster, kept: &[Keeps], port: u16) -> Option<Keeps> {
+fn keeps_of(cluster: &Cluster, kept: &[Persistence], port: u16) -> Option<Persistence> {
     let index = cluster.servers.iter().position(|server| server.port() == port)?;
     kept.get(index).copied()
 }
@@ -314,7 +314,7 @@ fn whole(cluster: &mut Cluster) -> Result<()> {
 fn fill(
     cluster: &mut Cluster,
     master: u16,
-    kept: &[Keeps],
+    kept: &[Persistence],
     written: &mut u64,
     rng: &mut StdRng,
 ) -> Result<()> {
@@ -340,7 +340,7 @@ fn fill(
         let others = if stopped.is_some() { "1" } else { "2" };
         client.command(&["WAIT", others, "5000"])?;
         for (server, keeps) in cluster.servers.iter().zip(kept) {
-            let can = stopped != Some(server.port()) && *keeps == Keeps::Rdb;
+            let can = stopped != Some(server.port()) && *keeps == Persistence::Rdb;
             if can && rng.random_bool(0.5) {
                 save(cluster, server.port())?;
             }
@@ -482,27 +482,27 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
 
 #[test]
 fn snapshots() {
-    rounds("snapshots", Keeps::Rdb, Waits::ForAll);
+    rounds("snapshots", Persistence::Rdb, Waits::ForAll);
 }
 
 #[test]
 fn append_only_files() {
-    rounds("append_only_files", Keeps::Aof, Waits::ForAll);
+    rounds("append_only_files", Persistence::Aof, Waits::ForAll);
 }
 
 #[test]
 fn nothing_on_disk() {
-    rounds("nothing_on_disk", Keeps::Nothing, Waits::ForAll);
+    rounds("nothing_on_disk", Persistence::Nothing, Waits::ForAll);
 }
 
 #[test]
 fn mixed_persistence() {
-    rounds("mixed_persistence", Keeps::Mixed, Waits::ForAll);
+    rounds("mixed_persistence", Persistence::Mixed, Waits::ForAll);
 }
 
 #[test]
 fn snapshots_with_a_parked_master() {
-    rounds("snapshots_with_a_parked_master", Keeps::Rdb, Waits::Parked);
+    rounds("snapshots_with_a_parked_master", Persistence::Rdb, Waits::Parked);
 }
 
 #[test]
@@ -510,7 +510,7 @@ fn snapshots_with_a_parked_master() {
 fn append_only_files_with_a_parked_master() {
     rounds(
         "append_only_files_with_a_parked_master",
-        Keeps::Aof,
+        Persistence::Aof,
         Waits::Parked,
     );
 }
@@ -520,7 +520,7 @@ fn append_only_files_with_a_parked_master() {
 fn nothing_on_disk_with_a_parked_master() {
     rounds(
         "nothing_on_disk_with_a_parked_master",
-        Keeps::Nothing,
+        Persistence::Nothing,
         Waits::Parked,
     );
 }
@@ -528,18 +528,18 @@ fn nothing_on_disk_with_a_parked_master() {
 #[test]
 #[ignore = "make soak"]
 fn mixed_with_a_parked_master() {
-    rounds("mixed_with_a_parked_master", Keeps::Mixed, Waits::Parked);
+    rounds("mixed_with_a_parked_master", Persistence::Mixed, Waits::Parked);
 }
 
 #[test]
 fn snapshots_with_a_short_grace() {
-    rounds("snapshots_with_a_short_grace", Keeps::Rdb, Waits::Briefly);
+    rounds("snapshots_with_a_short_grace", Persistence::Rdb, Waits::Briefly);
 }
 
 #[test]
 #[ignore = "make soak"]
 fn snapshots_with_boot_role() {
-    rounds("snapshots_with_boot_role", Keeps::Rdb, Waits::BeforeStarting);
+    rounds("snapshots_with_boot_role", Persistence::Rdb, Waits::BeforeStarting);
 }
 
 #[test]
@@ -547,7 +547,7 @@ fn snapshots_with_boot_role() {
 fn append_only_files_with_boot_role() {
     rounds(
         "append_only_files_with_boot_role",
-        Keeps::Aof,
+        Persistence::Aof,
         Waits::BeforeStarting,
     );
 }
@@ -557,14 +557,14 @@ fn append_only_files_with_boot_role() {
 fn nothing_on_disk_with_boot_role() {
     rounds(
         "nothing_on_disk_with_boot_role",
-        Keeps::Nothing,
+        Persistence::Nothing,
         Waits::BeforeStarting,
     );
 }
 
 #[test]
 fn mixed_with_boot_role() {
-    rounds("mixed_with_boot_role", Keeps::Mixed, Waits::BeforeStarting);
+    rounds("mixed_with_boot_role", Persistence::Mixed, Waits::BeforeStarting);
 }
 
 #[test]

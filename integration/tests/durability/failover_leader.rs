@@ -21,7 +21,7 @@ fn crash_at(group: &mut Group, master: usize, step: &str) -> Result<usize> {
             .position(|status| status.is_ok_and(|status| status["role"] == "leader"))
             .context("none")
     })?;
-    group.world.nodes[node].do_it(&["SENTINEL", "SIMULATE-FAILURE", step])?;
+    group.world.nodes[node].expect_ok(&["SENTINEL", "SIMULATE-FAILURE", step])?;
     group.kill(master)?;
     ensure!(group.world.nodes[node].process()?.wait_exit(PATIENCE)?.code() == Some(99));
     Ok(node)

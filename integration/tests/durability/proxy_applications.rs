@@ -199,7 +199,7 @@ fn switch_over(world: &Deployment) -> Result<()> {
                 .count())
         });
         ensure!(attached.sum::<Result<usize>>()? == 2, "a replica is not attached");
-        world.nodes[0].do_it(&["SENTINEL", "FAILOVER", GROUP])
+        world.nodes[0].expect_ok(&["SENTINEL", "FAILOVER", GROUP])
     })?;
     world
         .wait_new_master(&[0, 1, 2], GROUP, old, crate::PATIENCE)

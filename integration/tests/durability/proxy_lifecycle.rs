@@ -189,7 +189,7 @@ fn clients_are_closed_when_the_masters_name_leaves_a_silent_host() -> anyhow::Re
     names.set_hosts("127.0.0.12 db\n")?;
     client.send(&["PING"])?;
     expect_closed(&mut client)?;
-    proxy.do_it(&["SET", "key", "moved"])?;
+    proxy.expect_ok(&["SET", "key", "moved"])?;
     contains(world.servers[1].ask(&["GET", "key"])?, "moved")
 }
 

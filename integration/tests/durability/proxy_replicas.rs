@@ -52,7 +52,7 @@ fn clients_leave_replicas_that_stop_qualifying_and_spread_out_again() {
         contains(clients[0].command(&words("SET key 1"))?, "READONLY")?;
         let script = clients[0].command(&words("SCRIPT LOAD return(7)"))?.text()?;
         let downtime = |seconds| {
-            group.world.nodes[0].do_it(&words(&format!(
+            group.world.nodes[0].expect_ok(&words(&format!(
                 "SENTINEL DOWNTIME {} {seconds}",
                 group.host_port(1)
             )))

@@ -117,7 +117,7 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
     let replica = *cluster.ports_but(master).first().context("no replica")?;
     let failover_leader = cluster.raft_leader()?;
     let events = cluster.events()?;
-    set_standing(cluster, replica, true)?;
+    set_paused(cluster, replica, true)?;
     let mut client = cluster.server_at(master)?.client()?;
     client.command(&["SET", "not-yet", "replicated"])?;
     ask(cluster, failover_leader)?;
@@ -141,7 +141,7 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
     })
 }
 
-fn set_standing(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
+fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
     let server = cluster.server_at(replica)?;
     let reply = if stand {
         server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?
@@ -173,7 +173,7 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
         1_200.0,
     )?;
     ensure!(cluster.master_port()? == waiting.master, "the master has changed");
-    set_standing(cluster, waiting.replica, false)?;
+    set_paused(cluster, waiting.replica, false)?;
     cluster.wait_ready()?;
     ask(cluster, waiting.failover_leader)?;
     let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
@@ -223,7 +223,7 @@ fn a_master_that_dies_while_it_hands_over_is_replaced() {
         cluster.server_at_mut(waiting.master)?.process()?.kill9()?;
         let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
         ensure!(new == waiting.replica, "{new} is the new master");
-        set_standing(cluster, new, false)?;
+        set_paused(cluster, new, false)?;
         cluster.server_at_mut(waiting.master)?.restart()?;
         cluster.wait_ready()
     });
@@ -246,7 +246,7 @@ fn a_new_failover_leader_finishes_the_hand_over() {
             ensure!(state == "wait_promotion", "node {next}: {state}");
             Ok(next)
         })?;
-        set_standing(cluster, waiting.replica, false)?;
+        set_paused(cluster, waiting.replica, false)?;
         let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
         ensure!(new == waiting.replica, "{new} is the new master");
         writer.wait_more(20, PATIENCE)?;

@@ -54,14 +54,14 @@ fn a_failover_by_a_redis_sentinel_is_followed() {
             redis_sentinel.write_config(old, &[], Access::Open, &cluster.options().settings)?;
             redis_sentinel.start()?;
             wait_for("it accepts a failover", PATIENCE, || {
-                redis_sentinel.do_it(&["SENTINEL", "FAILOVER", GROUP])
+                redis_sentinel.expect_ok(&["SENTINEL", "FAILOVER", GROUP])
             })?;
             let new = wait_for("it names another master", PATIENCE, || {
                 let named = redis_sentinel.master_port()?;
                 ensure!(named != old, "not yet");
                 Ok(named)
             })?;
-            cluster.server_at(new)?.do_it(&["SET", "after", "1"])?;
+            cluster.server_at(new)?.expect_ok(&["SET", "after", "1"])?;
             cluster.wait_new_master(old, PATIENCE)?;
             cluster.wait_ready()?;
             ensure!(cluster.master_port()? == new, "another server is the master");
@@ -89,10 +89,10 @@ fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
         }
         cluster.server_at_mut(old)?.stop()?;
         let (running, new) = (cluster.running(), others[0]);
-        cluster.server_at(new)?.do_it(&["REPLICAOF", "NO", "ONE"])?;
+        cluster.server_at(new)?.expect_ok(&["REPLICAOF", "NO", "ONE"])?;
         for replica in &others[1..] {
             let server = cluster.server_at(*replica)?;
-            server.do_it(&["REPLICAOF", "127.0.0.1", &new.to_string()])?;
+            server.expect_ok(&["REPLICAOF", "127.0.0.1", &new.to_string()])?;
             cluster.wait_replica(*replica, new, PATIENCE)?;
         }
         let all_name = |port| {

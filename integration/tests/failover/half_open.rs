@@ -43,7 +43,7 @@ fn monitor_through(cluster: &Cluster, proxy: &Relay) -> Result<()> {
         &["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "1"][..],
         &["SENTINEL", "SET", "proxied", "down-after-milliseconds", "3000"],
     ] {
-        cluster.node(0)?.do_it(words)?;
+        cluster.node(0)?.expect_ok(words)?;
     }
     Ok(())
 }

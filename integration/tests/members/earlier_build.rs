@@ -12,7 +12,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 const TEST: &str = "earlier_build::its_directories_are_taken_over";
 /// The environment variable with the path of that release's `sentinel-node`.
@@ -53,10 +53,10 @@ fn taken_over(world: &mut Deployment, earlier: &Path) -> Result<()> {
         world.nodes[*node].set_program(earlier, &["--admin-port", "0"])?;
     }
     world.start_nodes(&nodes)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", MENDED)?;
-    let (old, new) = world.fail_over(&nodes, NAME, MENDED)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", RECOVERY_TIMEOUT)?;
+    let (old, new) = world.fail_over(&nodes, NAME, RECOVERY_TIMEOUT)?;
     world.return_as_replica(old, new, PATIENCE)?;
-    world.nodes[nodes[0]].do_it(&["SENTINEL", "SET", NAME, "parallel-syncs", "2"])?;
+    world.nodes[nodes[0]].expect_ok(&["SENTINEL", "SET", NAME, "parallel-syncs", "2"])?;
     let ids: Vec<String> = nodes
         .iter()
         .map(|node| world.nodes[*node].myid())
@@ -114,7 +114,7 @@ fn goes_on(
     (master, epoch): (u16, u64),
     ids: &[String],
 ) -> Result<()> {
-    world.wait_acting(nodes, NAME, now(), MENDED)?;
+    world.wait_acting(nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     let wanted = format!("address=127.0.0.1:{master},slaves=2,sentinels=3");
     world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
     for (node, id) in nodes.iter().zip(ids) {

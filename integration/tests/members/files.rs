@@ -17,7 +17,7 @@ pub(crate) const NAME: &str = GROUP;
 /// The default timeout.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// The timeout for automatic recovery from a fault.
-pub(crate) const MENDED: Duration = Duration::from_secs(60);
+pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A file with only Redis Sentinel's directives and no mention of other sentinels, followed by the lines in `more`.
 pub(crate) fn stock(port: u16, dir: &Path, master: u16, more: &str) -> String {

@@ -8,7 +8,7 @@ use integration::harness::cases::{Case, alone, side_by_side};
 use integration::harness::runs;
 use integration::harness::time::{now, pause};
 
-use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE, SECRET};
 
 /// Seconds allowed from the last start until failover is enabled, if the files name no peers.
 const NO_LINES: f64 = 10.0;
@@ -18,7 +18,7 @@ const PEER_LINES: f64 = 3.0;
 /// Checks that one cluster enables failover within `limit` seconds, and that all nodes become voters.
 fn forms(world: &Deployment, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
-    let took = world.wait_acting(nodes, NAME, started, MENDED)?;
+    let took = world.wait_acting(nodes, NAME, started, RECOVERY_TIMEOUT)?;
     integration::harness::latency::check(
         &format!("cluster forms (budget {limit} s)"),
         took.as_secs_f64() * 1000.0,

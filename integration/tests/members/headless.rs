@@ -10,7 +10,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 
-use super::files::{MENDED, NAME, PATIENCE};
+use super::files::{RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 const TEST: &str = "headless::one_name_for_all_sentinels";
 const HOSTS: &str = "127.0.0.1 sentinels\n127.0.0.2 sentinels\n127.0.0.3 sentinels\n";
@@ -45,7 +45,7 @@ fn one_name(world: &mut Deployment) -> Result<()> {
     }
     let nodes = [0, 1, 2];
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), MENDED)?;
+    let took = world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
     for node in nodes {

@@ -11,7 +11,7 @@ use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, MENDED, NAME, PATIENCE, SECRET};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE, SECRET};
 
 /// The number of PUBLISH calls on the master, and on all replicas together.
 fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
@@ -46,13 +46,13 @@ fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
     // Nor during a write pause, or a forced failover, which also pauses writes.
     world
         .server_at(master)?
-        .do_it(&["CLIENT", "PAUSE", "6000", "WRITE"])?;
+        .expect_ok(&["CLIENT", "PAUSE", "6000", "WRITE"])?;
     holds_for("none on a paused master", Duration::from_secs(6), || {
         let (now, _) = published(world, master)?;
         ensure!(now == later, "{} hellos on a paused master", now - later);
         Ok(())
     })?;
-    world.nodes[nodes[0]].do_it(&["SENTINEL", "FAILOVER", NAME])?;
+    world.nodes[nodes[0]].expect_ok(&["SENTINEL", "FAILOVER", NAME])?;
     world.wait_new_master(&nodes, NAME, master, PATIENCE)?;
     let (now, _) = published(world, master)?;
     ensure!(now == later, "{} hellos on the master in a plan", now - later);
@@ -72,7 +72,7 @@ fn an_idle_masters_offset_rests(world: &mut Deployment) -> Result<()> {
     };
     world
         .server_at(master)?
-        .do_it(&["CONFIG", "SET", "repl-ping-replica-period", "3600"])?;
+        .expect_ok(&["CONFIG", "SET", "repl-ping-replica-period", "3600"])?;
     let before = offset(world)?;
     holds_for("the offset rests", Duration::from_secs(12), || {
         let now = offset(world)?;
@@ -112,7 +112,7 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
     world.start_nodes(&nodes)?;
     let started = now();
     if peer_lines {
-        world.wait_acting(&nodes, NAME, started, MENDED)?;
+        world.wait_acting(&nodes, NAME, started, RECOVERY_TIMEOUT)?;
         world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
         return world.fail_over(&nodes, NAME, PATIENCE).map(drop);
     }

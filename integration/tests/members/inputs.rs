@@ -11,7 +11,7 @@ use integration::harness::resp::Credentials;
 use integration::harness::time::now;
 use integration::harness::wait::holds_for;
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 /// Starts a master and two replicas, and returns their ports in that order.
 fn servers(world: &mut Deployment) -> Result<[u16; 3]> {
@@ -31,7 +31,7 @@ fn three(world: &mut Deployment, text: impl Fn(&[u16], u16) -> String) -> Result
         nodes.push(world.node(*port, |dir| head(*port, dir) + &text(&ports, *port))?);
     }
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), MENDED)?;
+    let took = world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
     Ok(nodes)
@@ -59,9 +59,9 @@ fn password_on_the_master_only(world: &mut Deployment) -> Result<()> {
     let port = world.servers[master].port();
     // Set it after they have attached: a replica aborts the handshake if its master needs no password.
     for replica in world.servers.iter().filter(|server| server.port() != port) {
-        replica.do_it(&["CONFIG", "SET", "masterauth", "s3"])?;
+        replica.expect_ok(&["CONFIG", "SET", "masterauth", "s3"])?;
     }
-    world.servers[master].do_it(&["CONFIG", "SET", "requirepass", "s3"])?;
+    world.servers[master].expect_ok(&["CONFIG", "SET", "requirepass", "s3"])?;
     world.servers[master].set_credentials(Some(Credentials {
         user: None,
         password: String::from("s3"),
@@ -131,7 +131,7 @@ fn master_by_ip_among_replicas(world: &mut Deployment) -> Result<()> {
     replicas(world, &nodes, [master, other])?;
     world
         .server_at(other)?
-        .do_it(&["CONFIG", "SET", "replica-priority", "0"])?;
+        .expect_ok(&["CONFIG", "SET", "replica-priority", "0"])?;
     holds_for("the priority is noticed", Duration::from_secs(1), || Ok(()))?;
     let (_, back) = world.fail_over(&nodes, NAME, PATIENCE)?;
     ensure!(back == master, "it moved to {back}");

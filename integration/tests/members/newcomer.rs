@@ -13,7 +13,7 @@ use integration::harness::wait::wait_for;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 /// How far the join has progressed, according to the surviving node.
 fn step(seen: &Members) -> &'static str {
@@ -66,11 +66,11 @@ fn one_to_two(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str> 
         })?;
         world.nodes[second].wipe()?;
         world.nodes[second].start()?;
-        world.wait_acting(&[first, second], NAME, now(), MENDED)?;
+        world.wait_acting(&[first, second], NAME, now(), RECOVERY_TIMEOUT)?;
     } else {
         let third = add(world, master)?;
         world.nodes[third].start()?;
-        world.wait_acting(&[first, third], NAME, now(), MENDED)?;
+        world.wait_acting(&[first, third], NAME, now(), RECOVERY_TIMEOUT)?;
     }
     println!(
         "1 -> 2, lost as {what}: acting {:.1} s later",
@@ -98,11 +98,11 @@ fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str
     };
     world.nodes[third].kill()?;
     let lost = now();
-    world.wait_acting(&pair, NAME, lost, MENDED)?;
+    world.wait_acting(&pair, NAME, lost, RECOVERY_TIMEOUT)?;
     let fourth = add(world, master)?;
     world.nodes[fourth].start()?;
     let all = [pair[0], pair[1], fourth];
-    wait_for("another newcomer is a voter", MENDED, || {
+    wait_for("another newcomer is a voter", RECOVERY_TIMEOUT, || {
         world.acting(&all, NAME)?;
         let seen = world.nodes[pair[0]].members()?;
         let id = world.nodes[fourth].myid()?;
@@ -112,7 +112,7 @@ fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str
         );
         Ok(())
     })?;
-    world.nodes[pair[0]].do_it(&["SENTINEL", "SET", NAME, "parallel-syncs", "2"])?;
+    world.nodes[pair[0]].expect_ok(&["SENTINEL", "SET", NAME, "parallel-syncs", "2"])?;
     println!(
         "2 -> 3, lost as {what}: another one is a voter {:.1} s later",
         lost.elapsed().as_secs_f64()

@@ -15,9 +15,9 @@ use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
-const TEST: &str = "classic::three_are_replaced_one_by_one";
+const TEST: &str = "redis_sentinel::three_are_replaced_one_by_one";
 
 /// The config file that our node starts on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +42,8 @@ const FIRST_OF_OURS: usize = 2;
 
 /// Waits until all sentinels and servers agree on a master, and returns it. Redis Sentinels sometimes replace the healthy
 /// master that they have just promoted (in about 2% of their failovers after a `kill -9`).
-fn where_it_rests(world: &Deployment, nodes: &[usize]) -> Result<u16> {
-    wait_for("all servers follow the master that is named", MENDED, || {
+fn wait_stable_master(world: &Deployment, nodes: &[usize]) -> Result<u16> {
+    wait_for("all servers follow the master that is named", RECOVERY_TIMEOUT, || {
         let named = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
         let named: Vec<u16> = named.collect::<Result<_>>()?;
         let master = *named.first().context("no node")?;
@@ -66,16 +66,16 @@ fn where_it_rests(world: &Deployment, nodes: &[usize]) -> Result<u16> {
 fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result<()> {
     let before = chosen(world);
     let killed = now();
-    let (old, new) = world.fail_over(nodes, NAME, MENDED)?;
+    let (old, new) = world.fail_over(nodes, NAME, RECOVERY_TIMEOUT)?;
     println!(
         "stage {stage}: {old} -> {new} in {:.1} s",
         killed.elapsed().as_secs_f64()
     );
     world.server_at_mut(old)?.start()?;
     let last = if stage < FIRST_OF_OURS {
-        where_it_rests(world, nodes)?
+        wait_stable_master(world, nodes)?
     } else {
-        world.wait_replica(old, new, MENDED)?;
+        world.wait_replica(old, new, RECOVERY_TIMEOUT)?;
         new
     };
     let executed = chosen(world) - before;
@@ -100,7 +100,7 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
     for stage in 1..=3 {
         let node = nodes[stage - 1];
         // Let the Redis Sentinels record the returned master in their files.
-        world.wait_info(&nodes[stage - 1..], NAME, "status=ok,slaves=2", MENDED)?;
+        world.wait_info(&nodes[stage - 1..], NAME, "status=ok,slaves=2", RECOVERY_TIMEOUT)?;
         let stopped = now();
         world.nodes[node].stop()?;
         if file == File::Original {
@@ -125,7 +125,7 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
                 Ok(())
             })?;
         } else {
-            world.wait_acting(replaced, NAME, stopped, MENDED)?;
+            world.wait_acting(replaced, NAME, stopped, RECOVERY_TIMEOUT)?;
             println!(
                 "{file:?}, stage {stage}: ours act {:.1} s after the stop",
                 stopped.elapsed().as_secs_f64()
@@ -166,7 +166,7 @@ fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
         world.nodes[*node].set_program(&redis_sentinel, &[])?;
     }
     world.start_nodes(&nodes)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", MENDED)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", RECOVERY_TIMEOUT)?;
     let ports = world.nodes.iter().map(Daemon::port).collect();
     let writer = Writer::start(ports, Duration::from_millis(5), None);
     replaced(world, file, &nodes, &originals)?;

@@ -11,7 +11,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{MENDED, PATIENCE};
+use super::files::{RECOVERY_TIMEOUT, PATIENCE};
 
 const NAME: &str = "redis-master-node";
 
@@ -65,13 +65,13 @@ fn forms(world: &mut Deployment) -> Result<()> {
 
     world.nodes[1].start()?;
     let started = now();
-    world.wait_info(&[0, 1], NAME, "sentinels=2", MENDED)?;
+    world.wait_info(&[0, 1], NAME, "sentinels=2", RECOVERY_TIMEOUT)?;
     println!(
         "sentinels=2 on both {:.1} s after the start of the second",
         started.elapsed().as_secs_f64()
     );
     world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
-    let took = world.wait_acting(&[0, 1], NAME, started, MENDED)?;
+    let took = world.wait_acting(&[0, 1], NAME, started, RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the start of the second", took.as_secs_f64());
     Ok(())
 }
@@ -89,7 +89,7 @@ fn edited_files_hold(world: &mut Deployment) -> Result<()> {
             "{text}sentinel down-after-milliseconds {NAME} {down_after}\nsentinel failover-timeout {NAME} {timeout}\n"
         ))?;
         world.nodes[index].start()?;
-        world.wait_acting(&[0, 1], NAME, now(), MENDED)?;
+        world.wait_acting(&[0, 1], NAME, now(), RECOVERY_TIMEOUT)?;
     }
     for index in 0..2 {
         wait_for("what was edited holds on both", PATIENCE, || {
@@ -105,7 +105,7 @@ fn edited_files_hold(world: &mut Deployment) -> Result<()> {
 
 fn fails_over(world: &mut Deployment, old: u16) -> Result<u16> {
     world.server_at_mut(old)?.process()?.kill9()?;
-    let new = world.wait_new_master(&[0, 1], NAME, old, MENDED * 2)?;
+    let new = world.wait_new_master(&[0, 1], NAME, old, RECOVERY_TIMEOUT * 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");
     world.wait_info(&[0, 1], NAME, &wanted, PATIENCE)?;
     let other = world

@@ -10,7 +10,7 @@ use integration::harness::runs;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 /// The commands that change a server.
 const ORDERS: [&str; 8] = [
@@ -78,7 +78,7 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
         || no_command_was_sent(world),
     )?;
 
-    world.nodes[node].do_it(&["SENTINEL", "SET", NAME, "quorum", "1"])?;
+    world.nodes[node].expect_ok(&["SENTINEL", "SET", NAME, "quorum", "1"])?;
     let reply = world.nodes[node].command(&["SENTINEL", "FAILOVER", NAME])?;
     ensure!(reply.error().is_some(), "FAILOVER was answered {reply}");
     holds_for("nothing is ordered with quorum 1", quiet / 2, || {
@@ -111,9 +111,9 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     })?;
     world.nodes[third].start()?;
     let nodes = [pair[0], pair[1], third];
-    world.wait_acting(&nodes, NAME, now(), MENDED)?;
+    world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     // It is a member once it has the cluster's log. Its replies to clients catch up shortly afterwards.
-    wait_for("the newcomer names the group's master", MENDED, || {
+    wait_for("the newcomer names the group's master", RECOVERY_TIMEOUT, || {
         let named = world.nodes[third].master_port_of(NAME)?;
         ensure!(named == master, "{named}");
         Ok(())
@@ -148,7 +148,7 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
 #[test]
 fn one_node_cannot_act_or_override_a_cluster() {
     side_by_side(
-        "lone::one_node_cannot_act_or_override_a_cluster",
+        "unjoined::one_node_cannot_act_or_override_a_cluster",
         &[
             ("two_masters", &two_masters),
             ("a_newcomer_from_the_future", &a_newcomer_from_the_future),

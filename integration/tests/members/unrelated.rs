@@ -9,7 +9,7 @@ use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 /// Two data sets have the same master name. Both sides list one common server, so they receive each other's hellos.
 fn one_name_for_two_data_sets(world: &mut Deployment) -> Result<()> {
@@ -88,11 +88,11 @@ fn overlapping(world: &mut Deployment) -> Result<()> {
     let [a, b, c] = [nodes[0], nodes[1], nodes[2]];
     world.start_nodes(&nodes)?;
     let started = now();
-    world.wait_acting(&[a, b], "m1", started, MENDED)?;
-    world.wait_acting(&[b, c], "m2", started, MENDED)?;
+    world.wait_acting(&[a, b], "m1", started, RECOVERY_TIMEOUT)?;
+    world.wait_acting(&[b, c], "m2", started, RECOVERY_TIMEOUT)?;
     world.wait_info(&[a, b], "m1", "status=ok,slaves=1,sentinels=2", PATIENCE)?;
     world.wait_info(&[b, c], "m2", "status=ok,slaves=1,sentinels=2", PATIENCE)?;
-    wait_for("all three are voters of one group", MENDED, || {
+    wait_for("all three are voters of one group", RECOVERY_TIMEOUT, || {
         let seen = world.members(&nodes)?;
         ensure!(
             seen.iter()
@@ -125,7 +125,7 @@ fn overlapping(world: &mut Deployment) -> Result<()> {
     });
     world.nodes[b].process()?.thaw()?;
     frozen?;
-    let new = world.wait_new_master(&[b, c], "m2", two.1, MENDED)?;
+    let new = world.wait_new_master(&[b, c], "m2", two.1, RECOVERY_TIMEOUT)?;
     ensure!(world.server_at(new)?.role()? == "master", "{new} is no master");
     ensure!(world.nodes[a].logged("+sdown master m2") == 0, "A watches m2");
     world.nodes[a].info_says("m1", "status=ok")
@@ -157,7 +157,7 @@ fn one_id_in_three_files(world: &mut Deployment) -> Result<()> {
 #[test]
 fn conflicting_and_overlapping_files() {
     side_by_side(
-        "strangers::conflicting_and_overlapping_files",
+        "unrelated::conflicting_and_overlapping_files",
         &[
             ("one_name_for_two_data_sets", &one_name_for_two_data_sets),
             ("overlapping", &overlapping),

@@ -9,7 +9,7 @@ use integration::harness::observer::Observer;
 use integration::harness::runs;
 use integration::harness::time::now;
 
-use super::files::{self, MENDED, NAME, PATIENCE};
+use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
 
 /// How a node ends before its disk is lost.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ fn lose_disk(
     observer.forget(victim);
     world.nodes[victim].wipe()?;
     world.nodes[victim].start()?;
-    let took = world.wait_acting(nodes, NAME, now(), MENDED)?;
+    let took = world.wait_acting(nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!(
         "node {victim} of {} came back empty: acting after {:.1} s",
         nodes.len(),

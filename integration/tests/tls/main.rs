@@ -261,7 +261,7 @@ fn shown_certificate(port: u16, who: &Pair) -> Result<Vec<u8>> {
     let config = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody(provider)))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
         .with_client_auth_cert(chain, key)?;
     let mut connection = rustls::ClientConnection::new(Arc::new(config), ServerName::try_from("any")?)?;
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
@@ -275,9 +275,9 @@ fn shown_certificate(port: u16, who: &Pair) -> Result<Vec<u8>> {
 
 /// Accepts any server certificate, so that the test can inspect it.
 #[derive(Debug)]
-struct Anybody(Arc<rustls::crypto::CryptoProvider>);
+struct AcceptAnyCertificate(Arc<rustls::crypto::CryptoProvider>);
 
-impl rustls::client::danger::ServerCertVerifier for Anybody {
+impl rustls::client::danger::ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &rustls::pki_types::CertificateDer<'_>,

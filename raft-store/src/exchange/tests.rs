@@ -129,7 +129,7 @@ impl Exchange {
         match self {
             Self::Recovered => node.bootstrap(7, 7, first_state).await,
             Self::Enter => node.enter(7, 7).await,
-            Self::Leave => node.leave(LeftBecause::HalfMade, Vec::new()).await,
+            Self::Leave => node.leave(LeftBecause::HalfFormed, Vec::new()).await,
             Self::Rebuild => {
                 let base = |id, held: Held| Ok(first_state(id, held.state));
                 node.rebuild(7, Vec::new(), base).await
@@ -278,7 +278,7 @@ async fn stopped(node: &RaftHandle) {
     assert!(!status.has_majority && !node.leads());
     let answer = node.propose(monitor("refused"), SECOND).await;
     assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
-    let left = node.leave(LeftBecause::HalfMade, Vec::new()).await;
+    let left = node.leave(LeftBecause::HalfFormed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::Stopped(_))), "{left:?}");
 }
 
@@ -328,7 +328,7 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
         );
     }
     let leaving = live.clone();
-    let leaving = tokio::spawn(async move { leaving.leave(LeftBecause::HalfMade, Vec::new()).await });
+    let leaving = tokio::spawn(async move { leaving.leave(LeftBecause::HalfFormed, Vec::new()).await });
     // Once `CURRENT` changes, the old engine has stopped. The new engine's state waits for space in the channel.
     let path = root.path().join("raft-1");
     let switched = async {

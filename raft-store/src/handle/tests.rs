@@ -61,7 +61,7 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
     let generation = dir.generation().joined(5, 5);
     let content = exchange::tests::bootstrapped_by(&generation);
     dir.prepare(&generation, &content).unwrap();
-    dir.put_in_force(generation.clone()).unwrap();
+    dir.activate(generation.clone()).unwrap();
     let disk = Arc::new(Failing::default());
     let fingerprint = generation.path(dir.path());
     std::fs::remove_file(fingerprint.join(identity::LOG)).unwrap();

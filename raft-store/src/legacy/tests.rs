@@ -338,12 +338,12 @@ fn the_old_files_survive_generation_changes() {
         let left = Left {
             raft_id: dir.raft_id(),
             cluster_id: 1,
-            why: LeftBecause::HalfMade,
+            why: LeftBecause::HalfFormed,
             others: Vec::new(),
         };
         let next = dir.generation().followed(0, 0, left);
         dir.prepare(&next, &crate::identity::Content::Nothing).unwrap();
-        dir.put_in_force(next).unwrap();
+        dir.activate(next).unwrap();
     }
     assert_eq!(generation::listed(&old.path).unwrap(), [0, 4, 5, 6, 7]);
     drop(dir);

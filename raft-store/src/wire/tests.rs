@@ -41,7 +41,7 @@ fn candidate() -> types::Vote {
 }
 
 fn command() -> Command {
-    Command::WatchByAll {
+    Command::MonitorByAll {
         master: MasterName::new("m").unwrap(),
     }
 }

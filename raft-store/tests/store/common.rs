@@ -61,7 +61,7 @@ impl Transport for Port {
         .boxed()
     }
 
-    fn is_connected(&self, target: NodeId) -> bool {
+    fn is_met(&self, target: NodeId) -> bool {
         let closed = self.net.closed.try_read();
         let me = self.me.try_read().map(|me| *me).unwrap_or_default();
         closed.is_ok_and(|closed| !closed.contains(&(me, target)))
@@ -318,9 +318,9 @@ impl Cluster {
     }
 
     pub(crate) async fn wait(&self, what: &str, deadline: Duration, condition: impl Fn() -> bool) {
-        let is_connected = becomes_true(deadline, || std::future::ready(condition())).await;
+        let is_met = becomes_true(deadline, || std::future::ready(condition())).await;
         let statuses: Vec<_> = self.nodes.iter().map(|node| node.handle.status()).collect();
-        assert!(is_connected, "not within {deadline:?}: {what}: {statuses:?}");
+        assert!(is_met, "not within {deadline:?}: {what}: {statuses:?}");
     }
 
     /// Stops all nodes and opens them again.

@@ -99,7 +99,7 @@ async fn an_unjoined_node_accepts_only_settings() {
     assert!(!node.handle.leads() && !node.handle.is_initialised());
     let change = node.handle.add_learner(NodeId(7), 0, SECOND).await;
     assert!(matches!(change, Err(ChangeError::NotInCluster(_))), "{change:?}");
-    let left = node.handle.leave(LeftBecause::HalfMade, Vec::new()).await;
+    let left = node.handle.leave(LeftBecause::HalfFormed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::NotInCluster)), "{left:?}");
     let admit = Command::Admit {
         node: node.id,
@@ -210,7 +210,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     wait("applied", SECOND, || async { b.has("of-the-group") }).await;
     let refused = b
         .handle
-        .leave_if(LeftBecause::HalfMade, peers(), |held| {
+        .leave_if(LeftBecause::HalfFormed, peers(), |held| {
             assert!(held.state.groups.contains_key(&master("of-the-group")));
             Err("not now".to_owned())
         })
@@ -224,12 +224,12 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
         b.handle.status().has_majority
     })
     .await;
-    let generation = b.handle.leave(LeftBecause::HalfMade, peers()).await.unwrap();
+    let generation = b.handle.leave(LeftBecause::HalfFormed, peers()).await.unwrap();
     assert_eq!((generation.number, generation.cluster_id), (2, 0));
     assert_ne!(generation.raft_id, b.id);
     let left = generation.left.last().unwrap();
     assert_eq!((left.raft_id, left.cluster_id), (b.id, CLUSTER));
-    assert_eq!((left.why, &left.others), (LeftBecause::HalfMade, &peers()));
+    assert_eq!((left.why, &left.others), (LeftBecause::HalfFormed, &peers()));
     assert!(b.has("of-the-lone") && !b.has("of-the-group"));
     assert_eq!(b.handle.status().role, RaftRole::Unjoined);
     let last = published(&b, "the lone state", |a| {
@@ -243,7 +243,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     assert_eq!(b.handle.identity(), generation);
     assert!(b.recovered.groups.contains_key(&master("lone-again")));
     // A node can join again under its new Raft ID. The old cluster has lost its majority, so form a new one.
-    let gone = a.handle.leave(LeftBecause::HalfMade, Vec::new()).await.unwrap();
+    let gone = a.handle.leave(LeftBecause::HalfFormed, Vec::new()).await.unwrap();
     assert_eq!(gone.left.len(), 1);
     bootstrap(&b).await;
     wait("known under the new id", SECOND, || async {

@@ -55,11 +55,11 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::Suspend { .. }
         | Command::Resume { .. }
         | Command::Dissolve { .. }
-        | Command::Bar { .. }
+        | Command::BanKey { .. }
         | Command::Unexpect { .. }
-        | Command::Understand { .. }
+        | Command::RaiseLogVersion { .. }
         | Command::SyncStored(_)
-        | Command::WatchByAll { .. } => apply_members::apply_members(state, command),
+        | Command::MonitorByAll { .. } => apply_members::apply_members(state, command),
         Command::Monitor { .. }
         | Command::Remove { .. }
         | Command::SetOptions { .. }

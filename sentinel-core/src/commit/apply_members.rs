@@ -27,13 +27,13 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
         Command::Suspend { master, other } => suspend(state, master, *other),
         Command::Resume { master } => resume(state, master),
         Command::Dissolve { into } => dissolve(state, *into),
-        Command::Bar { node: _, key } => Ok(bar(state, *key)),
+        Command::BanKey { node: _, key } => Ok(bar(state, *key)),
         Command::Unexpect { myid, address } => Ok(unexpect(state, myid.as_ref(), address)),
-        Command::Understand { version } => {
+        Command::RaiseLogVersion { version } => {
             state.understood = state.understood.max(*version);
             Ok(Vec::new())
         }
-        Command::WatchByAll { master } => watch_by_all(state, master),
+        Command::MonitorByAll { master } => watch_by_all(state, master),
         Command::SyncStored(index) => {
             state.recovery.unstored_sync.take_if(|since| since == index);
             Ok(Vec::new())

@@ -150,7 +150,7 @@ fn the_list_of_banned_keys_is_bounded() {
         key[31] = 1;
         done(
             &mut state,
-            &Command::Bar {
+            &Command::BanKey {
                 node: NodeId(100),
                 key: PublicKey(key),
             },

@@ -123,7 +123,7 @@ fn tell(state: &State, command: &Command) -> Option<Summary> {
                 options: Vec::new(),
             }
         }
-        Command::Bar { .. } | Command::Unexpect { .. } | Command::Understand { .. } => {
+        Command::BanKey { .. } | Command::Unexpect { .. } | Command::RaiseLogVersion { .. } => {
             return tell_of_sentinels(state, command);
         }
         _ => return tell_order(state, command),
@@ -189,7 +189,7 @@ fn tell_order(state: &State, command: &Command) -> Option<Summary> {
 
 fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
     let what = match command {
-        Command::Bar { node, .. } => match state.members.get(node) {
+        Command::BanKey { node, .. } => match state.members.get(node) {
             Some(member) => format!("SENTINEL RAFT REMOVE {} ({})", member.myid, member.address),
             None => format!("SENTINEL RAFT REMOVE {node}"),
         },
@@ -198,7 +198,7 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
             format!("SENTINEL RAFT REMOVE {}({address})", myid.unwrap_or_default())
         }
         // This command is attributed only at the start of a log, to record who bootstrapped the cluster.
-        Command::Understand { .. } => "SENTINEL RAFT FOUND".to_owned(),
+        Command::RaiseLogVersion { .. } => "SENTINEL RAFT FOUND".to_owned(),
         _ => return None,
     };
     Some(Summary {
@@ -216,7 +216,7 @@ pub(super) fn unsigned<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box
 }
 
 /// The variant index of `Command::Attributed`. The encoding stores indices instead of names.
-const SIGNED: u32 = 31;
+const ATTRIBUTED_VARIANT: u32 = 31;
 
 struct Unattributed;
 
@@ -229,7 +229,7 @@ impl<'de> Visitor<'de> for Unattributed {
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Command, A::Error> {
         let (variant, content) = data.variant::<u32>()?;
-        if variant == SIGNED {
+        if variant == ATTRIBUTED_VARIANT {
             return Err(A::Error::custom("a command with two authors"));
         }
         Command::deserialize(EnumAccessDeserializer::new(Seen { variant, content }))

@@ -220,7 +220,7 @@ pub enum Command {
         into: u64,
     },
     /// Bans the key of a sentinel that an operator removes, so that it cannot rejoin.
-    Bar {
+    BanKey {
         /// Its Raft ID. A separate configuration change removes it.
         node: NodeId,
         /// Its key.
@@ -246,7 +246,7 @@ pub enum Command {
         config_epoch: u64,
     },
     /// Makes every member monitor a master that an operator added with `SENTINEL MONITOR`.
-    WatchByAll {
+    MonitorByAll {
         /// The master's name.
         master: MasterName,
     },
@@ -314,7 +314,7 @@ pub enum Command {
         held_ms: u64,
     },
     /// A change that a user requested, which is also recorded in the audit log. All members must support it; see
-    /// [`State::takes_signatures`](super::State::takes_signatures).
+    /// [`State::supports_attribution`](super::State::takes_signatures).
     Attributed {
         /// Who requested the change.
         by: Box<Attribution>,
@@ -323,7 +323,7 @@ pub enum Command {
         command: Box<Command>,
     },
     /// Records that all members support this log version, so that its entries may be used.
-    Understand {
+    RaiseLogVersion {
         /// See [`sentinel_proto::peer::LOG_VERSION`].
         version: u32,
     },

@@ -165,7 +165,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
             apply_command(
                 state,
                 index,
-                &Command::WatchByAll {
+                &Command::MonitorByAll {
                     master: master.clone(),
                 },
             )?;

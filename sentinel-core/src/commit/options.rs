@@ -135,7 +135,7 @@ pub enum OptionChange {
 }
 /// The type of an option's value, with the constructor of its `OptionChange`.
 #[derive(Debug, Clone, Copy)]
-pub enum Takes {
+pub enum ValueKind {
     /// Milliseconds, with this minimum.
     Ms(u64, fn(u64) -> OptionChange),
     /// A number of at least 1.
@@ -162,7 +162,7 @@ pub struct OptionRow {
     /// An accepted alias.
     pub also: Option<&'static str>,
     /// The type of its value.
-    pub takes: Takes,
+    pub takes: ValueKind,
     /// The option is an extension that Redis Sentinel lacks.
     pub is_ours: bool,
     of: fn(&GroupOptions) -> OptionChange,
@@ -177,7 +177,7 @@ pub const QUORUM: &str = "quorum";
 const fn row(
     name: &'static str,
     help: &'static str,
-    takes: Takes,
+    takes: ValueKind,
     of: fn(&GroupOptions) -> OptionChange,
 ) -> OptionRow {
     OptionRow {
@@ -193,7 +193,7 @@ const fn row(
 const fn ours(
     name: &'static str,
     help: &'static str,
-    takes: Takes,
+    takes: ValueKind,
     of: fn(&GroupOptions) -> OptionChange,
 ) -> OptionRow {
     OptionRow {
@@ -207,49 +207,49 @@ pub const OPTIONS: [OptionRow; 16] = [
     row(
         QUORUM,
         "Sentinels that must agree that the master is down",
-        Takes::Count(C::OdownQuorum),
+        ValueKind::Count(C::OdownQuorum),
         |o| C::OdownQuorum(o.odown_quorum),
     ),
     row(
         "down-after-milliseconds",
         "Silence after which a sentinel considers a server down",
-        Takes::Ms(1, C::DownAfterMs),
+        ValueKind::Ms(1, C::DownAfterMs),
         |o| C::DownAfterMs(o.down_after_ms),
     ),
     row(
         "failover-timeout",
         "Time limit of one failover attempt",
-        Takes::Ms(1, C::FailoverTimeoutMs),
+        ValueKind::Ms(1, C::FailoverTimeoutMs),
         |o| C::FailoverTimeoutMs(o.failover_timeout_ms),
     ),
     row(
         "parallel-syncs",
         "Replicas that are attached to a new master at the same time",
-        Takes::Count(C::ParallelSyncs),
+        ValueKind::Count(C::ParallelSyncs),
         |o| C::ParallelSyncs(o.parallel_syncs),
     ),
     row(
         "notification-script",
         "Program to run for each warning event",
-        Takes::Script(C::NotificationScript),
+        ValueKind::Script(C::NotificationScript),
         |o| C::NotificationScript(o.notification_script.clone()),
     ),
     row(
         "client-reconfig-script",
         "Program to run when the master's address changes",
-        Takes::Script(C::ClientReconfigScript),
+        ValueKind::Script(C::ClientReconfigScript),
         |o| C::ClientReconfigScript(o.client_reconfig_script.clone()),
     ),
     row(
         "auth-pass",
         "Password for the servers. One that needs no password is still monitored",
-        Takes::Secret(C::AuthPass),
+        ValueKind::Secret(C::AuthPass),
         |o| C::AuthPass(o.auth_pass.clone()),
     ),
     row(
         "auth-user",
         "ACL user for the servers",
-        Takes::Word(C::AuthUser),
+        ValueKind::Word(C::AuthUser),
         |o| C::AuthUser(o.auth_user.clone()),
     ),
     OptionRow {
@@ -257,50 +257,50 @@ pub const OPTIONS: [OptionRow; 16] = [
         ..row(
             "master-reboot-down-after-period",
             "A restarted master that is still loading after this time is down; 0 disables it",
-            Takes::Ms(0, C::MasterRebootDownAfterMs),
+            ValueKind::Ms(0, C::MasterRebootDownAfterMs),
             |o| C::MasterRebootDownAfterMs(o.master_reboot_down_after_ms),
         )
     },
     ours(
         "crash-down-after-milliseconds",
-        "Shorter timeout for a master that refuses connections and has lost its replicas; 0 disables it",
-        Takes::Ms(0, C::CrashDownAfterMs),
+        "Shorter timeout for a master whose process or container has crashed; 0 disables it",
+        ValueKind::Ms(0, C::CrashDownAfterMs),
         |o| C::CrashDownAfterMs(o.crash_down_after_ms),
     ),
     ours(
         "replica-witness",
         "Do not fail over while replicas still receive from the master",
-        Takes::YesNo(C::ReplicaWitness),
+        ValueKind::YesNo(C::ReplicaWitness),
         |o| C::ReplicaWitness(o.replica_witness),
     ),
     ours(
         "data-grace",
         "Longest wait for an unreachable server that may have more data; 0 disables data rules 1 to 4",
-        Takes::Ms(0, C::DataGraceMs),
+        ValueKind::Ms(0, C::DataGraceMs),
         |o| C::DataGraceMs(o.data_grace_ms),
     ),
     ours(
         "data-park",
         "Make a restarted master read-only while an unreachable server may have more data",
-        Takes::YesNo(C::DataPark),
+        ValueKind::YesNo(C::DataPark),
         |o| C::DataPark(o.data_park),
     ),
     ours(
         "auto-failover",
         "With `no`, only an operator starts a failover",
-        Takes::YesNo(C::AutoFailover),
+        ValueKind::YesNo(C::AutoFailover),
         |o| C::AutoFailover(o.auto_failover),
     ),
     ours(
         "forget-replicas-after",
         "Forget unreachable replicas; 0 is never. A forgotten former master is not demoted if it returns",
-        Takes::Ms(0, C::ForgetReplicasAfterMs),
+        ValueKind::Ms(0, C::ForgetReplicasAfterMs),
         |o| C::ForgetReplicasAfterMs(o.forget_replicas_after_ms),
     ),
     ours(
         "durability",
         "With `sync`, no failover loses a confirmed write",
-        Takes::SyncAsync(C::Durability),
+        ValueKind::SyncAsync(C::Durability),
         |o| C::Durability(o.is_sync),
     ),
 ];
@@ -318,8 +318,8 @@ impl OptionRow {
     #[must_use]
     pub fn is_text(&self) -> bool {
         match self.takes {
-            Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => true,
-            Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) | Takes::SyncAsync(_) => false,
+            ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => true,
+            ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => false,
         }
     }
 
@@ -332,9 +332,9 @@ impl OptionRow {
     /// Whether this option must be positive but is 0 in `options`.
     pub(super) fn is_wrongly_zero(&self, options: &GroupOptions) -> bool {
         match self.takes {
-            Takes::Ms(least, change) => least > 0 && self.of(options) == change(0),
-            Takes::Count(change) => self.of(options) == change(0),
-            Takes::YesNo(_) | Takes::SyncAsync(_) | Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => {
+            ValueKind::Ms(least, change) => least > 0 && self.of(options) == change(0),
+            ValueKind::Count(change) => self.of(options) == change(0),
+            ValueKind::YesNo(_) | ValueKind::SyncAsync(_) | ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => {
                 false
             }
         }
@@ -369,7 +369,7 @@ impl OptionChange {
     #[must_use]
     pub fn without_secret(&self) -> Self {
         match self.row().map(|row| row.takes) {
-            Some(Takes::Secret(change)) if *self != change(None) => change(Some(HIDDEN.to_owned())),
+            Some(ValueKind::Secret(change)) if *self != change(None) => change(Some(HIDDEN.to_owned())),
             _ => self.clone(),
         }
     }
@@ -378,7 +378,7 @@ impl OptionChange {
     #[must_use]
     pub fn is_secret(&self) -> bool {
         self.row()
-            .is_some_and(|row| matches!(row.takes, Takes::Secret(_)))
+            .is_some_and(|row| matches!(row.takes, ValueKind::Secret(_)))
     }
 
     /// Whether this is a password that has been masked.
@@ -414,7 +414,7 @@ impl OptionChange {
     #[must_use]
     pub fn event_text(&self) -> String {
         match self.row() {
-            Some(row) if matches!(row.takes, Takes::Secret(_)) => format!("{} ******", row.name),
+            Some(row) if matches!(row.takes, ValueKind::Secret(_)) => format!("{} ******", row.name),
             Some(row) => format!("{} {}", row.name, self.value()),
             None => format!("rename-command {}", self.value()),
         }

@@ -3,13 +3,13 @@ use sentinel_proto::command::SET_OPTIONS;
 use super::*;
 
 /// A value that is not the default.
-fn other(takes: Takes) -> OptionChange {
+fn other(takes: ValueKind) -> OptionChange {
     match takes {
-        Takes::Ms(_, change) => change(77),
-        Takes::SyncAsync(change) => change(true),
-        Takes::Count(change) => change(7),
-        Takes::YesNo(change) => change(change(true) == change(false)),
-        Takes::Word(change) | Takes::Secret(change) | Takes::Script(change) => change(Some("x".to_owned())),
+        ValueKind::Ms(_, change) => change(77),
+        ValueKind::SyncAsync(change) => change(true),
+        ValueKind::Count(change) => change(7),
+        ValueKind::YesNo(change) => change(change(true) == change(false)),
+        ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change) => change(Some("x".to_owned())),
     }
 }
 

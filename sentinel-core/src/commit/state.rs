@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use litemap::LiteMap;
-use sentinel_proto::peer::SIGNATURES_SINCE;
+use sentinel_proto::peer::ATTRIBUTION_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -139,8 +139,8 @@ impl State {
 
     /// Whether `Command::Attributed` may be proposed. During an upgrade, a member on an earlier release could not read it.
     #[must_use]
-    pub fn takes_signatures(&self) -> bool {
-        self.is_unjoined() || self.understood >= SIGNATURES_SINCE
+    pub fn supports_attribution(&self) -> bool {
+        self.is_unjoined() || self.understood >= ATTRIBUTION_SINCE
     }
 
     /// Whether every member can read the entries of `durability sync`.

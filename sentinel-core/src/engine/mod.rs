@@ -202,7 +202,7 @@ impl Engine {
                 false => Touched::None,
             },
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
-            GroupsInput::WentOn(name, address, progress) => self
+            GroupsInput::Progressed(name, address, progress) => self
                 .take_progress(name, &address, progress, (now, wall))
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),

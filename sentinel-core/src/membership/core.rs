@@ -365,7 +365,7 @@ impl MembershipCore {
 
     /// Updates only the members of `before`, which is enough while [`Self::is_resting`].
     #[must_use]
-    pub fn shown_again(&self, before: &ClusterSnapshot, now: MonoTime) -> ClusterSnapshot {
+    pub fn refresh_snapshot(&self, before: &ClusterSnapshot, now: MonoTime) -> ClusterSnapshot {
         snapshot::refreshed(&self.known, before, now)
     }
 

@@ -12,7 +12,7 @@ use super::mutants::Mutant;
 use super::phase::Transition;
 use super::presence::Gone;
 use super::succession::fellow_has_leader;
-use super::{GONE_MS, LOOKS_MS, PATIENCE_MS};
+use super::{GONE_MS, MAX_STEP_GAP_MS, PATIENCE_MS};
 use crate::time::MonoTime;
 
 /// A half-formed cluster is left when a connected majority elects nobody for this long.
@@ -30,7 +30,7 @@ impl Stalemate {
     fn has_lasted(&mut self, known: &Knowledge, now: MonoTime) -> bool {
         let holds =
             known.raft.raft_leader.is_none() && known.raft.config.is_majority(&known.connected_members());
-        let unbroken = self.since.filter(|_| now.ms_since(self.checked_at) < LOOKS_MS);
+        let unbroken = self.since.filter(|_| now.ms_since(self.checked_at) < MAX_STEP_GAP_MS);
         (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
         self.since
             .is_some_and(|since| now.ms_since(since) >= STALEMATE_MS)
@@ -103,9 +103,9 @@ pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Tra
         |gone: &Gone| *gone != Gone::Replaced || (!known.is_own(address) && known.would_hear(partner, now));
     let gone = known.gone(partner, now).filter(is_certain)?;
     let never_acted = raft.dissolve_in_log && !raft.enable_in_log
-        || gone == Gone::Left(LeftBecause::HalfMade) && raft.state.membership.enabled.is_empty();
+        || gone == Gone::Left(LeftBecause::HalfFormed) && raft.state.membership.enabled.is_empty();
     Some(match never_acted {
-        true => Transition::Leave(LeftBecause::HalfMade),
+        true => Transition::Leave(LeftBecause::HalfFormed),
         false => Transition::Rebuild(address.clone()),
     })
 }
@@ -142,7 +142,7 @@ pub(super) fn if_half_formed(
         && (is_stalemate || never_had_three(known) || survivors_are_no_majority(known, now))
         || !is_enabled && is_abandoned(known, now)
         || known.mutants.has(Mutant::LeaveAny);
-    leaves.then_some(Transition::Leave(LeftBecause::HalfMade))
+    leaves.then_some(Transition::Leave(LeftBecause::HalfFormed))
 }
 
 /// Whether every configuration has at most two voters, counting this node.
@@ -156,7 +156,7 @@ fn never_had_three(known: &Knowledge) -> bool {
 /// Whether so many voters have left under R7 that no majority remains. None of them had an `EnableFailover`, so none was committed.
 fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
     let voters = known.raft.config.voters();
-    let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfMade));
+    let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfFormed));
     !voters.is_empty()
         && !known
             .raft

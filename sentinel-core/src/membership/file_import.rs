@@ -108,7 +108,7 @@ fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
         .monitored_by_all
         .iter()
         .filter(|master| settings.groups.contains_key(master));
-    commands.extend(by_all.map(|master| Command::WatchByAll {
+    commands.extend(by_all.map(|master| Command::MonitorByAll {
         master: master.clone(),
     }));
     let expected = settings.membership.expected.iter();
@@ -181,7 +181,7 @@ fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option
         .raft
         .left
         .iter()
-        .all(|left| matches!(left.why, LeftBecause::Dissolved | LeftBecause::HalfMade));
+        .all(|left| matches!(left.why, LeftBecause::Dissolved | LeftBecause::HalfFormed));
     let group = known.raft.state.groups.get(&own.name).filter(|_| is_first)?;
     // No cluster has quorum 0, so two MONITOR commands that differ in it are a conflict.
     let defaults = GroupOptions::with_quorum(0);

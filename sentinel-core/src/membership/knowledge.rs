@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::peer::{
-    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE, SIGNATURES_SINCE,
+    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE, ATTRIBUTION_SINCE,
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
@@ -34,7 +34,7 @@ const LOG_VERSIONS: [u32; 8] = [
     DURABILITY_SINCE,
     PROTECTION_SINCE,
     POSITIONS_SINCE,
-    SIGNATURES_SINCE,
+    ATTRIBUTION_SINCE,
 ];
 
 #[derive(Debug)]

@@ -87,7 +87,7 @@ const PATIENCE_MS: u64 = 8_000;
 /// The longest that either side waits for a merge.
 const MERGE_MS: u64 = 30_000;
 /// A node that was not scheduled for this long restarts its waits, because it may have missed something.
-pub const LOOKS_MS: u64 = 1_000;
+pub const MAX_STEP_GAP_MS: u64 = 1_000;
 /// After this long without a Raft leader, every member publishes hellos.
 const NO_LEADER_MS: u64 = 4_000;
 /// A member that has been silent for this long loses its place to a newcomer with its `myid` or address.

@@ -4,7 +4,7 @@ use sentinel_proto::peer::Statement;
 
 use super::knowledge::Knowledge;
 use super::types::{Input, Published, RaftFacts};
-use super::{HELLO_WHEN_ENABLED_MS, LOOKS_MS, TICK_MS};
+use super::{HELLO_WHEN_ENABLED_MS, MAX_STEP_GAP_MS, TICK_MS};
 use crate::commit::{Group, State};
 use crate::observe::infrastructure::Infrastructure;
 
@@ -13,7 +13,7 @@ const REST_FACTOR: u64 = 20;
 /// ... but no longer than this, because a busy machine also makes steps slow.
 const LONGEST_REST_MS: u64 = 1_000;
 /// The limit while a master waits for `EnableFailover`, whose timers need regular steps.
-const LONGEST_FORMING_REST_MS: u64 = LOOKS_MS / 2;
+const LONGEST_FORMING_REST_MS: u64 = MAX_STEP_GAP_MS / 2;
 /// The limit while nothing happens, and ticks only publish hellos.
 const LONGEST_QUIET_REST_MS: u64 = HELLO_WHEN_ENABLED_MS / 2;
 /// This many quiet ticks in a row only publish hellos.

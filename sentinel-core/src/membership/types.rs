@@ -254,7 +254,7 @@ pub enum Topic {
     /// A change of master before failover is enabled.
     Follow(MasterName),
     /// The log version that all members understand.
-    Understand,
+    RaiseLogVersion,
     /// All voters have stored `durability sync`.
     SyncStored,
     /// Holding masters for a merge, or releasing them.

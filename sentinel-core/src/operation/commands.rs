@@ -104,7 +104,7 @@ impl Operation {
             Self::ReadAll => vec![Info],
             // `FAILOVER` pauses writes too, but answers them with an error once the server is a replica.
             Self::HandOver { to, ms } => vec![Pause(*ms), KillClients, Failover(to, *ms)],
-            Self::CallOff => vec![AbortFailover],
+            Self::AbortHandOver => vec![AbortFailover],
             Self::Release { .. } => vec![KillClients, KillSubscribers, Unpause, RewriteConfig],
             Self::Promote { is_rehearsed, .. } if *is_rehearsed => promote(),
             Self::Promote { .. } | Self::StepUp { .. } => [promote(), vec![RewriteConfig]].concat(),

@@ -75,7 +75,7 @@ pub enum Operation {
         ms: u64,
     },
     /// Aborts a handover. Also succeeds if none is in progress.
-    CallOff,
+    AbortHandOver,
     /// Completes a handover on one server: disconnects its clients, ends the write pause and saves its role.
     Release {
         /// Refuse unless the server reports that it is a replica, because writes must not resume on a second master.

@@ -69,7 +69,7 @@ impl Obstacle {
                 Delay::AnotherMaster(_) => "another-master",
                 Delay::ServesAgain => "serves-again",
                 Delay::Manual => "auto-failover-off",
-                Delay::MasterRests | Delay::ReplicaRests(_) => "downtime",
+                Delay::MasterInDowntime | Delay::ReplicaInDowntime(_) => "downtime",
             },
         }
     }
@@ -145,10 +145,10 @@ fn remedy_of_hold(hold: &Delay, master: &MasterName) -> String {
                 "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
             )
         }
-        Delay::MasterRests => {
+        Delay::MasterInDowntime => {
             format!("wait for the maintenance to end, or replace it now with SENTINEL FAILOVER {master}")
         }
-        Delay::ReplicaRests(HostPort { host, port }) => format!(
+        Delay::ReplicaInDowntime(HostPort { host, port }) => format!(
             "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
              FAILOVER {master} TO {host} {port}"
         ),

@@ -82,7 +82,7 @@ pub fn downtime(
     if reason.contains(char::is_control) {
         return refuse("the reason contains a control character: give one line of plain text");
     }
-    if !state.takes_signatures() {
+    if !state.supports_attribution() {
         return refuse(
             "a sentinel is unreachable or runs an earlier build without downtimes: upgrade and start all sentinels",
         );

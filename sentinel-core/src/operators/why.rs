@@ -117,7 +117,7 @@ impl Obstacle {
         disabled_reason(state, &group.name)
             .map(Delay::NotEnabled)
             .or((!group.options.auto_failover).then_some(Delay::Manual))
-            .or(group.downtime(&group.address, wall).map(|_| Delay::MasterRests))
+            .or(group.downtime(&group.address, wall).map(|_| Delay::MasterInDowntime))
             .map(Self::Held)
     }
 }
@@ -294,8 +294,8 @@ impl GroupsCore {
             return None;
         };
         match hold {
-            Delay::MasterRests => rests(&group.address),
-            Delay::ReplicaRests(replica) => rests(replica),
+            Delay::MasterInDowntime => rests(&group.address),
+            Delay::ReplicaInDowntime(replica) => rests(replica),
             Delay::Backoff => observations.backoff.not_before().map(|at| at.ms_since(now)),
             Delay::Reports => Some(REPORT_PATIENCE_MS),
             Delay::Awaiting(_) | Delay::AwaitingElsewhere => {

@@ -159,7 +159,7 @@ impl Strategy for Coordinated {
             ((Operation::ReadReplication, _), Stage::Waiting(waiting)) if from_replica => {
                 self.check_claim(cx, waiting, reply)
             }
-            ((Operation::ReadReplication | Operation::CallOff, _), _) if !from_replica => {
+            ((Operation::ReadReplication | Operation::AbortHandOver, _), _) if !from_replica => {
                 self.take_master_report(cx, reply)
             }
             ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
@@ -275,7 +275,7 @@ impl Coordinated {
             Stage::Waiting(waiting) => match master_answers {
                 false if master_is_lost || waiting.is_reached => Next::FallBack,
                 true if left_ms == 0 || replica_is_down || waiting.claim == Claim::False => {
-                    Next::Send(Operation::CallOff)
+                    Next::Send(Operation::AbortHandOver)
                 }
                 _ => Next::Poll,
             },
@@ -394,7 +394,7 @@ impl Coordinated {
             }
             _ => {}
         }
-        if is_trying && reply.command.operation == Operation::CallOff {
+        if is_trying && reply.command.operation == Operation::AbortHandOver {
             self.promotion.backoff.retry(cx.now);
         }
     }

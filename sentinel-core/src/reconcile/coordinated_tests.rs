@@ -25,7 +25,7 @@ impl World {
                 }
                 Ok(format!("FAILOVER TO {} {} TIMEOUT {ms}", to.host, to.port))
             }
-            Operation::CallOff => {
+            Operation::AbortHandOver => {
                 server.handing_to = None;
                 Ok("FAILOVER ABORT".to_owned())
             }
@@ -254,7 +254,7 @@ fn a_successor_that_hangs_once_it_has_taken_over_is_not_waited_for() {
     let mut world = opened(false);
     world.run(600);
     world.before = Some(|world, instance, what| {
-        if *what == Operation::CallOff {
+        if *what == Operation::AbortHandOver {
             world.finish_hand_over(instance);
         }
     });

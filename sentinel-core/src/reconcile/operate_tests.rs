@@ -101,7 +101,7 @@ impl World {
                 server.follows = Some(master.clone());
                 format!("SLAVEOF {} {} again", master.host, master.port)
             }
-            Operation::HandOver { .. } | Operation::CallOff | Operation::Release { .. } => {
+            Operation::HandOver { .. } | Operation::AbortHandOver | Operation::Release { .. } => {
                 let done = self.hand_over(instance, what);
                 return done.map_err(|error| OperationResult::Refused(error.to_owned()));
             }

@@ -13,7 +13,7 @@ use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
-use crate::observe::delegation::{best_sighted, counts, monitors_here};
+use crate::observe::delegation::{sentinel_with_most_candidates, counts, monitors_here};
 use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
 /// The maximum number of waiting requests per group.
@@ -57,7 +57,7 @@ fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId,
     let best = node
         .groups
         .get(master)
-        .and_then(|observations| best_sighted(&observations.opinions, is_eligible));
+        .and_then(|observations| sentinel_with_most_candidates(&observations.opinions, is_eligible));
     best.map(|(other, _)| other).ok_or(NoChoice::NoGoodReplica)
 }
 

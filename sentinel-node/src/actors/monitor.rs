@@ -211,7 +211,7 @@ impl Monitor {
                 self.unsent = true;
                 self.unshown |= !self.core.repeats_itself();
             }
-            MonitorEffect::WentOn => self.report_progress(),
+            MonitorEffect::Progressed => self.report_progress(),
             MonitorEffect::ReplicasListed(replicas) => {
                 self.listed = Some(Box::new(replicas));
                 self.unsent = true;
@@ -223,7 +223,7 @@ impl Monitor {
     /// Falls back to a full report if the mailbox is full.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
-        let notice = ToQuorum(GroupsInput::WentOn(name, facts.address.clone(), facts.progress()));
+        let notice = ToQuorum(GroupsInput::Progressed(name, facts.address.clone(), facts.progress()));
         self.unsent = self.unsent || self.ports.quorum_actor.try_send(notice).is_err();
     }
 

@@ -24,7 +24,7 @@ use tokio::runtime;
 use tokio::sync::{mpsc, watch};
 
 use super::messages::{EventSink, ToQuorum};
-use crate::peers::{LineIs, PeerConnected, PeerPorts};
+use crate::peers::{DialResult, PeerConnected, PeerPorts};
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
 use sentinel_core::clients::events;
@@ -97,7 +97,7 @@ impl PeerPorts for PeerBridge {
 
     fn lost(&self, _: PublicKey, _: &str) {}
 
-    fn line(&self, _: HostPort, _: LineIs) {}
+    fn line(&self, _: HostPort, _: DialResult) {}
 
     fn asked_join(&self, _: PublicKey, _: u64) {}
 

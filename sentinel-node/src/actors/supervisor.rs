@@ -119,7 +119,7 @@ impl Supervisor {
     fn adopt(&mut self, state: Arc<State>) {
         let before = std::mem::replace(&mut self.state, Arc::clone(&state));
         if before.membership.cluster_id != state.membership.cluster_id {
-            self.go_over(&state);
+            self.adopt_incarnations(&state);
         }
         // A change in which sentinels monitor which masters can affect any group.
         let changed: Vec<Arc<Group>> = match watchers_differ(&before, &state) {
@@ -197,7 +197,7 @@ impl Supervisor {
     }
 
     /// Keeps the monitors across a change of cluster: the incarnation numbers differ, but the servers are the same.
-    fn go_over(&mut self, state: &State) {
+    fn adopt_incarnations(&mut self, state: &State) {
         for ((name, _), child) in &mut self.children {
             if let Some(group) = state.groups.get(name) {
                 child.incarnation = group.incarnation;

@@ -90,7 +90,7 @@ fn only_masters_assigned_to_this_node_get_monitors() {
         let mut own = state(7, 1, &["a"]);
         supervisor.adopt(Arc::new(own.clone()));
         assert_eq!(monitored(&supervisor), ["a"]);
-        let all = Command::WatchByAll { master: name("b") };
+        let all = Command::MonitorByAll { master: name("b") };
         assert_eq!(apply(&mut own, 3, &all).0, Outcome::Done);
         supervisor.adopt(Arc::new(own.clone()));
         assert_eq!(monitored(&supervisor), ["a", "b"]);

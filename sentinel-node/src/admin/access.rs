@@ -82,7 +82,7 @@ impl Access {
                 false => Failure::new(StatusCode::UNAUTHORIZED, "the token is missing or wrong", SEND_IT),
             });
         }
-        if host(headers).is_none_or(|host| is_this_machine(&host)) {
+        if host(headers).is_none_or(|host| is_ip_or_localhost(&host)) {
             return Ok(());
         }
         Err(Failure::new(
@@ -150,7 +150,7 @@ fn host(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Accepts `localhost` and every IP address, because DNS rebinding needs a host name that the attacker controls.
-fn is_this_machine(host: &str) -> bool {
+fn is_ip_or_localhost(host: &str) -> bool {
     let ip = host.trim_start_matches('[').trim_end_matches(']');
     host.eq_ignore_ascii_case("localhost") || ip.parse::<IpAddr>().is_ok()
 }

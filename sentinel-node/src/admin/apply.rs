@@ -6,7 +6,7 @@ use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::commit::options::Takes;
+use sentinel_core::commit::options::ValueKind;
 use sentinel_core::commit::{Attribution, Command};
 
 use crate::changes::control::Write;
@@ -114,7 +114,7 @@ fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
         return Err(bad("there is no 'sentinel monitor' line in the text"));
     }
     for option in masters.iter().flat_map(|master| &master.given) {
-        if let Some(row) = option.row().filter(|row| matches!(row.takes, Takes::Script(_))) {
+        if let Some(row) = option.row().filter(|row| matches!(row.takes, ValueKind::Script(_))) {
             let pair = (row.name.to_owned(), option.value());
             admin
                 .context

@@ -39,7 +39,7 @@ const LIFETIME: Duration = Duration::from_secs(60);
 /// How long a closing connection may take to finish its current response.
 const GRACE: Duration = Duration::from_secs(2);
 /// An idle connection closes within this time of its eviction. If no slot is free by then, the next oldest is evicted.
-const ROOM_PATIENCE: Duration = Duration::from_millis(5);
+const EVICTION_WAIT: Duration = Duration::from_millis(5);
 /// Pause after `accept` failed (no descriptors left): long enough not to spin, short enough to recover.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The delay between attempts to bind a port that another process holds.
@@ -94,7 +94,7 @@ pub(crate) async fn serve_routes(
     app: Router,
     stop: tokio_util::sync::CancellationToken,
 ) {
-    let mut guests = Guests::new(CONNECTIONS);
+    let mut guests = ConnectionSlots::new(CONNECTIONS);
     tokio::select! {
         () = stop.cancelled() => {}
         () = accept(&listener, tls.as_ref(), &app, &mut guests) => {}
@@ -103,7 +103,7 @@ pub(crate) async fn serve_routes(
     guests.dismiss();
 }
 
-async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guests: &mut Guests) {
+async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guests: &mut ConnectionSlots) {
     let mut failing = false;
     loop {
         match listener.accept().await {
@@ -136,12 +136,12 @@ struct Permit {
 }
 
 /// The connection slots and the open connections, oldest first.
-struct Guests {
+struct ConnectionSlots {
     places: Arc<Semaphore>,
     present: VecDeque<Weak<CancellationToken>>,
 }
 
-impl Guests {
+impl ConnectionSlots {
     fn new(places: usize) -> Self {
         Self {
             places: Arc::new(Semaphore::new(places)),
@@ -160,7 +160,7 @@ impl Guests {
                 first.cancel();
             }
             let freed = Arc::clone(&self.places).acquire_owned();
-            if let Ok(Ok(permit)) = tokio::time::timeout(ROOM_PATIENCE, freed).await {
+            if let Ok(Ok(permit)) = tokio::time::timeout(EVICTION_WAIT, freed).await {
                 break permit;
             }
         };
@@ -225,7 +225,7 @@ mod tests {
 
     #[tokio::test]
     async fn oldest_connection_is_evicted_at_the_limit() {
-        let mut guests = Guests::new(2);
+        let mut guests = ConnectionSlots::new(2);
         let (first, second) = (guests.place().await, guests.place().await);
         let leave = Arc::clone(&first.leave);
         // The first connection releases its slot when evicted.
@@ -247,7 +247,7 @@ mod tests {
 
     #[tokio::test]
     async fn closed_connections_are_forgotten() {
-        let mut guests = Guests::new(2);
+        let mut guests = ConnectionSlots::new(2);
         for _ in 0..10 {
             guests.place().await;
         }

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Json, Response};
 use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 use sentinel_core::commit::Author;
-use sentinel_core::commit::options::{Takes, option_named};
+use sentinel_core::commit::options::{ValueKind, option_named};
 use sentinel_proto::MasterName;
 use serde::Deserialize;
 use utoipa_axum::router::OpenApiRouter;
@@ -178,7 +178,7 @@ fn told(uri: &Uri) -> String {
     };
     let is_secret = |name: &str| {
         let row = option_named(&name.to_ascii_lowercase());
-        row.is_some_and(|row| matches!(row.takes, Takes::Secret(_)))
+        row.is_some_and(|row| matches!(row.takes, ValueKind::Secret(_)))
     };
     let pair = |(name, value): &(String, String)| match is_secret(name) {
         true => format!(" {name:?}=******"),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use sentinel_core::commit::options::{OPTIONS, OptionRow, Takes};
+use sentinel_core::commit::options::{OPTIONS, OptionRow, ValueKind};
 use sentinel_core::commit::{Group, GroupOptions};
 use sentinel_core::membership::MasterSnapshot;
 use sentinel_core::time::{MonoTime, WallTime};
@@ -152,7 +152,7 @@ fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {
 fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
     let snapshot = |row: &OptionRow| {
         let value = row.of(options).value();
-        let is_secret = matches!(row.takes, Takes::Secret(_)) && !value.is_empty();
+        let is_secret = matches!(row.takes, ValueKind::Secret(_)) && !value.is_empty();
         let snapshot = if is_secret { "******".to_owned() } else { value };
         (row.name.to_owned(), snapshot)
     };

@@ -110,7 +110,7 @@ pub type Answer<T> = BoxFuture<'static, Result<T, ControlError>>;
 /// command is left unchanged and only this sentinel's log file names the author.
 #[must_use]
 pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
-    if state.takes_signatures() {
+    if state.supports_attribution() {
         let (by, command) = (Box::new(by), Box::new(command));
         return Command::Attributed { by, command };
     }

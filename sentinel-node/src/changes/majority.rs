@@ -93,7 +93,7 @@ fn heard(until: &watch::Sender<Option<Moment>>, asked: Moment) {
 }
 
 fn counts(until: &Option<Moment>) -> bool {
-    until.is_some_and(|until| until.is_to_come())
+    until.is_some_and(|until| until.is_future())
 }
 
 #[cfg(test)]

@@ -170,7 +170,7 @@ impl Proposals {
                 sync::admit(&self.raft.state(), &self.survey, &monitor).await?;
                 self.commit(by, monitor).await?;
                 // The master is in no configuration file, so every sentinel monitors it.
-                ask(&self.raft, Command::WatchByAll { master }).await?;
+                ask(&self.raft, Command::MonitorByAll { master }).await?;
             }
             // Reply at once: under SIMULATE-FAILURE, the sentinel may crash as soon as its actors see the failover.
             Write::Failover(master, kind) => {

@@ -194,7 +194,7 @@ async fn changes_are_attributed_once_all_members_support_it() {
     led(&raft).await;
     assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     assert_eq!(raft.state().audit.entries().count(), 0);
-    let understand = Command::Understand { version: LOG_VERSION };
+    let understand = Command::RaiseLogVersion { version: LOG_VERSION };
     assert!(as_actor(&raft, understand).await.is_some());
     assert_eq!(handle.change(by(), remove()).await, Ok(()));
     let state = raft.state();

@@ -218,7 +218,7 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
         // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
         // an operator's change.
         let state = raft.state();
-        let command = match !state.is_unjoined() && state.takes_signatures() {
+        let command = match !state.is_unjoined() && state.supports_attribution() {
             true => attributed(&state, by(), command),
             false => command,
         };

@@ -139,7 +139,7 @@ pub(super) fn begin(
 /// Polls until `look` returns a value, for at most `PATIENCE`.
 pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let until = crate::clock::Moment::now().plus(PATIENCE);
-    while until.is_to_come() {
+    while until.is_future() {
         pause(PERIOD);
         if let Some(found) = look() {
             return Some(found);

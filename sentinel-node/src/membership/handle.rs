@@ -7,7 +7,7 @@ use raft_store::{Proposal, RaftHandle};
 use sentinel_core::commit::{Attribution, Command, State};
 use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_proto::SentinelId;
-use sentinel_proto::peer::SIGNATURES_SINCE;
+use sentinel_proto::peer::ATTRIBUTION_SINCE;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, Notice};
@@ -185,12 +185,12 @@ impl MembersHandle {
 
     /// Records in the audit log who bootstrapped the cluster. The bootstrap succeeds even if this fails.
     async fn note_bootstrapper(&self, by: Attribution) {
-        let is_ready = |state: &State| !state.is_unjoined() && state.takes_signatures();
+        let is_ready = |state: &State| !state.is_unjoined() && state.supports_attribution();
         let ready = self.until(|| is_ready(&self.raft.state()));
         // A timeout means that a sentinel of an earlier release is about to join. `attributed` logs that.
         let _ = tokio::time::timeout(AUDIT_READY, ready).await;
-        let understand = Command::Understand {
-            version: SIGNATURES_SINCE,
+        let understand = Command::RaiseLogVersion {
+            version: ATTRIBUTION_SINCE,
         };
         let state = self.raft.state();
         let command = attributed(&state, by, understand);
@@ -230,7 +230,7 @@ impl MembersHandle {
             Removal::Member { nodes, keys, .. } => {
                 // Ban the keys first, so that the sentinel cannot rejoin if this request is interrupted.
                 for (node, key) in keys {
-                    self.propose_for(&by, Command::Bar { node, key }).await?;
+                    self.propose_for(&by, Command::BanKey { node, key }).await?;
                 }
                 let removed = self.raft.remove(nodes, config_index, STEP).await;
                 removed.map_err(|e| ControlError::Refused(e.to_string()))?;

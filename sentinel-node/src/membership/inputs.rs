@@ -153,14 +153,14 @@ impl PeerPorts for Listener {
         self.inputs.input(Input::Lost(key));
     }
 
-    fn line(&self, address: HostPort, is: peers::LineIs) {
+    fn line(&self, address: HostPort, is: peers::DialResult) {
         let is = match is {
-            peers::LineIs::Myself => {
+            peers::DialResult::Myself => {
                 self.inputs.tell(Notice::Myself(address.clone()));
                 Dialled::Myself
             }
-            peers::LineIs::Key(key) => Dialled::Key(key),
-            peers::LineIs::Failed(why) | peers::LineIs::Refused(why) => Dialled::Nobody(why),
+            peers::DialResult::Key(key) => Dialled::Key(key),
+            peers::DialResult::Failed(why) | peers::DialResult::Refused(why) => Dialled::Nobody(why),
         };
         self.inputs.input(Input::Dialled(address, is));
     }

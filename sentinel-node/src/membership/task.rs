@@ -280,7 +280,7 @@ impl Task {
         if self.core.is_resting() {
             self.step(Input::Hellos);
             let (now, snapshot) = (self.parts.clock.mono(), &self.parts.view.members);
-            return snapshot.store(Arc::new(self.core.shown_again(&snapshot.load(), now)));
+            return snapshot.store(Arc::new(self.core.refresh_snapshot(&snapshot.load(), now)));
         }
         self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.step(Input::Foreign(facts::foreign(&self.parts.view)));
@@ -458,7 +458,7 @@ impl Task {
         let cluster_id = self.core.raft().cluster_id;
         let text = match why {
             LeftBecause::Dissolved => "it merged into another cluster",
-            LeftBecause::HalfMade => "it never enabled failover, and cannot continue",
+            LeftBecause::HalfFormed => "it never enabled failover, and cannot continue",
             LeftBecause::Rebuilt | LeftBecause::SuccessorSeen => "another cluster has taken its place",
             LeftBecause::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
@@ -613,7 +613,7 @@ fn random_cluster_id() -> u64 {
 
 /// Checked after the log has stopped changing, because failover may have been enabled since the core decided to leave.
 fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
-    if why == LeftBecause::HalfMade && !held.state.membership.enabled.is_empty() {
+    if why == LeftBecause::HalfFormed && !held.state.membership.enabled.is_empty() {
         return Err("failover is already enabled for a master".to_owned());
     }
     Ok(())

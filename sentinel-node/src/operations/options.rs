@@ -2,7 +2,7 @@
 //! applies the pairs that precede it.
 
 use sentinel_core::commit::OptionChange;
-use sentinel_core::commit::options::{Takes, option_named};
+use sentinel_core::commit::options::{ValueKind, option_named};
 use sentinel_proto::command::SetPair;
 use sentinel_proto::reply::ErrorReply;
 use sentinel_proto::resp::parse_integer;
@@ -54,26 +54,26 @@ fn change(pair: &SetPair, scripts: Option<&dyn Fn(&str) -> bool>) -> Result<Opti
         };
     };
     match row.takes {
-        Takes::Ms(least, change) => {
+        ValueKind::Ms(least, change) => {
             let ms = number().filter(|ms| *ms >= least);
             ms.map(change).ok_or_else(invalid)
         }
-        Takes::Count(change) => {
+        ValueKind::Count(change) => {
             let count = number().and_then(|count| u32::try_from(count).ok());
             count.filter(|count| *count > 0).map(change).ok_or_else(invalid)
         }
-        Takes::SyncAsync(change) => match pair.value.to_ascii_lowercase().as_str() {
+        ValueKind::SyncAsync(change) => match pair.value.to_ascii_lowercase().as_str() {
             "sync" => Ok(change(true)),
             "async" => Ok(change(false)),
             _ => Err(invalid()),
         },
-        Takes::YesNo(change) => match pair.value.to_ascii_lowercase().as_str() {
+        ValueKind::YesNo(change) => match pair.value.to_ascii_lowercase().as_str() {
             "yes" => Ok(change(true)),
             "no" => Ok(change(false)),
             _ => Err(invalid()),
         },
-        Takes::Word(change) | Takes::Secret(change) => Ok(change(text())),
-        Takes::Script(change) => {
+        ValueKind::Word(change) | ValueKind::Secret(change) => Ok(change(text())),
+        ValueKind::Script(change) => {
             let not_executable = match change(None) {
                 OptionChange::NotificationScript(_) => ErrorReply::notification_script,
                 _ => ErrorReply::client_reconfig_script,

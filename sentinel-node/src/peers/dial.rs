@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::handshake::{Ended, copy_text};
 use super::link::{self, Via};
-use super::ports::LineIs;
+use super::ports::DialResult;
 use super::registry::Note;
 use super::service::Shared;
 use crate::net::outgoing::Outgoing;
@@ -91,16 +91,16 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
             Err(ended) => ended,
         };
         let is = match ended {
-            Ended::Myself => Some(LineIs::Myself),
+            Ended::Myself => Some(DialResult::Myself),
             Ended::Duplicate(key) => {
-                tell(&shared, Note::Line(address.clone(), LineIs::Key(key))).await;
+                tell(&shared, Note::Line(address.clone(), DialResult::Key(key))).await;
                 wait_while_duplicate(&shared, &key, &stopped).await;
                 continue;
             }
             Ended::Copied(place) => {
                 let text = copy_text(&place.to_string());
                 tell(&shared, Note::Copied(place, text.clone())).await;
-                Some(LineIs::Refused(text))
+                Some(DialResult::Refused(text))
             }
             Ended::Lost(reason) => {
                 let lived = Duration::from_millis(shared.clock.mono().ms_since(started));
@@ -109,14 +109,14 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
                 if worked {
                     wait = timing.retry_first;
                 }
-                (!worked).then_some(LineIs::Failed(reason))
+                (!worked).then_some(DialResult::Failed(reason))
             }
-            Ended::Refused(reason) => Some(LineIs::Refused(format!(
+            Ended::Refused(reason) => Some(DialResult::Refused(format!(
                 "no connection to the sentinel at {address}: {reason}"
             ))),
-            Ended::Failed(reason) => Some(LineIs::Failed(reason)),
+            Ended::Failed(reason) => Some(DialResult::Failed(reason)),
         };
-        let is_own = is == Some(LineIs::Myself);
+        let is_own = is == Some(DialResult::Myself);
         if let Some(is) = is {
             if !tell(&shared, Note::Line(address.clone(), is)).await {
                 return;

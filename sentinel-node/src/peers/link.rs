@@ -56,7 +56,7 @@ const MAX_SERVING: usize = 128;
 /// The minimum interval between statements. Changes in between are coalesced.
 const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 /// The burst size for a peer's updates and membership messages. A well-behaved sender stays below it.
-const NEWS: u64 = 20;
+const UPDATE_BURST: u64 = 20;
 /// The refill interval. Over the limit, the latest update is held, and requests are dropped because peers repeat them.
 const UPDATES_EVERY_MS: u64 = 100;
 /// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
@@ -380,7 +380,7 @@ impl Core {
         };
         let mut writer = tokio::spawn(writer.run(write));
         let mut core = Self {
-            rate_limit: RateLimit::new(NEWS, UPDATES_EVERY_MS, shared.clock.mono()),
+            rate_limit: RateLimit::new(UPDATE_BURST, UPDATES_EVERY_MS, shared.clock.mono()),
             pings: VecDeque::new(),
             round_trip: RoundTrip::default(),
             held_hello: None,

@@ -48,7 +48,7 @@ pub(crate) use dial::{refusal, upgrade_request};
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};
-pub use ports::{LineIs, PeerConnected, PeerPorts, RaftService};
+pub use ports::{DialResult, PeerConnected, PeerPorts, RaftService};
 pub use reachability::ReachabilityPort;
 pub use service::Peers;
 pub use settings::{PeerSecret, PeerSettings, PeerTiming};

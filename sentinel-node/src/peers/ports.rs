@@ -32,7 +32,7 @@ pub struct PeerConnected {
 
 /// The result of dialing an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LineIs {
+pub enum DialResult {
     /// This node itself.
     Myself,
     /// The sentinel with this key.
@@ -52,7 +52,7 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// The last connection of that key ended.
     fn lost(&self, key: PublicKey, reason: &str);
     /// The result of dialing an address changed.
-    fn line(&self, address: HostPort, is: LineIs);
+    fn line(&self, address: HostPort, is: DialResult);
     /// The peer asks to join a cluster.
     fn asked_join(&self, key: PublicKey, cluster_id: u64);
     /// The peer answers a join request.

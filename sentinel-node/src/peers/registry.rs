@@ -18,7 +18,7 @@ use sentinel_core::observe::infrastructure::{Infrastructure, Measured, Measureme
 use super::dial::Dialer;
 use super::eviction::one_too_many;
 use super::link::{Link, Via};
-use super::ports::{LineIs, PeerConnected};
+use super::ports::{DialResult, PeerConnected};
 use super::rate_limit::RateLimit;
 use super::service::{Routes, Shared};
 use super::settings::Live;
@@ -77,7 +77,7 @@ pub(super) enum Note {
     /// An admitted connection ended.
     Gone { connection: u64, reason: String },
     /// The result of dialing an address.
-    Line(HostPort, LineIs),
+    Line(HostPort, DialResult),
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
     /// Shared state that this task reads may have changed.
@@ -114,7 +114,7 @@ pub(super) struct Registry {
     locations: BTreeMap<PublicKey, Location>,
     dialers: BTreeMap<HostPort, Dialer>,
     /// The last reported result for each dialed address.
-    lines: BTreeMap<HostPort, LineIs>,
+    lines: BTreeMap<HostPort, DialResult>,
     /// Addresses that led to ourselves, and when.
     own: BTreeMap<HostPort, MonoTime>,
     liveness: Liveness,
@@ -278,7 +278,7 @@ impl Registry {
         }
         match link.via.dialed() {
             Some(dialed) => {
-                self.line(dialed.clone(), LineIs::Key(key));
+                self.line(dialed.clone(), DialResult::Key(key));
             }
             // It is alive: dial it now instead of at the end of the present wait.
             None => {
@@ -390,23 +390,23 @@ impl Registry {
     }
 
     /// Reports the result of dialing an address, if it changed. Returns whether to stop dialing that address.
-    fn line(&mut self, address: HostPort, is: LineIs) -> bool {
+    fn line(&mut self, address: HostPort, is: DialResult) -> bool {
         if !self.dialers.contains_key(&address) || self.lines.get(&address) == Some(&is) {
             return false;
         }
-        let is_own = is == LineIs::Myself;
+        let is_own = is == DialResult::Myself;
         match &is {
-            LineIs::Myself => {
+            DialResult::Myself => {
                 tracing::info!(target: "sentinel::peers", "{address} is this node itself");
                 self.own.insert(address.clone(), self.shared.clock.mono());
             }
-            LineIs::Key(_) => self.warnings.clear(&address.to_string()),
-            LineIs::Refused(reason) => self.complain(&address, reason),
-            LineIs::Failed(_) => {}
+            DialResult::Key(_) => self.warnings.clear(&address.to_string()),
+            DialResult::Refused(reason) => self.complain(&address, reason),
+            DialResult::Failed(_) => {}
         }
         self.lines.insert(address.clone(), is.clone());
         let refusals = self.lines.iter().filter_map(|(address, is)| match is {
-            LineIs::Refused(why) => Some((address.clone(), why.clone())),
+            DialResult::Refused(why) => Some((address.clone(), why.clone())),
             _ => None,
         });
         self.shared.view.refusals.store(Arc::new(refusals.collect()));
@@ -486,7 +486,7 @@ impl Registry {
             .difference(&self.wanted)
             .filter(|a| self.own.contains_key(*a))
         {
-            self.shared.ports.line(address.clone(), LineIs::Myself);
+            self.shared.ports.line(address.clone(), DialResult::Myself);
         }
         self.wanted = wanted;
     }

@@ -23,7 +23,7 @@ use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LeaseCheck, LinkPorts, LinkSettings, Retirement};
 use super::operate;
-use super::recheck::{AT_ONCE, look, prefetch_info};
+use super::recheck::{FRESH_FOR, look, prefetch_info};
 
 use crate::clock::Moment;
 use crate::deadlines::{CONNECT, PROBE_REPLY, PUBLISH_REPLY};
@@ -257,14 +257,14 @@ async fn carry_out(
     lease_check: &LeaseCheck,
 ) -> OperationResult {
     if matches!(what, Operation::PauseWrites { .. }) {
-        let _ = tokio::time::timeout(AT_ONCE, prefetch_info(connection, settings)).await;
+        let _ = tokio::time::timeout(FRESH_FOR, prefetch_info(connection, settings)).await;
     }
     if let Err(why) = prepare(settings, connection, what, lease_check).await {
         return why;
     }
     let result = operate_within(settings, connection, what).await;
     if *what == Operation::RewriteFile && !matches!(result, OperationResult::Unanswered(_)) {
-        let _ = tokio::time::timeout(AT_ONCE, prefetch_info(connection, settings)).await;
+        let _ = tokio::time::timeout(FRESH_FOR, prefetch_info(connection, settings)).await;
     }
     result
 }
@@ -279,7 +279,7 @@ async fn prepare(
 ) -> Result<(), OperationResult> {
     let permitted = || async {
         lease_check().await.map_err(OperationResult::Denied)?;
-        Ok(Moment::now().plus(AT_ONCE))
+        Ok(Moment::now().plus(FRESH_FOR))
     };
     // A strict (`durability sync`) change needs a lease that was requested after the server answered on this connection.
     if what.strict_role().is_some() {
@@ -287,10 +287,10 @@ async fn prepare(
     } else {
         let (permitted_until, checked_until) =
             tokio::try_join!(permitted(), check(settings, connection, what))?;
-        if !checked_until.is_to_come() {
+        if !checked_until.is_future() {
             check(settings, connection, what).await?;
         }
-        if permitted_until.is_to_come() {
+        if permitted_until.is_future() {
             return Ok(());
         }
     }
@@ -306,7 +306,7 @@ async fn check(
     let began = Moment::now();
     let looked = tokio::time::timeout(settings.answer_limit, look(connection, settings, what)).await;
     looked.unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
-    Ok(Moment::now().plus(AT_ONCE + began.elapsed() * 3))
+    Ok(Moment::now().plus(FRESH_FOR + began.elapsed() * 3))
 }
 
 /// Passes the server's report to its monitor.

@@ -14,7 +14,7 @@ use tokio::time::error::Elapsed;
 use super::channel::{Channel, Relay, send};
 use super::link::LinkSettings;
 use super::local_errors;
-use super::pipeline::{Dialogue, Failure};
+use super::pipeline::{PipelinedConnection, Failure};
 use super::recheck::Ahead;
 use super::reply;
 use crate::clock::Moment;
@@ -43,7 +43,7 @@ impl Connection {
     pub(super) fn is_closed(&self) -> bool {
         match &self.owner {
             Owner::Driver(driver) => driver.is_finished(),
-            Owner::Probe(until) => !until.is_to_come(),
+            Owner::Probe(until) => !until.is_future(),
         }
     }
 
@@ -98,7 +98,7 @@ pub(super) async fn connect(
 }
 
 /// A connection that bypasses the `redis` crate, with the `AUTH` error if the server is usable despite one.
-pub(super) type Conversation = (Dialogue, Option<String>);
+pub(super) type Conversation = (PipelinedConnection, Option<String>);
 
 /// Like [`connect`], without the `redis` crate.
 pub(super) async fn converse(
@@ -109,7 +109,7 @@ pub(super) async fn converse(
     let stream = dial(settings, limit).await?;
     let prepare = async {
         let stream = secure(settings, stream).await?;
-        introduce(settings, role, Dialogue::new(stream)).await
+        introduce(settings, role, PipelinedConnection::new(stream)).await
     };
     tokio::time::timeout(settings.answer_limit, prepare)
         .await
@@ -139,7 +139,7 @@ fn late(_: Elapsed) -> Failure {
 async fn introduce(
     settings: &LinkSettings,
     role: &str,
-    mut dialogue: Dialogue,
+    mut dialogue: PipelinedConnection,
 ) -> Result<Conversation, Failure> {
     let mut refused = None;
     if let Some(password) = &settings.password {

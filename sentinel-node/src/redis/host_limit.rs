@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// The maximum number of concurrent commands per host.
-const AT_ONCE: usize = 64;
+const FRESH_FOR: usize = 64;
 /// A command that takes longer releases its slot, so that hung servers do not block the promotion of their neighbours.
 const TURN: Duration = Duration::from_millis(100);
 /// A command that has been queued for this long is dropped, and decided again.
@@ -42,7 +42,7 @@ impl Hosts {
     /// Runs the command once the host has a free slot. Yields [`OperationResult::Denied`] if the wait times out.
     pub fn in_turn(&mut self, host: &str, mut order: Order) -> Order {
         let places = self.0.get(host).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let places = Arc::new(Semaphore::new(AT_ONCE));
+            let places = Arc::new(Semaphore::new(FRESH_FOR));
             self.0.retain(|_, places| places.strong_count() > 0);
             self.0.insert(host.to_owned(), Arc::downgrade(&places));
             places
@@ -74,7 +74,7 @@ mod tests {
         };
         let quick = || std::future::ready(answer.clone()).boxed();
         let mut hosts = Hosts::default();
-        for _ in 0..AT_ONCE {
+        for _ in 0..FRESH_FOR {
             let mut hangs = hosts.in_turn("a", std::future::pending().boxed());
             assert_eq!(tokio::task::unconstrained(&mut hangs).now_or_never(), None);
             tokio::spawn(hangs);

@@ -6,7 +6,7 @@ use sentinel_core::operation::{Condition, Recheck};
 use super::super::fake::{Fake, Reports, master, soon};
 use super::super::hello::{HelloEvent, PublishResult};
 use super::*;
-use crate::redis::recheck::AT_ONCE;
+use crate::redis::recheck::FRESH_FOR;
 
 fn granted() -> LeaseCheck {
     Box::new(|| std::future::ready(Ok(())).boxed())
@@ -137,7 +137,7 @@ async fn prefetched_info_is_not_used_for_a_late_promotion() {
     let (fake, link, _reports) = world().await;
     let orders = async {
         link.operate(Operation::RewriteFile, granted()).await;
-        tokio::time::sleep(2 * AT_ONCE).await;
+        tokio::time::sleep(2 * FRESH_FOR).await;
         link.operate(promotion(), granted()).await
     };
     let server = async {

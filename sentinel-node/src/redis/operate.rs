@@ -37,7 +37,7 @@ async fn run(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -
         Operation::CutConnections { of } => cut(channel, settings, of.short()).await,
         Operation::ReadRole => read_role(channel, settings).await,
         Operation::ReadReplication => read_replication(channel, settings).await,
-        Operation::CallOff => {
+        Operation::AbortHandOver => {
             if let OperationResult::Refused(error) = plain(channel, settings, what).await? {
                 tracing::info!("{}: FAILOVER ABORT: {error}", settings.address);
             }
@@ -129,7 +129,7 @@ async fn abort_failover(channel: &mut Channel, settings: &LinkSettings) -> Resul
             "{}: aborting the FAILOVER command that is in progress there",
             settings.address
         );
-        plain(channel, settings, &Operation::CallOff).await?;
+        plain(channel, settings, &Operation::AbortHandOver).await?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! A pipelined RESP connection, on which replies arrive in request order, interleaved with push messages.
 //!
-//! One future ([`Dialogue::next`]) both reads and writes, so the connection needs no task of its own. Hello messages are
+//! One future ([`PipelinedConnection::next`]) both reads and writes, so the connection needs no task of its own. Hello messages are
 //! recognized by their fixed prefix and bypass the decoder. Each costs one copy, and an oversized one is dropped as it arrives.
 
 use std::cell::RefCell;
@@ -58,7 +58,7 @@ pub(crate) enum Incoming {
 
 /// The connection.
 #[derive(Debug)]
-pub(crate) struct Dialogue {
+pub(crate) struct PipelinedConnection {
     stream: Stream,
     incoming: Inbox,
     output: BytesMut,
@@ -75,7 +75,7 @@ struct Inbox {
     skip: usize,
 }
 
-impl Dialogue {
+impl PipelinedConnection {
     pub(crate) fn new(stream: Stream) -> Self {
         Self {
             stream,

@@ -36,7 +36,7 @@ use super::connect::{Conversation, converse};
 use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
 use super::info_text::InfoText;
 use super::link::LinkSettings;
-use super::pipeline::{Dialogue, Failure, Incoming};
+use super::pipeline::{PipelinedConnection, Failure, Incoming};
 use super::reply;
 use super::warnings::Complaint;
 
@@ -77,7 +77,7 @@ struct Present {
     settings: Arc<LinkSettings>,
     /// Whether any command is renamed. Copied here, because reading the settings would cost each probe a cache miss.
     has_renamed: bool,
-    dialogue: Dialogue,
+    dialogue: PipelinedConnection,
     unanswered: VecDeque<Asked>,
     /// The reply to PING, kept until the reply to ROLE arrives.
     ping: Option<PingAnswer>,
@@ -444,7 +444,7 @@ impl Probe {
 }
 
 impl Present {
-    fn new(generation: u64, settings: Arc<LinkSettings>, dialogue: Dialogue) -> Self {
+    fn new(generation: u64, settings: Arc<LinkSettings>, dialogue: PipelinedConnection) -> Self {
         Self {
             generation,
             named: dialogue

@@ -14,7 +14,7 @@ use super::operate::read_all;
 use crate::clock::Moment;
 
 /// A recheck or lease up to this old counts as obtained immediately before the command.
-pub(super) const AT_ONCE: Duration = Duration::from_millis(LEASE_MS / 2);
+pub(super) const FRESH_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
 
 /// An `INFO` reply that was prefetched on this connection.
 #[derive(Debug)]
@@ -26,7 +26,7 @@ pub(super) struct Ahead {
 
 /// Fetches `INFO` for an upcoming command. If that fails, the command fetches its own.
 pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSettings) {
-    let fresh_until = Moment::now().plus(AT_ONCE);
+    let fresh_until = Moment::now().plus(FRESH_FOR);
     connection.ahead = match read_all(&mut connection.commands, settings).await {
         Ok(OperationResult::Done { report, .. }) => report.map(|snapshot| Ahead {
             snapshot,
@@ -45,7 +45,7 @@ pub(super) async fn look(
     let Some(recheck) = what.recheck() else {
         return Ok(());
     };
-    let holds = |ahead: &&Ahead| recheck.condition == Condition::None || ahead.fresh_until.is_to_come();
+    let holds = |ahead: &&Ahead| recheck.condition == Condition::None || ahead.fresh_until.is_future();
     if let Some(ahead) = connection.ahead.as_ref().filter(holds) {
         return recheck.judge(&ahead.snapshot).map_err(OperationResult::Unfit);
     }

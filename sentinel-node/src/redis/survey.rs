@@ -11,7 +11,7 @@ use sentinel_proto::resp::Frame;
 
 use super::connect::converse;
 use super::link::LinkSettings;
-use super::pipeline::{Dialogue, Failure};
+use super::pipeline::{PipelinedConnection, Failure};
 use super::reply::frame_error;
 
 use crate::deadlines::{CONNECT, STEP, TASK};
@@ -104,7 +104,7 @@ pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
 
 async fn ask(
     settings: &LinkSettings,
-    dialogue: &mut Dialogue,
+    dialogue: &mut PipelinedConnection,
     wall: impl Fn() -> WallTime,
 ) -> Result<Surveyed, Failure> {
     let mut surveyed = Surveyed::new(settings.address.clone(), Access::Open);
@@ -139,7 +139,7 @@ fn is_denied(answer: &Frame) -> bool {
 /// Returns `None` if the user may not run `CONFIG GET`.
 async fn options(
     settings: &LinkSettings,
-    dialogue: &mut Dialogue,
+    dialogue: &mut PipelinedConnection,
 ) -> Result<Option<BTreeMap<String, String>>, Failure> {
     let mut options = BTreeMap::new();
     for option in OPTIONS {
@@ -160,7 +160,7 @@ async fn options(
 /// Returns the refused commands with their errors. Stops if `MULTI` fails, because the commands would then be executed.
 async fn refused(
     settings: &LinkSettings,
-    dialogue: &mut Dialogue,
+    dialogue: &mut PipelinedConnection,
     orders: &[&[&str]],
 ) -> Result<Vec<(String, String)>, Failure> {
     let begun = dialogue.ask(&[settings.name("MULTI")]).await?;

@@ -64,7 +64,7 @@ impl Freshness {
         self.confirmed
             .load()
             .as_ref()
-            .is_some_and(|confirmed| until(confirmed).is_to_come())
+            .is_some_and(|confirmed| until(confirmed).is_future())
     }
 
     /// Whether the applied state may be served to clients as current.
@@ -112,7 +112,7 @@ impl Freshness {
         let (now, awake) = (Moment::now(), self.awake.load());
         let unbroken = awake
             .as_ref()
-            .filter(|awake| awake.seen.plus(SUSPENSION).is_to_come());
+            .filter(|awake| awake.seen.plus(SUSPENSION).is_future());
         let since = unbroken.map_or(now, |awake| awake.since);
         self.awake.store(Some(Arc::new(Awake { since, seen: now })));
     }
@@ -121,7 +121,7 @@ impl Freshness {
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         let is_early = |awake: &Arc<Awake>| {
-            awake.since.plus(CATCH_UP).is_to_come() || !awake.seen.plus(SUSPENSION).is_to_come()
+            awake.since.plus(CATCH_UP).is_future() || !awake.seen.plus(SUSPENSION).is_future()
         };
         !self.is_fresh() && self.awake.load().as_ref().is_some_and(is_early)
     }

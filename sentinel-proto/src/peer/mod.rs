@@ -81,7 +81,7 @@ pub const POSITIONS_SINCE: u32 = 6;
 pub const DIGEST_SINCE: u32 = 5;
 
 /// The first [`LOG_VERSION`] that attributes changes to their authors.
-pub const SIGNATURES_SINCE: u32 = 3;
+pub const ATTRIBUTION_SINCE: u32 = 3;
 
 /// Largest frame accepted, in bytes. Checked before anything is allocated.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;

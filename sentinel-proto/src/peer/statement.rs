@@ -29,7 +29,7 @@ pub enum LeftBecause {
     /// The cluster committed its own dissolution.
     Dissolved,
     /// The cluster stalled while forming, before it had enabled failover for any master.
-    HalfMade,
+    HalfFormed,
     /// This node rebuilt the cluster from its own log, as the only member.
     Rebuilt,
     /// Another cluster took this one's place, through a rebuild or an automatic recovery.

@@ -63,7 +63,7 @@ impl DataCoverage {
             MonitorEffect::KillScript => "monitor: kill script",
             MonitorEffect::Event(_) => "monitor: event",
             MonitorEffect::Changed => "monitor: changed",
-            MonitorEffect::WentOn => "monitor: went on",
+            MonitorEffect::Progressed => "monitor: went on",
             MonitorEffect::ReplicasListed(_) => "monitor: replicas listed",
             MonitorEffect::LookUp(_) => "monitor: look up",
         });
@@ -99,7 +99,7 @@ impl DataCoverage {
             Operation::ReadReplication => "order: read replication",
             Operation::ReadAll => "order: read all",
             Operation::HandOver { .. } => "order: hand over",
-            Operation::CallOff => "order: call off",
+            Operation::AbortHandOver => "order: call off",
             Operation::Release { .. } => "order: release",
             Operation::Promote { .. } => "order: promote",
             Operation::Follow { .. } => "order: follow",

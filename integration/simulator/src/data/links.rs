@@ -10,7 +10,7 @@ use super::instances::{SECOND, server_of};
 use super::log::LEASE_MS;
 use super::mutants::DataMutant;
 use super::node::{Current, Inbound, Request, unanswered};
-use super::operations::{Came, Sending};
+use super::operations::{AttemptOutcome, Sending};
 use super::replies::Asked;
 use super::world::{Event, World};
 
@@ -96,7 +96,7 @@ impl World {
         let limit = self.now + timeout_ms;
         let soon = self.now + self.rng.range(1, 3) + self.net.steady().round_trip;
         let (at, failure) = match hung_until {
-            _ if is_starved && self.is_out(DataMutant::EmfileIsSilence) => {
+            _ if is_starved && self.has_mutation(DataMutant::EmfileIsSilence) => {
                 (soon, Some(LinkFailure::Unreachable))
             }
             _ if is_starved => (soon, Some(LinkFailure::OurFault)),
@@ -364,7 +364,7 @@ impl World {
 
     /// Whether the node can confirm a majority, and so catch up with the committed log.
     pub(crate) fn authority(&self, node: usize) -> bool {
-        if self.is_out(DataMutant::NoLease) || self.is_out(DataMutant::NoMajority) {
+        if self.has_mutation(DataMutant::NoLease) || self.has_mutation(DataMutant::NoMajority) {
             return true;
         }
         let Some(leader) = self.log.leader else {
@@ -378,12 +378,12 @@ impl World {
     fn permitted(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
         let authority = self.authority(node);
-        let unasked = self.is_out(DataMutant::NoLease);
-        let trusted = self.is_out(DataMutant::PauseTrusted);
+        let unasked = self.has_mutation(DataMutant::NoLease);
+        let trusted = self.has_mutation(DataMutant::PauseTrusted);
         let clock = self.nodes[node].mono(self.now);
         let committed = std::sync::Arc::clone(self.log.last());
         let applied = &self.log.states[self.nodes[node].applied];
-        let asked = if self.is_out(DataMutant::StaleLease) || self.is_out(DataMutant::NoMajority) {
+        let asked = if self.has_mutation(DataMutant::StaleLease) || self.has_mutation(DataMutant::NoMajority) {
             std::sync::Arc::clone(applied)
         } else {
             std::sync::Arc::clone(&committed)
@@ -569,18 +569,18 @@ impl World {
         }
         self.before_command((node, server), what, guard, number);
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
-        let came = self.operate(server, what, guard, sending);
+        let attempt = self.operate(server, what, guard, sending);
         self.servers.ordered_at(server, number, sent.at);
-        self.after_command((server, was_replica), what, sent, &came);
-        self.say(|| format!("n{node} -> R{server}: {what:?} {came:?}"));
+        self.after_command((server, was_replica), what, sent, &attempt);
+        self.say(|| format!("n{node} -> R{server}: {what:?} {attempt:?}"));
         self.order(node, server, what);
-        match came {
-            Came::Again => {
+        match attempt {
+            AttemptOutcome::Again => {
                 // Blocked writes may run between the two attempts.
                 self.held_writes_go(server);
                 None
             }
-            Came::Answer { result, clients_cut } => {
+            AttemptOutcome::Answer { result, clients_cut } => {
                 if clients_cut {
                     self.clients_cut_at[server] = self.now;
                     self.close_links(server);

@@ -10,7 +10,7 @@ use sentinel_proto::types::HostPort;
 
 use super::mutants::DataMutant;
 use super::node::{Current, Request};
-use super::operations::{Came, Sending};
+use super::operations::{AttemptOutcome, Sending};
 use super::world::World;
 
 impl DataMutant {
@@ -20,13 +20,13 @@ impl DataMutant {
 }
 
 impl World {
-    pub(crate) fn is_out(&self, mutant: DataMutant) -> bool {
+    pub(crate) fn has_mutation(&self, mutant: DataMutant) -> bool {
         self.mutant == Some(mutant)
     }
 
     /// Applies the mutation to a node's observations of a server.
     pub(crate) fn as_seen(&self, server: usize, facts: &mut InstanceFacts) {
-        if self.is_out(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
+        if self.has_mutation(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
             facts.run_id = "".into();
         }
     }
@@ -38,14 +38,14 @@ impl World {
         what: &Operation,
         guard: &Guard,
         sending: Sending,
-    ) -> Came {
+    ) -> AttemptOutcome {
         let Some(mutant) = self.mutant else {
             return self.servers.operate(server, what, sending);
         };
         match (mutant, what) {
             (DataMutant::FollowsNobody, Operation::Follow { .. })
             | (DataMutant::PausesStay, Operation::ResumeWrites)
-            | (DataMutant::OldReports, Operation::ReadAll) => Came::nothing(),
+            | (DataMutant::OldReports, Operation::ReadAll) => AttemptOutcome::nothing(),
             (DataMutant::PausesStay, Operation::PauseWrites { ms, .. }) => {
                 let longer = Operation::PauseWrites {
                     ms: ms * 10,
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Fakes a demotion: the server reports the replica role and its offset, but remains a writable master.
-    fn demoted_in_name(&mut self, server: usize, master: &HostPort) -> Came {
+    fn demoted_in_name(&mut self, server: usize, master: &HostPort) -> AttemptOutcome {
         self.servers.resume_writes(server);
         let report = match self.servers.read_replication(server) {
             OperationResult::Done { report, .. } => report,
@@ -104,7 +104,7 @@ impl World {
             link: ReplicaLink::Connect,
             offset: -1,
         });
-        Came::done(OperationResult::Done { role, report })
+        AttemptOutcome::done(OperationResult::Done { role, report })
     }
 
     /// The command to commit, as altered by the mutation.
@@ -153,7 +153,7 @@ impl World {
 
     /// Drops a late reply, unless the mutation credits it to the promotion in progress.
     pub(crate) fn unawaited_answer(&mut self, node: usize, answer: OperationResult) {
-        if !self.is_out(DataMutant::LateAnswerCounts) {
+        if !self.has_mutation(DataMutant::LateAnswerCounts) {
             return;
         }
         let mut monitors = self.nodes[node].memory.iter().flat_map(|memory| &memory.monitors);

@@ -1,7 +1,7 @@
 //! Models the network of the failover simulation: delays, and one-way cuts among nodes and between nodes and servers.
 
 use super::super::rng::Rng;
-use super::schedule::{NODES, Travel};
+use super::schedule::{NODES, NetworkConditions};
 
 #[derive(Debug)]
 pub(crate) struct Net {
@@ -10,11 +10,11 @@ pub(crate) struct Net {
     /// For each node, a bit set of the servers that it cannot reach. `back` is the opposite direction.
     there: [u32; NODES],
     back: [u32; NODES],
-    travel: Travel,
+    travel: NetworkConditions,
 }
 
 impl Net {
-    pub(crate) fn new(travel: Travel) -> Self {
+    pub(crate) fn new(travel: NetworkConditions) -> Self {
         Self {
             nodes: [0; NODES],
             there: [0; NODES],
@@ -23,11 +23,11 @@ impl Net {
         }
     }
 
-    pub(crate) fn travel(&self) -> &Travel {
+    pub(crate) fn travel(&self) -> &NetworkConditions {
         &self.travel
     }
 
-    pub(crate) fn steady(&self) -> crate::steady::Steady {
+    pub(crate) fn steady(&self) -> crate::steady::BaseLatency {
         self.travel.steady
     }
 
@@ -66,7 +66,7 @@ impl Net {
     }
 
     pub(crate) fn heal(&mut self) {
-        let travel = Travel {
+        let travel = NetworkConditions {
             slow: 0,
             log_trouble: 0,
             twice: 0,

@@ -11,7 +11,7 @@ use super::replies::Asked;
 
 /// The outcome of one attempt at an operation.
 #[derive(Debug)]
-pub(crate) enum Came {
+pub(crate) enum AttemptOutcome {
     Answer {
         result: OperationResult,
         /// The server closed the connections of its clients.
@@ -21,7 +21,7 @@ pub(crate) enum Came {
     Again,
 }
 
-impl Came {
+impl AttemptOutcome {
     /// A success without a role or report.
     pub(crate) fn nothing() -> Self {
         answer(NOTHING)
@@ -87,12 +87,12 @@ pub(crate) struct Sending {
     pub(crate) again: bool,
 }
 
-fn refused(text: &str) -> Came {
+fn refused(text: &str) -> AttemptOutcome {
     answer(OperationResult::Refused(text.to_owned()))
 }
 
-fn answer(result: OperationResult) -> Came {
-    Came::Answer {
+fn answer(result: OperationResult) -> AttemptOutcome {
+    AttemptOutcome::Answer {
         result,
         clients_cut: false,
     }
@@ -104,10 +104,10 @@ const NOTHING: OperationResult = OperationResult::Done {
 };
 
 impl Servers {
-    pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> Came {
+    pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> AttemptOutcome {
         let recheck = what.recheck().filter(|_| !sending.again);
-        if let Some(came) = recheck.and_then(|recheck| self.looks_other(server, recheck)) {
-            return came;
+        if let Some(attempt) = recheck.and_then(|recheck| self.failed_recheck(server, recheck)) {
+            return attempt;
         }
         match what {
             Operation::ReadRole => return answer(self.read_role(server)),
@@ -119,7 +119,7 @@ impl Servers {
         }
         let commands = match self.accepted(server, what, sending) {
             Ok(commands) => commands,
-            Err(came) => return came,
+            Err(attempt) => return attempt,
         };
         let mut report = None;
         for command in &commands {
@@ -136,7 +136,7 @@ impl Servers {
         {
             process.rewrite_at = Some(now + ms);
         }
-        Came::Answer {
+        AttemptOutcome::Answer {
             result: self.result_of(server, what, report),
             clients_cut: commands.contains(&RedisCommand::KillClients),
         }
@@ -148,7 +148,7 @@ impl Servers {
         server: usize,
         what: &'a Operation,
         sending: Sending,
-    ) -> Result<Vec<RedisCommand<'a>>, Came> {
+    ) -> Result<Vec<RedisCommand<'a>>, AttemptOutcome> {
         let is_lenient = what.is_transaction() && what.strict_role().is_none();
         let is_optional = |command: RedisCommand<'_>| is_lenient && !command.is_required();
         let mut commands = what.commands();
@@ -159,7 +159,7 @@ impl Servers {
         let count = commands.len();
         commands.retain(|command| self.refusal(server, *command).is_none());
         match commands.len() < count && !sending.again {
-            true => Err(Came::Again),
+            true => Err(AttemptOutcome::Again),
             false => Ok(commands),
         }
     }
@@ -223,7 +223,7 @@ impl Servers {
         report: Option<Box<InstanceReport>>,
     ) -> OperationResult {
         let role = match what {
-            Operation::HandOver { .. } | Operation::CallOff => return self.read_replication(server),
+            Operation::HandOver { .. } | Operation::AbortHandOver => return self.read_replication(server),
             _ if what.strict_role().is_some() => report.as_deref().and_then(RoleReport::from_info),
             _ if what.is_transaction() => match self.read_role(server) {
                 OperationResult::Done { role, .. } => role,
@@ -235,7 +235,7 @@ impl Servers {
     }
 
     /// Rechecks the server's INFO before a role change. Returns `None` if the operation may proceed.
-    fn looks_other(&self, server: usize, recheck: &Recheck) -> Option<Came> {
+    fn failed_recheck(&self, server: usize, recheck: &Recheck) -> Option<AttemptOutcome> {
         match self.read_all(server) {
             OperationResult::Done {
                 report: Some(report), ..

@@ -13,7 +13,7 @@ impl World {
     /// Renews a node's read lease if it has applied everything that the Raft leader has committed.
     pub(crate) fn confirm_reads(&mut self, node: usize) {
         let is_level =
-            self.nodes[node].applied == self.log.len() || self.is_out(DataMutant::HeartbeatIsFresh);
+            self.nodes[node].applied == self.log.len() || self.has_mutation(DataMutant::HeartbeatIsFresh);
         let is_confirmed = is_level && self.now < self.log.lease_until && self.leads_or_hears(node);
         let until = self.nodes[node].mono(self.now).plus(LEASE_MS);
         if let Some(memory) = self.nodes[node].memory.as_mut().filter(|_| is_confirmed) {
@@ -28,7 +28,7 @@ impl World {
             self.servers.instance_at(&group.address)?,
             self.nodes[node].mono(self.now),
         );
-        let is_fresh = |until| now < until || self.is_out(DataMutant::FreshWithoutTime);
+        let is_fresh = |until| now < until || self.has_mutation(DataMutant::FreshWithoutTime);
         let see = |server: &_| {
             Some(observation(
                 &memory.monitors.get(&self.servers.instance_at(server)?)?.core,
@@ -40,7 +40,7 @@ impl World {
 
     /// What `last-ping-sent` counts from, and `link-pending-commands`.
     pub(crate) fn shows_unanswered(&self, monitor: &MonitorCore) -> Option<(MonoTime, u32)> {
-        let is_kept = monitor.facts().connected || !self.is_out(DataMutant::PingForgotten);
+        let is_kept = monitor.facts().connected || !self.has_mutation(DataMutant::PingForgotten);
         let since = monitor.ping_sent_at().filter(|_| is_kept)?;
         Some((since, monitor.unanswered_count()))
     }

@@ -166,7 +166,7 @@ pub(crate) enum Profile {
 
 /// The rates of message delays and duplicates.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Travel {
+pub(crate) struct NetworkConditions {
     /// Slow messages per 10,000.
     pub(crate) slow: u32,
     /// The longest delay of a slow message.
@@ -175,13 +175,13 @@ pub(crate) struct Travel {
     pub(crate) log_trouble: u32,
     /// Duplicated replies per 10,000 operations.
     pub(crate) twice: u32,
-    pub(crate) steady: crate::steady::Steady,
+    pub(crate) steady: crate::steady::BaseLatency,
 }
 
-impl Travel {
+impl NetworkConditions {
     fn draw(rng: &mut Rng, troubled: bool) -> Self {
         Self {
-            steady: crate::steady::Steady::default(),
+            steady: crate::steady::BaseLatency::default(),
             slow: if troubled {
                 rng.pick(&[20, 100, 500]) as u32
             } else {
@@ -234,7 +234,7 @@ pub(crate) struct Schedule {
     pub(crate) clients: Vec<u64>,
     /// The chance per 10,000 ticks that a key expires on a master.
     pub(crate) expiry: u32,
-    pub(crate) travel: Travel,
+    pub(crate) travel: NetworkConditions,
     /// Each node's clock speed, in thousandths of real time, and its initial reading.
     pub(crate) clocks: Vec<(u64, u64)>,
     pub(crate) events: Vec<(u64, Fault)>,
@@ -266,15 +266,15 @@ impl Schedule {
             nodes => nodes.unwrap_or(3),
         };
         let servers = draw_servers(rng, profile);
-        let steady = crate::steady::Steady::of(seed);
+        let steady = crate::steady::BaseLatency::of(seed);
         let down_after = rng
             .pick(&[500, 1_000, 2_000, 5_000])
             .max(if steady.is_slow() { 5_000 } else { 0 });
         let busy = rng.pick(&[20, 50, 100, 400]);
         let troubled = !ordinary && rng.chance(5_000);
-        let travel = Travel {
+        let travel = NetworkConditions {
             steady,
-            ..Travel::draw(rng, troubled)
+            ..NetworkConditions::draw(rng, troubled)
         };
         let rate = |rng: &mut Rng| if ordinary { 1_000 } else { rng.range(900, 1_101) };
         let clocks = (0..nodes).map(|_| (rate(rng), rng.range(1_000, 100_000)));

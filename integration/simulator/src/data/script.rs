@@ -16,7 +16,7 @@
 //! docs/dev/SIMULATION.md lists what can happen.
 
 use super::redis::{Denied, Persistence, Settings};
-use super::schedule::{At, Fault, Profile, Schedule, Travel, Way};
+use super::schedule::{At, Fault, Profile, Schedule, NetworkConditions, Way};
 
 /// A time beyond the end of any scenario, which stands for "never".
 const FOR_EVER_MS: u64 = 10_000_000;
@@ -42,7 +42,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         snapshots: false,
         clients: Vec::new(),
         expiry: 0,
-        travel: Travel {
+        travel: NetworkConditions {
             steady: Default::default(),
             slow: 0,
             slow_ms: 0,

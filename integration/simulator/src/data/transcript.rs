@@ -159,7 +159,7 @@ fn command(what: &Operation) -> Option<String> {
         Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),
         Operation::ResumeWrites => "CLIENT UNPAUSE".to_owned(),
         Operation::HandOver { to, ms } => format!("FAILOVER TO {} {} TIMEOUT {ms}", to.host, to.port),
-        Operation::CallOff => "FAILOVER ABORT".to_owned(),
+        Operation::AbortHandOver => "FAILOVER ABORT".to_owned(),
         Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
         Operation::KillScript => "SCRIPT KILL".to_owned(),
         _ => return None,

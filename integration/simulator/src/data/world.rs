@@ -499,7 +499,7 @@ impl World {
             MonitorEffect::KillScript => self.kill_script(node, instance),
             MonitorEffect::Event(event) => self.event(node, &event),
             MonitorEffect::Changed => self.report(node, instance),
-            MonitorEffect::WentOn => self.report_progress(node, instance),
+            MonitorEffect::Progressed => self.report_progress(node, instance),
             MonitorEffect::ReplicasListed(listing) => {
                 let by = self.servers.address_of(instance);
                 let input = GroupsInput::Listed(self.master.clone(), by, listing);
@@ -530,7 +530,7 @@ impl World {
         }
         if let Some(progress) = self.watch_mut(node, instance).map(|w| w.core.facts().progress()) {
             let address = self.servers.address_of(instance);
-            let input = GroupsInput::WentOn(self.master.clone(), address, progress);
+            let input = GroupsInput::Progressed(self.master.clone(), address, progress);
             self.inbox.push_back((node, Inbound::Groups(input)));
         }
     }

@@ -12,13 +12,13 @@ use anyhow::{Context, Result, ensure};
 
 use super::models::Models;
 use super::run::Seen;
-use super::sentinels::{House, Watched, name};
+use super::sentinels::{Sentinels, Watched, name};
 use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause_ms};
 
 /// The parameters of a CPU contention run.
 #[derive(Debug, Clone)]
-pub struct Crowd {
+pub struct CpuContention {
     /// Masters, with two replicas each.
     pub masters: usize,
     /// `down-after-milliseconds`.
@@ -67,7 +67,7 @@ impl Drop for Hogs {
 ///
 /// # Errors
 /// Fails if a healthy master reaches ODOWN or is replaced, or if the killed master is not replaced.
-pub fn crowd(bench_scale: &Path, net: u8, plan: &Crowd) -> Result<f64> {
+pub fn crowd(bench_scale: &Path, net: u8, plan: &CpuContention) -> Result<f64> {
     let mut models = Models::start(bench_scale, net, plan.masters)?;
     let program = Program::built_here()?;
     let watched = Watched {
@@ -77,7 +77,7 @@ pub fn crowd(bench_scale: &Path, net: u8, plan: &Crowd) -> Result<f64> {
         is_known: false,
         is_alone: false,
     };
-    let house = House::start(&program, &mut models, &watched)?;
+    let house = Sentinels::start(&program, &mut models, &watched)?;
     house.wait_ready(plan.patience).with_context(|| house.tails())?;
     let (mut events, mut seen) = (house.events()?, Seen::default());
     let hogs = Hogs::start(plan.hogs);

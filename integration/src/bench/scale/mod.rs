@@ -9,6 +9,6 @@ mod run;
 mod sentinels;
 mod serve;
 
-pub use hogs::{Crowd, crowd};
-pub use run::{Deaths, Figures, Plan, Rest, measure};
+pub use hogs::{CpuContention, crowd};
+pub use run::{Deaths, Figures, Plan, IdleCost, measure};
 pub use serve::serve;

@@ -13,14 +13,14 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
 /// A simulated Redis Sentinel.
-pub(super) struct Played {
+pub(super) struct SimulatedSentinel {
     /// The prefix of its hellos: `ip,port,id`.
     head: String,
     /// Sends hellos to the real sentinel. Opened when the first hello from that sentinel arrives.
     line: Option<mpsc::UnboundedSender<String>>,
 }
 
-impl Played {
+impl SimulatedSentinel {
     pub(super) fn new(head: &str) -> Self {
         Self {
             head: head.to_owned(),

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::models::Models;
 use super::query_latency::Asker;
-use super::sentinels::{House, Watched, name};
+use super::sentinels::{Sentinels, Watched, name};
 use crate::bench::stats::percentile;
 use crate::harness::Daemon;
 use crate::harness::events::Events;
@@ -37,7 +37,7 @@ pub struct Plan {
 
 /// The idle cost. CPU, memory and descriptors are means per sentinel, and command rates are totals.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Rest {
+pub struct IdleCost {
     /// Per cent of a core.
     pub cpu_percent: f64,
     /// Resident memory, MiB.
@@ -81,7 +81,7 @@ pub struct Figures {
     /// From the start until a failover would be allowed for every group, seconds.
     pub ready_s: f64,
     /// The idle cost.
-    pub rest: Rest,
+    pub rest: IdleCost,
     /// The failover results, keyed by `one`, `tenth` or `all`.
     pub deaths: BTreeMap<String, Deaths>,
 }
@@ -103,7 +103,7 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
         is_alone,
     };
     let started = now();
-    let mut house = House::start(program, &mut models, &watched)?;
+    let mut house = Sentinels::start(program, &mut models, &watched)?;
     let outcome = measure_in(&mut house, &mut models, started, plan);
     let outcome = outcome.with_context(|| house.tails());
     if std::env::var_os("SENTINEL_TEST_KEEP").is_some() {
@@ -119,9 +119,9 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
     })
 }
 
-type Measured = (f64, Rest, BTreeMap<String, Deaths>);
+type Measured = (f64, IdleCost, BTreeMap<String, Deaths>);
 
-fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &Plan) -> Result<Measured> {
+fn measure_in(house: &mut Sentinels, models: &mut Models, started: Instant, plan: &Plan) -> Result<Measured> {
     house.wait_ready(plan.patience)?;
     let ready_s = ms_since(started) / 1_000.0;
     eprintln!("  ready after {ready_s:.1} s");
@@ -162,7 +162,7 @@ fn measure_in(house: &mut House, models: &mut Models, started: Instant, plan: &P
     Ok((ready_s, rest, deaths))
 }
 
-fn recover(house: &House, models: &mut Models, plan: &Plan) -> Result<()> {
+fn recover(house: &Sentinels, models: &mut Models, plan: &Plan) -> Result<()> {
     models.revive()?;
     // Until the old master is demoted, a group has two masters, which would change its next failover.
     wait_for("the old masters follow", plan.patience, || {
@@ -173,7 +173,7 @@ fn recover(house: &House, models: &mut Models, plan: &Plan) -> Result<()> {
     house.wait_ready(plan.patience).context("after a failover")
 }
 
-fn rest(house: &mut House, models: &mut Models, plan: &Plan) -> Result<Rest> {
+fn rest(house: &mut Sentinels, models: &mut Models, plan: &Plan) -> Result<IdleCost> {
     let (since, before, counted) = (now(), house.uses()?, models.counts()?);
     pause(plan.rest);
     let (after, counts) = (house.uses()?, models.counts()?);
@@ -185,7 +185,7 @@ fn rest(house: &mut House, models: &mut Models, plan: &Plan) -> Result<Rest> {
         .map(|(a, b)| a.cpu_ns.saturating_sub(b.cpu_ns))
         .sum();
     let pings = (counts.ping - counted.ping) as f64;
-    let rest = Rest {
+    let rest = IdleCost {
         cpu_percent: spent as f64 / 1e7 / seconds / nodes,
         memory_mib: after.iter().map(|u| u.memory as f64).sum::<f64>() / nodes / 1_048_576.0,
         descriptors: after.iter().map(|u| u.descriptors as f64).sum::<f64>() / nodes,
@@ -197,7 +197,7 @@ fn rest(house: &mut House, models: &mut Models, plan: &Plan) -> Result<Rest> {
     Ok(rest)
 }
 
-fn strike(house: &House, models: &mut Models, doomed: &[usize], plan: &Plan) -> Result<Deaths> {
+fn strike(house: &Sentinels, models: &mut Models, doomed: &[usize], plan: &Plan) -> Result<Deaths> {
     let mut events = house.events()?;
     let names: BTreeSet<String> = doomed.iter().map(|group| name(*group)).collect();
     let ports: Vec<u16> = house.nodes.iter().map(Daemon::port).collect();

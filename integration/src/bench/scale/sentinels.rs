@@ -22,7 +22,7 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// The sentinels, and their files.
 #[derive(Debug)]
-pub(super) struct House {
+pub(super) struct Sentinels {
     pub(super) nodes: Vec<Daemon>,
     groups: usize,
     pub(super) is_ours: bool,
@@ -73,7 +73,7 @@ fn stand_ins(models: &Models, watched: &Watched) -> impl Iterator<Item = (Ipv4Ad
     addresses.map(|ip| (ip, format!("{:040x}", ip.to_bits())))
 }
 
-impl House {
+impl Sentinels {
     pub(super) fn start(program: &Program, models: &mut Models, watched: &Watched) -> Result<Self> {
         let folder = tempfile::Builder::new()
             .prefix("sentinel-scale-")

@@ -5,7 +5,7 @@
 //! | `kill N ...` | `ok`, after closing these servers' listeners and connections |
 //! | `revive` | `ok`, after restarting all dead servers |
 //! | `masters` | The indices of the live masters |
-//! | `echo HEAD ...` | `ok`, and starts simulating a sentinel ([`Played`]) for each hello prefix (`ip,port,id`) |
+//! | `echo HEAD ...` | `ok`, and starts simulating a sentinel ([`SimulatedSentinel`]) for each hello prefix (`ip,port,id`) |
 //! | `count` | The number of commands received: PING, ROLE, INFO, PUBLISH and total |
 
 use std::cell::RefCell;
@@ -24,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
 
 use super::fleet::{Fleet, PORT, Role};
-use super::modelled_sentinel::Played;
+use super::modelled_sentinel::SimulatedSentinel;
 use crate::harness::time::now;
 
 /// Commands that were received.
@@ -46,17 +46,17 @@ struct Caller {
 }
 
 #[derive(Default)]
-struct Door {
+struct ServerSockets {
     accepting: Option<AbortHandle>,
     callers: BTreeMap<u64, Caller>,
 }
 
 struct World {
     fleet: RefCell<Fleet>,
-    doors: RefCell<Vec<Door>>,
+    doors: RefCell<Vec<ServerSockets>>,
     counts: RefCell<Counts>,
     ids: RefCell<u64>,
-    played: RefCell<Vec<Played>>,
+    played: RefCell<Vec<SimulatedSentinel>>,
     start: Instant,
 }
 
@@ -67,7 +67,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
         .build()
         .context("runtime")?;
     let fleet = Fleet::new(net, first, groups);
-    let doors = (0..fleet.count()).map(|_| Door::default()).collect();
+    let doors = (0..fleet.count()).map(|_| ServerSockets::default()).collect();
     let world = Rc::new(World {
         fleet: RefCell::new(fleet),
         doors: RefCell::new(doors),
@@ -137,7 +137,7 @@ impl World {
             }
             "echo" => {
                 self.played
-                    .replace(line.split(' ').skip(1).map(Played::new).collect());
+                    .replace(line.split(' ').skip(1).map(SimulatedSentinel::new).collect());
                 "ok".to_owned()
             }
             "count" => {
@@ -214,7 +214,7 @@ impl World {
         self.with_caller(server, id, |caller| caller.task = Some(task.abort_handle()));
     }
 
-    fn with_door<T>(&self, server: usize, what: impl FnOnce(&mut Door) -> T) -> Option<T> {
+    fn with_door<T>(&self, server: usize, what: impl FnOnce(&mut ServerSockets) -> T) -> Option<T> {
         self.doors.borrow_mut().get_mut(server).map(what)
     }
 
@@ -404,7 +404,7 @@ impl Session {
                 ("KILL", _) => Frame::Integer(0),
                 ("ID", _) => Frame::Integer(i64::try_from(self.id).unwrap_or(0)),
                 ("LIST", _) => {
-                    let list = |door: &mut Door| {
+                    let list = |door: &mut ServerSockets| {
                         let lines = door
                             .callers
                             .iter()

@@ -179,7 +179,7 @@ fn close_port(
 fn second_deployment(site: &mut Site, after: &mut Aftermath) -> Result<Team> {
     if after.second.is_none() {
         let team = site.add_team(2, site.setup.sentinels - 1, false)?;
-        site.deployment.servers[team.servers[0]].do_it(&["SET", "second", "deployment"])?;
+        site.deployment.servers[team.servers[0]].expect_ok(&["SET", "second", "deployment"])?;
         site.start_sentinels(&team.sentinels)?;
         after.second = Some(team);
     }

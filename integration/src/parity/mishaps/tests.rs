@@ -68,7 +68,7 @@ impl Case {
 
     fn sentinel_command(&self, sentinel: usize, line: &str) -> Result<()> {
         let words: Vec<&str> = ["SENTINEL"].into_iter().chain(line.split(' ')).collect();
-        self.site.deployment.nodes[sentinel].do_it(&words)
+        self.site.deployment.nodes[sentinel].expect_ok(&words)
     }
 
     /// Checks that these sentinels form one cluster, and that each reports that it could fail over.
@@ -331,7 +331,7 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
 fn a_master_whose_writes_reach_no_replica_is_replaced() -> Result<()> {
     running(PLAIN, |case| {
         for server in &case.site.deployment.servers {
-            server.do_it(&["CONFIG", "SET", "repl-timeout", "600"])?;
+            server.expect_ok(&["CONFIG", "SET", "repl-timeout", "600"])?;
         }
         case.apply(&Step::ClosePort(vec![1, 2], Target::Master, Block::Drop))?;
         wait("the client writes to another master", || {
@@ -492,7 +492,7 @@ fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> 
         case.cut_raft_leader_from(&[0, 1, 2])?;
         // A planned failover leaves the replicas fenced like this if its leader is cut off halfway.
         for replica in &case.site.deployment.servers[1..] {
-            replica.do_it(&["REPLICAOF", "127.0.0.1", "0"])?;
+            replica.expect_ok(&["REPLICAOF", "127.0.0.1", "0"])?;
         }
         wait("both replicate from the master again", || {
             case.site.deployment.servers[1..].iter().try_for_each(|replica| {
@@ -522,7 +522,7 @@ fn why_names_replicas_with_a_wrong_address() -> Result<()> {
             },
             |case| {
                 for replica in &case.site.deployment.servers[1..] {
-                    replica.do_it(&["CONFIG", "SET", "replica-announce-ip", announced])?;
+                    replica.expect_ok(&["CONFIG", "SET", "replica-announce-ip", announced])?;
                     replica.command(&["CLIENT", "KILL", "TYPE", "master"])?;
                 }
                 wait("the master lists them so", || {

@@ -107,8 +107,8 @@ fn prepare_servers(group: &mut Group) -> Result<Daemon> {
     ))?;
     control.start()?;
     for server in group.world.servers.iter().chain([&control]) {
-        server.do_it(&words("ACL SETUSER app on >secret +@all ~* &*"))?;
-        server.do_it(&words(
+        server.expect_ok(&words("ACL SETUSER app on >secret +@all ~* &*"))?;
+        server.expect_ok(&words(
             "ACL SETUSER limited on >secret +@all ~* &* -client -select -script -multi -incrby",
         ))?;
         if server.role()? == "master" && !is_redis_6(server.program())? {

@@ -60,7 +60,7 @@ fn only_switches_are_published_for_unmonitored_masters() {
 #[test]
 fn starting_and_stopping_monitoring_publishes_events() {
     let mut t = two_names();
-    t.fresh().apply(&Command::WatchByAll { master: second() });
+    t.fresh().apply(&Command::MonitorByAll { master: second() });
     assert_lines(
         &t.failover_leader,
         "# +monitor master second 127.0.0.1 6379 quorum 2

@@ -31,9 +31,9 @@ pub enum Delay {
     /// Only an operator may start a failover (`auto-failover no`).
     Manual,
     /// The master is under maintenance (`SENTINEL DOWNTIME`).
-    MasterRests,
+    MasterInDowntime,
     /// This replica is under maintenance, and no other one can be promoted.
-    ReplicaRests(HostPort),
+    ReplicaInDowntime(HostPort),
     /// This replica reports that it is a master, and another sentinel's configuration file may yet confirm that.
     AnotherMaster(HostPort),
     /// Under `durability sync`, no candidate can be proved to have every confirmed write.
@@ -61,8 +61,8 @@ impl fmt::Display for Delay {
                  a replica still receives data from the master",
             ),
             Self::Manual => f.write_str("auto-failover is 'no' for this master"),
-            Self::MasterRests => f.write_str("it is in downtime"),
-            Self::ReplicaRests(replica) => {
+            Self::MasterInDowntime => f.write_str("it is in downtime"),
+            Self::ReplicaInDowntime(replica) => {
                 write!(f, "{replica} is in downtime, and no other replica can be promoted")
             }
             Self::ServesAgain => f.write_str(

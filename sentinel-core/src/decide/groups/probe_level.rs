@@ -139,7 +139,7 @@ pub(crate) enum Turn {
 }
 
 /// Updates the group's probe level. `leads` is whether this node is the Raft leader.
-pub(crate) fn attend(
+pub(crate) fn update_probe_level(
     group: &Group,
     observations: &mut GroupObservations,
     probe_levels: &mut ProbeLevels,

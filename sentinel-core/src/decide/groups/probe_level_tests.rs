@@ -123,7 +123,7 @@ fn a_restarted_master_is_probed_fast_regardless_of_the_limit() {
             ..GroupObservations::default()
         };
         let mut effects = Vec::new();
-        attend(
+        update_probe_level(
             group,
             &mut observations,
             &mut probe_levels,

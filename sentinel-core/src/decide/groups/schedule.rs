@@ -17,7 +17,7 @@ const CROWD_CALM_MS: u64 = 9_000;
 /// Periods are shortened by up to a fifth, so that groups that were evaluated together drift apart.
 const SPREAD: u64 = 5;
 /// Periods are longer still above this many groups, where evaluating idle ones would take a fourteenth of all CPU time.
-const THRONG: usize = 1_000;
+const VERY_MANY_GROUPS: usize = 1_000;
 /// The range of periods above `THRONG` groups. Every second evaluation then records the group's offsets, within the minute that
 /// they may be old, and the groups do not all record in the same few seconds.
 const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
@@ -40,7 +40,7 @@ impl Schedule {
         let about = |ms: u64| between((ms.saturating_sub(ms / SPREAD), ms));
         let on_grid = |at: MonoTime| MonoTime((at.0 / GRID_MS).saturating_mul(GRID_MS));
         let turn = match self.by_name.len() {
-            count if count > THRONG => on_grid(between(THRONG_CALM_MS)),
+            count if count > VERY_MANY_GROUPS => on_grid(between(THRONG_CALM_MS)),
             count if count > MANY_GROUPS => on_grid(about(CROWD_CALM_MS)),
             _ => about(CALM_MS),
         };
@@ -107,8 +107,8 @@ mod tests {
     fn the_idle_period_grows_with_the_number_of_groups() {
         for (count, calm_ms) in [
             (MANY_GROUPS, CALM_MS),
-            (THRONG, CROWD_CALM_MS),
-            (THRONG + 1, THRONG_CALM_MS.1),
+            (VERY_MANY_GROUPS, CROWD_CALM_MS),
+            (VERY_MANY_GROUPS + 1, THRONG_CALM_MS.1),
         ] {
             let mut schedule = Schedule::default();
             for number in (0..count).chain(0..count) {

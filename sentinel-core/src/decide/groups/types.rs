@@ -28,7 +28,7 @@ pub enum GroupsInput {
     /// New facts from one of this node's monitors.
     Instance(MasterName, Arc<InstanceFacts>),
     /// The new offset and timestamps of an otherwise unchanged server.
-    WentOn(MasterName, HostPort, Progress),
+    Progressed(MasterName, HostPort, Progress),
     /// This server's monitor has stopped.
     InstanceGone(MasterName, HostPort),
     /// The master at the address lists these replicas.

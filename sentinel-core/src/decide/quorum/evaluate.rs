@@ -10,7 +10,7 @@ use super::{grace_period, open, parking, recording};
 use crate::commit::{Command, Group};
 use crate::decide::groups::Delay;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
-use crate::decide::groups::probe_level::attend;
+use crate::decide::groups::probe_level::update_probe_level;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::observe::delegation::{counts, monitors_here, repairer, stand_in};
@@ -88,7 +88,7 @@ impl GroupsCore {
         }
         // After a stall, no verdict changes until the servers have been probed again.
         if tilt {
-            return attend(
+            return update_probe_level(
                 group,
                 observations,
                 &mut self.probe_levels,
@@ -98,7 +98,7 @@ impl GroupsCore {
             );
         }
         judge(group, observations, monitors.then_some(me), now, wall, effects);
-        attend(
+        update_probe_level(
             group,
             observations,
             &mut self.probe_levels,

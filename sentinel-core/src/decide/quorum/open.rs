@@ -27,7 +27,7 @@ use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::observe::delegation::{best_sighted, counts, monitors_here};
+use crate::observe::delegation::{sentinel_with_most_candidates, counts, monitors_here};
 use crate::observe::repair_delay::{Presence, enabled_at, is_followed};
 use crate::time::MonoTime;
 
@@ -107,7 +107,7 @@ pub(crate) fn consider(
 fn is_bar(hold: &Delay) -> bool {
     matches!(
         hold,
-        Delay::NotEnabled(_) | Delay::NoMajority | Delay::Manual | Delay::MasterRests
+        Delay::NotEnabled(_) | Delay::NoMajority | Delay::Manual | Delay::MasterInDowntime
     )
 }
 
@@ -128,7 +128,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
         None if group.plan.is_some() => Some(None),
         None if !group.options.auto_failover && !restores() => Some(Some(Delay::Manual)),
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
-            Some(Some(Delay::MasterRests))
+            Some(Some(Delay::MasterInDowntime))
         }
         None => (!core.has_majority).then_some(Some(Delay::NoMajority)),
     }
@@ -348,7 +348,7 @@ pub(crate) fn decide(
         let monitors = counts(sentinels.state, sentinels.me, node, &group.name);
         monitors && sentinels.connected.contains(&node)
     };
-    match best_sighted(&observations.opinions, is_eligible) {
+    match sentinel_with_most_candidates(&observations.opinions, is_eligible) {
         Some((node, seen)) if seen > mine => Ok((node, None)),
         _ if !selection.awaited.is_empty() => Err(Delay::Awaiting(selection.awaited)),
         _ if held_by_others(observations, group, is_eligible) => Err(Delay::AwaitingElsewhere),
@@ -403,7 +403,7 @@ fn nobody(selection: &Selection) -> Delay {
     let mut refused = selection.refused.iter();
     let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
     resting.map_or(Delay::NoGoodReplica, |refusal| {
-        Delay::ReplicaRests(refusal.replica.clone())
+        Delay::ReplicaInDowntime(refusal.replica.clone())
     })
 }
 

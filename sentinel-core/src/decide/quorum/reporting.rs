@@ -15,7 +15,7 @@ pub(super) fn announce(
     effects: &mut Vec<GroupsEffect>,
 ) {
     match hold {
-        Delay::NoGoodReplica | Delay::ReplicaRests(_) | Delay::Unproven(_) => {
+        Delay::NoGoodReplica | Delay::ReplicaInDowntime(_) | Delay::Unproven(_) => {
             announce_no_good_replica(observations, &group.name, group, effects)
         }
         Delay::Awaiting(servers) if observations.published.note_awaited(servers) => {

@@ -10,7 +10,7 @@ mod reports;
 use sentinel_proto::peer::Statement;
 use sentinel_proto::types::NodeId;
 
-use super::LOOKS_MS;
+use super::MAX_STEP_GAP_MS;
 use super::knowledge::Knowledge;
 use super::output::Output;
 use super::presence::Absences;
@@ -32,7 +32,7 @@ pub(super) struct Leader {
 impl Leader {
     /// After a gap in its steps, a Raft leader cannot know that the cluster stayed quiet, and starts its waits again.
     pub(super) fn has_lapsed(&self, now: MonoTime) -> bool {
-        now.ms_since(self.stepped_at) >= LOOKS_MS
+        now.ms_since(self.stepped_at) >= MAX_STEP_GAP_MS
     }
 
     pub(super) fn step(
@@ -73,6 +73,6 @@ fn confirm_sync(raft: &RaftFacts, out: &mut Output<'_>) {
 fn raise_log_version(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
     let version = known.understood_by_all(out.now);
     if known.raft.state.understood < version && known.raft.config.members().is_subset(&reports.connected) {
-        out.propose(Topic::Understand, vec![Command::Understand { version }]);
+        out.propose(Topic::RaiseLogVersion, vec![Command::RaiseLogVersion { version }]);
     }
 }

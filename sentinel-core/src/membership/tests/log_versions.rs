@@ -1,12 +1,12 @@
 //! Tests that a new log version is used only once all members support it.
 
-use sentinel_proto::peer::{POSITIONS_SINCE, SIGNATURES_SINCE};
+use sentinel_proto::peer::{POSITIONS_SINCE, ATTRIBUTION_SINCE};
 
 use super::*;
 
 fn proposes(node: &Node) -> bool {
     let mut effects = node.effects.iter();
-    effects.any(|effect| matches!(effect, Effect::Propose(Topic::Understand, _)))
+    effects.any(|effect| matches!(effect, Effect::Propose(Topic::RaiseLogVersion, _)))
 }
 
 fn of_version(version: u32, statement: Statement) -> Statement {
@@ -19,7 +19,7 @@ fn an_unreachable_or_older_member_blocks_a_new_version() {
     node.meet(6, true, said(6, 50));
     node.wait(1_000, &[6]);
     assert!(!proposes(&node), "number 7 is away");
-    node.meet(7, true, of_version(SIGNATURES_SINCE - 1, said(7, 50)));
+    node.meet(7, true, of_version(ATTRIBUTION_SINCE - 1, said(7, 50)));
     node.wait(1_000, &[6, 7]);
     assert!(!proposes(&node), "number 7 does not know it");
     node.tell(Input::Lost(key(7)));
@@ -32,7 +32,7 @@ fn an_unreachable_or_older_member_blocks_a_new_version() {
 fn the_version_rises_when_the_last_member_is_upgraded() {
     let mut node = Node::leading(&[6]);
     let mut state = State::clone(&node.core.raft().state);
-    state.understood = SIGNATURES_SINCE;
+    state.understood = ATTRIBUTION_SINCE;
     let raft = RaftFacts {
         state: Arc::new(state),
         ..node.core.raft().clone()
@@ -59,16 +59,16 @@ fn a_new_cluster_starts_with_the_version_that_all_peers_support() {
         })
     };
     assert_eq!(begins_with(POSITIONS_SINCE), Some(POSITIONS_SINCE));
-    assert_eq!(begins_with(POSITIONS_SINCE - 1), Some(SIGNATURES_SINCE));
-    assert_eq!(begins_with(SIGNATURES_SINCE), Some(SIGNATURES_SINCE));
-    assert_eq!(begins_with(SIGNATURES_SINCE - 1), Some(0));
+    assert_eq!(begins_with(POSITIONS_SINCE - 1), Some(ATTRIBUTION_SINCE));
+    assert_eq!(begins_with(ATTRIBUTION_SINCE), Some(ATTRIBUTION_SINCE));
+    assert_eq!(begins_with(ATTRIBUTION_SINCE - 1), Some(0));
 }
 
 #[test]
 fn a_node_that_cannot_read_the_log_is_not_admitted() {
     let mut node = Node::leading(&[]);
     let mut state = State::clone(&node.core.raft().state);
-    state.understood = SIGNATURES_SINCE;
+    state.understood = ATTRIBUTION_SINCE;
     let raft = RaftFacts {
         state: Arc::new(state),
         ..node.core.raft().clone()
@@ -82,7 +82,7 @@ fn a_node_that_cannot_read_the_log_is_not_admitted() {
         let mut effects = node.effects.iter();
         effects.any(|effect| matches!(effect, Effect::Propose(Topic::Admit(NodeId(7)), _)))
     };
-    node.meet(7, true, of_version(SIGNATURES_SINCE - 1, said(7, 0)));
-    assert!(!is_let_in(&mut node, SIGNATURES_SINCE - 1));
-    assert!(is_let_in(&mut node, SIGNATURES_SINCE));
+    node.meet(7, true, of_version(ATTRIBUTION_SINCE - 1, said(7, 0)));
+    assert!(!is_let_in(&mut node, ATTRIBUTION_SINCE - 1));
+    assert!(is_let_in(&mut node, ATTRIBUTION_SINCE));
 }

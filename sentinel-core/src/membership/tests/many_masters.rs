@@ -24,7 +24,7 @@ fn crowded() -> Node {
         apply(
             state,
             index,
-            &Command::WatchByAll {
+            &Command::MonitorByAll {
                 master: numbered(number),
             },
         );
@@ -81,7 +81,7 @@ fn ticks_stay_frequent_enough_to_enable_failover() {
     let mut node = crowded();
     for took_ms in [0, 6, 60, 400] {
         let period_ms = took_ms + node.core.rest(took_ms).quiet_ms;
-        assert!(period_ms < LOOKS_MS, "{period_ms} ms");
+        assert!(period_ms < MAX_STEP_GAP_MS, "{period_ms} ms");
     }
 }
 
@@ -129,7 +129,7 @@ fn a_refreshed_snapshot_equals_a_full_one() {
     node.meet(6, true, said(6, 50));
     let before = node.core.snapshot(node.now);
     node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
-    let again = node.core.shown_again(&before, node.now);
+    let again = node.core.refresh_snapshot(&before, node.now);
     assert_ne!(again, before, "the members' times go on");
     assert_eq!(again, node.core.snapshot(node.now));
 }

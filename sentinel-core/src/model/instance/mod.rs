@@ -229,7 +229,7 @@ impl InstanceFacts {
 
     /// Whether the server is healthy and unchanged since `before`, so that the probe's reply need not be published.
     #[must_use]
-    pub fn goes_on(&self, before: &Self) -> bool {
+    pub fn is_healthy_and_unchanged(&self, before: &Self) -> bool {
         fn rest(f: &InstanceFacts) -> impl PartialEq + '_ {
             let since = (f.class_since, f.report.as_ref().map(|r| r.role_since));
             (since, f.refused_count, f.rebooting_since, f.script_kill_sent)
@@ -252,7 +252,7 @@ impl InstanceFacts {
     }
 
     /// Applies the progress of an otherwise unchanged server.
-    pub fn go_on(&mut self, progress: Progress) {
+    pub fn apply_progress(&mut self, progress: Progress) {
         (self.last_ok, self.round_trip_ms) = (progress.last_ok, progress.round_trip_ms);
         if let Some(report) = &mut self.report {
             (report.offset, report.offset_at) = (progress.offset, progress.offset_at);

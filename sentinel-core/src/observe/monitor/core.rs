@@ -285,7 +285,7 @@ impl MonitorCore {
         };
         match self.publication.after(change, facts.is_well(), repeat_ms, now) {
             Change::None => {}
-            Change::Progress if !assignment.is_probing_fast() => effects.push(MonitorEffect::WentOn),
+            Change::Progress if !assignment.is_probing_fast() => effects.push(MonitorEffect::Progressed),
             Change::Progress | Change::Details | Change::Significant => effects.push(MonitorEffect::Changed),
         }
     }

@@ -15,7 +15,7 @@ pub const MANY_GROUPS: usize = 32;
 
 /// How many consecutive groups share a slot. Their state is adjacent in memory, here and in the kernel, and cache misses are most
 /// of a probe's cost. One batch takes about 5 ms; batches of 16 need a sixth more CPU.
-const TOGETHER: u32 = 128;
+const GROUPS_PER_SLOT: u32 = 128;
 
 /// The shortest interval at which a healthy server is asked for its role and its facts are published. Consumers tolerate reports
 /// that are two seconds old. This is just under a replica's probe period of one second, or every second probe would be skipped.
@@ -128,7 +128,7 @@ impl Assignment {
     /// The deadline for the next INFO after the periods have changed. It is staggered, because all monitors get the change at once
     /// and would otherwise stay in step.
     pub(super) fn retimed_info(&self, period_ms: u64, now: MonoTime) -> MonoTime {
-        let tenths = u64::from((self.number / TOGETHER).wrapping_mul(3) % 8);
+        let tenths = u64::from((self.number / GROUPS_PER_SLOT).wrapping_mul(3) % 8);
         let sooner_ms = (period_ms / 10).saturating_mul(tenths);
         let sooner_ms = if self.has_a_slot() { sooner_ms } else { 0 };
         self.info_within(period_ms.saturating_sub(sooner_ms), now)
@@ -153,7 +153,7 @@ impl Assignment {
         };
         let count = period_ms.checked_div(grid).filter(|_| self.has_a_slot());
         let count = count.unwrap_or(1).max(1);
-        let slot = u64::from(self.number / TOGETHER).checked_rem(count);
+        let slot = u64::from(self.number / GROUPS_PER_SLOT).checked_rem(count);
         Slots {
             period_ms,
             apart_ms: if self.has_a_slot() { period_ms } else { grid },

@@ -17,7 +17,7 @@ pub(super) enum Change {
 
 impl Change {
     pub(super) fn between(before: &InstanceFacts, facts: &InstanceFacts) -> Self {
-        match facts.goes_on(before) {
+        match facts.is_healthy_and_unchanged(before) {
             _ if facts == before => Self::None,
             true => Self::Details,
             false => Self::Significant,
@@ -49,14 +49,14 @@ impl Publication {
     /// are published at most once in `repeat_ms`.
     pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {
         self.unpublished = self.unpublished.max(change);
-        let goes_on = is_well && self.unpublished < Change::Significant;
-        if self.unpublished == Change::None || goes_on && now.ms_since(self.at) < repeat_ms {
+        let is_healthy_and_unchanged = is_well && self.unpublished < Change::Significant;
+        if self.unpublished == Change::None || is_healthy_and_unchanged && now.ms_since(self.at) < repeat_ms {
             return Change::None;
         }
         let unpublished = std::mem::replace(&mut self.unpublished, Change::None);
-        let repeated = std::mem::replace(&mut self.repeats_itself, goes_on);
+        let repeated = std::mem::replace(&mut self.repeats_itself, is_healthy_and_unchanged);
         self.at = now;
-        match (goes_on, repeated) {
+        match (is_healthy_and_unchanged, repeated) {
             (false, _) => Change::Significant,
             // Full facts are sent twice, because the engine drops those of a group that it does not know yet.
             (true, false) => Change::Details,

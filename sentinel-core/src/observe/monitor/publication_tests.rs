@@ -35,10 +35,10 @@ impl Listener {
         let mut effects = Vec::new();
         self.core.step(self.now, input, &mut effects);
         let is_told =
-            |effect: &MonitorEffect| matches!(effect, MonitorEffect::Changed | MonitorEffect::WentOn);
+            |effect: &MonitorEffect| matches!(effect, MonitorEffect::Changed | MonitorEffect::Progressed);
         let told = effects.into_iter().find(is_told)?;
         match told {
-            MonitorEffect::WentOn => self.known.go_on(self.core.facts().progress()),
+            MonitorEffect::Progressed => self.known.apply_progress(self.core.facts().progress()),
             _ => self.known = self.core.facts().clone(),
         }
         assert_eq!(self.known, *self.core.facts(), "after {told:?}");
@@ -67,7 +67,7 @@ fn progress_alone_keeps_the_facts_of_a_healthy_replica_complete() {
     for (offset, has_received) in [(9, true), (9, false), (30, true)] {
         let before = replica.now;
         let told = replica.a_second_later(6380, ReplicaLink::Connected, offset);
-        assert_eq!(told, Some(MonitorEffect::WentOn));
+        assert_eq!(told, Some(MonitorEffect::Progressed));
         let report = replica.known.report.as_ref().unwrap();
         assert_eq!((report.offset, report.at), (offset.unsigned_abs(), replica.now));
         assert_eq!(report.received_after == Some(before), has_received);

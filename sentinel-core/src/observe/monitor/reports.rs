@@ -146,7 +146,7 @@ impl Reports {
             let (mut progress, asked) = (server.facts.progress(), self.next_report());
             let receives = matches!(role, RoleReport::Replica { .. });
             progress.reported(offset, receives.then_some(asked), now);
-            server.facts.go_on(progress);
+            server.facts.apply_progress(progress);
         }
     }
 

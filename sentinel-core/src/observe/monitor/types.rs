@@ -270,7 +270,7 @@ pub enum MonitorEffect {
     /// The facts have changed, and must be published in full.
     Changed,
     /// Only the facts' [`crate::model::instance::Progress`] has changed.
-    WentOn,
+    Progressed,
     /// The master lists these replicas.
     ReplicasListed(Listing),
     /// Look up a host name that the server reported, unless that was done recently.

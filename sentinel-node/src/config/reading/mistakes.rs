@@ -1,7 +1,7 @@
 //! Diagnoses common editing mistakes, such as pasted typographic characters, trailing comments and units after numbers.
 //! They are reported but not corrected, so that Redis Sentinel reads the same values from the same file.
 
-use sentinel_core::commit::options::{Takes, option_named};
+use sentinel_core::commit::options::{ValueKind, option_named};
 
 use crate::config::values::lines::{Line, lenient_number};
 
@@ -54,8 +54,8 @@ pub(super) fn misread_number(line: &Line) -> Option<String> {
     let (name, values) = line.args().split_first()?;
     let name = name.to_ascii_lowercase();
     let (positions, unit) = match (name.as_str(), option_named(&name).map(|option| option.takes)) {
-        (_, Some(Takes::Ms(..))) => (1..2, " ms"),
-        ("config-epoch" | "leader-epoch", _) | (_, Some(Takes::Count(_))) => (1..2, ""),
+        (_, Some(ValueKind::Ms(..))) => (1..2, " ms"),
+        ("config-epoch" | "leader-epoch", _) | (_, Some(ValueKind::Count(_))) => (1..2, ""),
         ("announce-port" | "current-epoch", _) => (0..1, ""),
         ("known-replica" | "known-slave" | "known-sentinel", _) => (2..3, ""),
         ("monitor", _) => (2..4, ""),

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use sentinel_core::commit::limits::MAX_GROUPS;
-use sentinel_core::commit::options::{QUORUM, Takes, option_named};
+use sentinel_core::commit::options::{QUORUM, ValueKind, option_named};
 use sentinel_core::commit::{GroupOptions, OptionChange};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
@@ -261,16 +261,16 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
     let value = args.get(1).map_or("", String::as_str);
     let text = || (!value.is_empty()).then(|| value.to_owned());
     let change = match option_named(sub).map(|row| row.takes) {
-        Some(Takes::Ms(least, change)) => change(milliseconds(line, value, least)?),
+        Some(ValueKind::Ms(least, change)) => change(milliseconds(line, value, least)?),
         // Redis Sentinel accepts any number here, but below 1 no replica would ever be reconfigured.
-        Some(Takes::Count(change)) => change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX)),
-        Some(Takes::SyncAsync(change)) => match value.to_ascii_lowercase().as_str() {
+        Some(ValueKind::Count(change)) => change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX)),
+        Some(ValueKind::SyncAsync(change)) => match value.to_ascii_lowercase().as_str() {
             "sync" => change(true),
             "async" => change(false),
             _ => return Err(line.error("durability must be 'sync' or 'async'.")),
         },
-        Some(Takes::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
-        Some(Takes::Word(change) | Takes::Secret(change) | Takes::Script(change)) => change(text()),
+        Some(ValueKind::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
+        Some(ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => change(text()),
         None if sub == "rename-command" => {
             let old = value.to_ascii_uppercase();
             if master.options.rename_commands.contains_key(&old) {

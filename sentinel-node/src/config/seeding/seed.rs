@@ -16,7 +16,7 @@
 //! node won the race, and the caller should call `plan_seeding` again to get the warnings.
 
 use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_change};
-use sentinel_core::commit::options::{OPTIONS, QUORUM, Takes};
+use sentinel_core::commit::options::{OPTIONS, QUORUM, ValueKind};
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
 use sentinel_proto::WallTime;
 
@@ -254,8 +254,8 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
     }
     let row = change.row().filter(|row| row.name != QUORUM)?;
     let value = match row.takes {
-        Takes::Word(_) | Takes::Secret(_) | Takes::Script(_) => quoted(&change.value()),
-        Takes::Ms(..) | Takes::Count(_) | Takes::YesNo(_) | Takes::SyncAsync(_) => change.value(),
+        ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => quoted(&change.value()),
+        ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => change.value(),
     };
     Some(format!("sentinel {} {name} {value}\n", row.name))
 }

@@ -63,7 +63,7 @@ async fn a_member_that_announces_an_unreachable_address_stays_connected() {
     }
     one.is_served_by(2).await;
     wait_for("the other address failed", || {
-        matches!(one.line(&nowhere), Some(LineIs::Failed(_)))
+        matches!(one.line(&nowhere), Some(DialResult::Failed(_)))
     })
     .await;
 }
@@ -101,9 +101,9 @@ async fn our_own_address_is_reported_once_and_not_redialed() {
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     one.dial(&addresses);
-    wait_for("recognised", || one.line(&addresses[0]) == Some(LineIs::Myself)).await;
+    wait_for("recognised", || one.line(&addresses[0]) == Some(DialResult::Myself)).await;
     wait_for("the other one, too", || {
-        one.line(&addresses[1]) == Some(LineIs::Key(key(2)))
+        one.line(&addresses[1]) == Some(DialResult::Key(key(2)))
     })
     .await;
     // A changed set of targets is no reason to dial ourselves again.
@@ -119,7 +119,7 @@ async fn our_own_address_is_reported_once_and_not_redialed() {
     wait_for("told again", || {
         is_asked = !is_asked;
         one.dial(if is_asked { &addresses[..1] } else { &[] });
-        one.line(&addresses[0]) == Some(LineIs::Myself)
+        one.line(&addresses[0]) == Some(DialResult::Myself)
     })
     .await;
     assert!(one.seen.borrow().met.iter().all(|met| met.key == key(2)));

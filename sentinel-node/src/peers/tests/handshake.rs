@@ -279,7 +279,7 @@ async fn a_wrong_version_or_malformed_cluster_id_is_refused() {
 async fn peers_wait_until_a_node_has_a_statement() {
     let (mut doors, addresses) = listeners(2).await;
     let silent = start_without_handshake_limit(1, settings(1, addresses[0].port));
-    let handshake_limit = tokio::spawn(front_handshake_limit(doors.remove(0), silent.peers.clone()));
+    let handshake_limit = tokio::spawn(serve_client_port(doors.remove(0), silent.peers.clone()));
     let silent = replace_handshake_limit(silent, handshake_limit);
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     two.dial(&addresses[..1]);
@@ -340,7 +340,7 @@ async fn a_copied_data_directory_is_seen_on_both_sides() {
     })
     .await;
     wait_for("and ourselves are no copy", || {
-        one.line(&addresses[0]) == Some(LineIs::Myself)
+        one.line(&addresses[0]) == Some(DialResult::Myself)
     })
     .await;
     assert!(one.seen.borrow().met.is_empty() && twin.seen.borrow().met.is_empty());

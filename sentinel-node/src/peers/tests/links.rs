@@ -13,7 +13,7 @@ async fn three_nodes_meet_recognise_themselves_and_answer_requests() {
     let (stacks, addresses) = group().await;
     for (stack, own) in stacks.iter().zip(&addresses) {
         wait_for("own address recognised", || {
-            stack.line(own) == Some(LineIs::Myself)
+            stack.line(own) == Some(DialResult::Myself)
         })
         .await;
         for n in 1..=3u8 {
@@ -31,7 +31,7 @@ async fn three_nodes_meet_recognise_themselves_and_answer_requests() {
             assert_eq!(met.statement.myid, id(n));
             assert_eq!(met.address, addresses[usize::from(n) - 1]);
             wait_for("each dials each", || {
-                stack.line(&addresses[usize::from(n) - 1]) == Some(LineIs::Key(key(n)))
+                stack.line(&addresses[usize::from(n) - 1]) == Some(DialResult::Key(key(n)))
             })
             .await;
         }

@@ -39,7 +39,7 @@ async fn wait_for(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 /// Parses one RESP array from the client port and hands the connection over, as the RESP server does.
-async fn front_handshake_limit(listener: TcpListener, acceptor: Peers) {
+async fn serve_client_port(listener: TcpListener, acceptor: Peers) {
     while let Ok((stream, _)) = listener.accept().await {
         tokio::spawn(upgrade(stream.into(), acceptor.clone()));
     }
@@ -89,7 +89,7 @@ struct Seen {
     met: Vec<PeerConnected>,
     stated: Vec<(PublicKey, Arc<Statement>)>,
     lost: Vec<(PublicKey, String)>,
-    lines: BTreeMap<HostPort, LineIs>,
+    lines: BTreeMap<HostPort, DialResult>,
     line_count: usize,
     asked: Vec<(PublicKey, u64)>,
     answers: Vec<(PublicKey, u64, JoinAnswer)>,
@@ -112,7 +112,7 @@ impl PeerPorts for Recorder {
         self.0
             .send_modify(|seen| seen.lost.push((key, reason.to_owned())));
     }
-    fn line(&self, address: HostPort, is: LineIs) {
+    fn line(&self, address: HostPort, is: DialResult) {
         self.0.send_modify(|seen| {
             seen.line_count += 1;
             seen.lines.insert(address, is);
@@ -265,11 +265,11 @@ fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
     })
 }
 
-/// Starts node `n` in `cluster_id`, with [`front_handshake_limit`] as its client port.
+/// Starts node `n` in `cluster_id`, with [`serve_client_port`] as its client port.
 fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
     let stack = start_without_handshake_limit(n, settings);
     stack.peers.say(Arc::new(statement(n, cluster_id)));
-    let handshake_limit = tokio::spawn(front_handshake_limit(listener, stack.peers.clone()));
+    let handshake_limit = tokio::spawn(serve_client_port(listener, stack.peers.clone()));
     stack.handshake_limit.abort();
     replace_handshake_limit(stack, handshake_limit)
 }
@@ -319,14 +319,14 @@ impl Stack {
         seen.met.iter().rev().find(|met| met.key == key(n)).cloned()
     }
 
-    fn line(&self, address: &HostPort) -> Option<LineIs> {
+    fn line(&self, address: &HostPort) -> Option<DialResult> {
         self.seen.borrow().lines.get(address).cloned()
     }
 
     /// What went wrong at a dialed address.
     fn problem(&self, address: &HostPort) -> String {
         match self.line(address) {
-            Some(LineIs::Failed(text) | LineIs::Refused(text)) => text,
+            Some(DialResult::Failed(text) | DialResult::Refused(text)) => text,
             other => format!("{other:?}"),
         }
     }

@@ -76,7 +76,7 @@ async fn certificates_of_both_sides_stand_for_a_secret() {
     wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
     assert!(one.last_connected(2).unwrap().secret && two.last_connected(1).unwrap().secret);
     wait_for("our own address in TLS", || {
-        two.line(&addresses[1]) == Some(LineIs::Myself)
+        two.line(&addresses[1]) == Some(DialResult::Myself)
     })
     .await;
 }

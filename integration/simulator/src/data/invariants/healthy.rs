@@ -77,7 +77,7 @@ impl World {
         record.is_none_or(|record| record.run_id == snapshot(process.run))
     }
 
-    /// If the entry that was just committed opens a failover of a healthy master, records that for `judge_going_on`.
+    /// If the entry that was just committed opens a failover of a healthy master, records that for `check_promotion_justified`.
     pub(crate) fn judge_opening(&mut self) {
         let Some(entry) = self.log.entries.last().filter(|e| e.done) else {
             return;
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Fails only at the promotion. A plan may be committed after the master has recovered, but must then close without one.
-    pub(super) fn judge_going_on(&mut self) {
+    pub(super) fn check_promotion_justified(&mut self) {
         let group = self.log.last().groups.get(&self.master);
         let open = group.and_then(|g| g.plan.as_deref()).map(|p| p.failover_epoch);
         let unhealthy = self

@@ -29,7 +29,7 @@ use sentinel_core::operation::{Guard, Operation};
 use sentinel_proto::types::HostPort;
 
 use super::links::Sent;
-use super::operations::Came;
+use super::operations::AttemptOutcome;
 use super::world::World;
 
 /// Identifies an invariant.
@@ -210,10 +210,10 @@ impl World {
         (server, was_replica): (usize, bool),
         what: &Operation,
         sent: &Sent,
-        came: &Came,
+        attempt: &AttemptOutcome,
     ) {
-        if let (Operation::Promote { recheck, .. }, true) = (what, came.is_master()) {
-            self.judge_going_on();
+        if let (Operation::Promote { recheck, .. }, true) = (what, attempt.is_master()) {
+            self.check_promotion_justified();
             // A master does not report its priority, and a resent command relies on the INFO of the first attempt.
             if was_replica
                 && matches!(recheck.condition, Condition::Promotable { is_named: false, .. })
