@@ -134,7 +134,7 @@ fn run(name: &str, body: impl FnOnce() -> Result<()>) {
     if let Err(error) = body() {
         eprintln!("FAILED: {error:#}");
         eprintln!(
-            "REPRODUCE WITH: cargo test --workspace --test clients manners -- --exact --nocapture {name}"
+            "REPRODUCE WITH: cargo test --workspace --test clients service -- --exact --nocapture {name}"
         );
         panic!("{name} failed");
     }

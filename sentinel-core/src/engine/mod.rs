@@ -331,7 +331,7 @@ impl Engine {
     ) -> Option<MasterName> {
         let observations = self.core.groups.get_mut(&name)?;
         let facts = observations.instances.get_mut(address)?;
-        facts.go_on(progress);
+        facts.apply_progress(progress);
         let is_master = || {
             self.core
                 .state

@@ -165,7 +165,7 @@ impl Announcer {
         }
         (is_due || is_answer).then(|| Effect::Publish {
             hello: hello(known, name),
-            allow_master: known
+            master_as_fallback: known
                 .raft
                 .state
                 .groups

@@ -338,7 +338,7 @@ pub enum Effect {
         /// The message.
         hello: ClusterHello,
         /// Use the master if no replica is reachable.
-        allow_master: bool,
+        master_as_fallback: bool,
         /// Use all replicas instead of one in turn.
         everywhere: bool,
         /// Use the master as well, whose replicas may be unknown here.

@@ -106,7 +106,7 @@ impl Operation {
             Self::HandOver { to, ms } => vec![Pause(*ms), KillClients, Failover(to, *ms)],
             Self::AbortHandOver => vec![AbortFailover],
             Self::Release { .. } => vec![KillClients, KillSubscribers, Unpause, RewriteConfig],
-            Self::Promote { is_rehearsed, .. } if *is_rehearsed => promote(),
+            Self::Promote { is_disk_tested, .. } if *is_disk_tested => promote(),
             Self::Promote { .. } | Self::StepUp { .. } => [promote(), vec![RewriteConfig]].concat(),
             Self::Follow {
                 master,
@@ -138,7 +138,7 @@ impl Operation {
     pub fn rewrite_after_ms(&self) -> Option<u64> {
         match self {
             // By then clients have moved, and the other servers and the log are done with their disks.
-            Self::Promote { is_rehearsed, .. } => is_rehearsed.then_some(60),
+            Self::Promote { is_disk_tested, .. } => is_disk_tested.then_some(60),
             // Soon, because the old master may be stopped once the failover is over.
             Self::Follow { resume_writes, .. } => resume_writes.then_some(5),
             _ => None,

@@ -24,7 +24,7 @@ pub use recheck::{Condition, Recheck, Unfit};
 pub const LEASE_MS: u64 = 20;
 
 /// How long a write pause is delayed at most for the candidate's trial `CONFIG REWRITE`.
-pub const REHEARSAL_MS: u64 = 100;
+pub const DISK_TEST_MS: u64 = 100;
 
 /// A deliberate crash, armed by `SENTINEL SIMULATE-FAILURE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,9 +51,9 @@ pub enum Operation {
     PauseWrites {
         /// Milliseconds after which the server ends the pause by itself.
         ms: u64,
-        /// A replica on which to run [`Operation::RewriteFile`] first, waiting [`REHEARSAL_MS`] at most. If its disk hangs, the
+        /// A replica on which to run [`Operation::RewriteFile`] first, waiting [`DISK_TEST_MS`] at most. If its disk hangs, the
         /// offset comparison detects that, so the promotion need not wait for the file.
-        rehearsal: Option<HostPort>,
+        disk_test: Option<HostPort>,
     },
     /// Saves the server's role in its configuration file.
     RewriteFile,
@@ -88,7 +88,7 @@ pub enum Operation {
         recheck: Box<Recheck>,
         /// The server has just rewritten its file and clients are paused, so the role is saved after they resume. On a shared
         /// disk, an immediate rewrite would also delay the commit of the switch.
-        is_rehearsed: bool,
+        is_disk_tested: bool,
     },
     /// Makes a server a replica of `master`.
     Follow {

@@ -136,7 +136,7 @@ pub(super) enum Expected {
     /// The reply to a scan, which starts with the next cursor.
     Cursor,
     /// The reply would mislead the client, which is closed instead.
-    Misleading(Reason),
+    CloseInstead(Reason),
 }
 
 impl Expected {

@@ -106,10 +106,10 @@ impl Connection {
     fn unfinished(&self) -> Option<Reason> {
         match self.server.expected.back() {
             Some(Expected::Blocked(_) | Expected::Marker(_)) => Some(Reason::Blocked),
-            None if self.server.unproven.is_some() => Some(Reason::Blocked),
+            None if self.server.unverified_interrupt.is_some() => Some(Reason::Blocked),
             Some(Expected::Restored) | None if !self.is_mid_request => {
                 let transaction = self.is_in_transaction().then_some(Reason::Transaction);
-                transaction.or(self.scripts.has_question().then_some(Reason::Scripts))
+                transaction.or(self.scripts.has_uncertain().then_some(Reason::Scripts))
             }
             _ => Some(Reason::InFlight),
         }
@@ -147,7 +147,7 @@ impl Connection {
     /// Whether [`Self::client_sent`] may have a request to send even without input.
     #[must_use]
     pub fn has_own_request(&self) -> bool {
-        self.interrupted.is_some() || self.server.unproven.is_some() || self.scripts.has_question()
+        self.interrupted.is_some() || self.server.unverified_interrupt.is_some() || self.scripts.has_uncertain()
     }
 
     /// Whether the client has asked the server to close.
@@ -197,7 +197,7 @@ impl Connection {
     }
 
     fn send_own_requests(&mut self, is_held: bool, now: MonoTime, to_server: &mut Vec<u8>) {
-        if let Some(command) = self.server.unproven.take() {
+        if let Some(command) = self.server.unverified_interrupt.take() {
             encode(b"CLIENT", &["ID"], to_server);
             self.server.expect(Expected::Marker(command));
         }
@@ -223,7 +223,7 @@ impl Connection {
                 self.server.expected.back(),
                 Some(
                     Expected::Restored
-                        | Expected::Misleading(_)
+                        | Expected::CloseInstead(_)
                         | Expected::Marker(_)
                         | Expected::QueuedScript(_)
                 )
@@ -336,7 +336,7 @@ impl Connection {
     fn bound_to_server(&mut self, reason: Reason, expected: Expected) -> Expected {
         self.pinned.get_or_insert(reason);
         match self.has_moved {
-            true => Expected::Misleading(reason),
+            true => Expected::CloseInstead(reason),
             false => expected,
         }
     }
@@ -360,7 +360,7 @@ impl Connection {
         while let Some(&first) = input.first() {
             let is_start = self.server.replies.is_between();
             // The interrupted command has run before its marker could be sent.
-            if is_start && first != b'>' && self.server.unproven.take().is_some() {
+            if is_start && first != b'>' && self.server.unverified_interrupt.take().is_some() {
                 self.server.expect(Expected::Plain(1));
             }
             if self.server.expected.is_empty() && (self.is_copying || is_start && first != b'>') {
@@ -397,7 +397,7 @@ impl Connection {
                 self.pinned.get_or_insert(Reason::Tracking);
                 Delivery::Push
             }
-            Some(Expected::Misleading(reason)) => return Err(*reason),
+            Some(Expected::CloseInstead(reason)) => return Err(*reason),
             // An error could answer either request. No blocking command returns a number.
             Some(Expected::Marker(_)) if first == b'-' => return Err(Reason::Blocked),
             Some(Expected::Marker(_)) if first != b':' => {
@@ -470,7 +470,7 @@ impl Connection {
                 memory.flush_scripts(is_everywhere);
                 pin = (!is_everywhere).then_some(Reason::Scripts);
             }
-            Expected::Plain(_) | Expected::Restored | Expected::Ended | Expected::Misleading(_) => {}
+            Expected::Plain(_) | Expected::Restored | Expected::Ended | Expected::CloseInstead(_) => {}
         }
         self.pinned = self.pinned.or(pin);
         Ok(false)
@@ -487,13 +487,13 @@ impl Connection {
             Expected::Script(script) | Expected::QueuedScript(script) => {
                 match is_queued || matches!(reply.first(), Some(b'-' | b'!')) {
                     true if script.bytes() == 0 && reply.starts_with(b"-NOSCRIPT") => {}
-                    true => scripts.doubt(script, memory),
+                    true => scripts.mark_uncertain(script, memory),
                     false => scripts.confirm(script, memory),
                 }
             }
             Expected::ScriptsChecked(checked) => checked
                 .into_iter()
-                .for_each(|script| scripts.doubt(script, memory)),
+                .for_each(|script| scripts.mark_uncertain(script, memory)),
             Expected::ScriptVerified(script) => match reply {
                 b"*1\r\n:0\r\n" => {}
                 b"*1\r\n:1\r\n" => scripts.confirm(script, memory),
@@ -517,11 +517,11 @@ impl Connection {
         if self.server.delivery != Delivery::Withheld {
             return false;
         }
-        self.server.unproven = command.filter(|_| reply.starts_with(b"-UNBLOCKED"));
-        if self.server.unproven.is_none() {
+        self.server.unverified_interrupt = command.filter(|_| reply.starts_with(b"-UNBLOCKED"));
+        if self.server.unverified_interrupt.is_none() {
             to_client.extend_from_slice(reply);
         }
-        self.server.unproven.is_none()
+        self.server.unverified_interrupt.is_none()
     }
 
     /// During a hold: the client ID for `CLIENT UNBLOCK <id> ERROR`, if that would make it clean. [`Self::unblocked`] must follow.

@@ -65,7 +65,7 @@ impl Scripts {
     }
 
     /// The server may have this script.
-    pub(super) fn doubt(&mut self, script: Script, memory: &Memory) {
+    pub(super) fn mark_uncertain(&mut self, script: Script, memory: &Memory) {
         if !memory.has_script(&script) && (matches!(script, Script::Body(_)) || !self.has(&script)) {
             self.uncertain.insert(script.digest(), script);
             self.limit();
@@ -86,7 +86,7 @@ impl Scripts {
         self.has_overflowed || self.unloadable.contains(&digest) || self.uncertain.contains_key(&digest)
     }
 
-    pub(super) fn has_question(&self) -> bool {
+    pub(super) fn has_uncertain(&self) -> bool {
         !self.uncertain.is_empty()
     }
 

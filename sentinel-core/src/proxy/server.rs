@@ -49,7 +49,7 @@ pub(super) struct Server {
     /// The current blocking command cannot be interrupted.
     pub(super) is_unblock_refused: bool,
     /// The command that the server has reported as interrupted, until the `CLIENT ID` marker that verifies this is sent.
-    pub(super) unproven: Option<Box<Blocking>>,
+    pub(super) unverified_interrupt: Option<Box<Blocking>>,
     /// The cursor of an unfinished scan.
     pub(super) cursor: Option<u64>,
     pub(super) is_replica: bool,

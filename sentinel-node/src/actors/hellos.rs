@@ -38,9 +38,9 @@ pub(super) fn listens_on<'p>(
 
 /// Chooses where to publish a hello: on all connected replicas. A PUBLISH on a master advances its replication offset, so the
 /// master is used only when no replica is reachable.
-pub(super) fn publishes_on(places: &[HelloServer], allow_master: bool) -> impl Iterator<Item = &HelloServer> {
+pub(super) fn publishes_on(places: &[HelloServer], master_as_fallback: bool) -> impl Iterator<Item = &HelloServer> {
     let is_replica = |place: &HelloServer| place.connected && place.says_replica && !place.is_master;
-    let to_master = allow_master && !places.iter().any(is_replica);
+    let to_master = master_as_fallback && !places.iter().any(is_replica);
     places.iter().filter(move |place| {
         let known = place.is_known || place.says_replica;
         is_replica(place) || (to_master && place.is_master && place.connected && known)
@@ -74,8 +74,8 @@ mod tests {
         listens_on(&places, present.map(at).as_ref()).map(|place| place.address.port)
     }
 
-    fn publishes(places: &[HelloServer], allow_master: bool) -> Vec<u16> {
-        let chosen = publishes_on(places, allow_master);
+    fn publishes(places: &[HelloServer], master_as_fallback: bool) -> Vec<u16> {
+        let chosen = publishes_on(places, master_as_fallback);
         chosen.map(|place| place.address.port).collect()
     }
 
@@ -102,8 +102,8 @@ mod tests {
     #[test]
     fn hellos_go_to_the_master_only_if_no_replica_is_reachable() {
         let mut places = places([Hearing::Pushed; 3]);
-        for allow_master in [false, true] {
-            assert_eq!(publishes(&places, allow_master), [2, 3]);
+        for master_as_fallback in [false, true] {
+            assert_eq!(publishes(&places, master_as_fallback), [2, 3]);
         }
         places[1].connected = false;
         assert_eq!(publishes(&places, true), [3]);

@@ -86,7 +86,7 @@ pub enum ToSupervisor {
         /// The text.
         payload: Arc<str>,
         /// Fall back to the master if no replica is connected.
-        allow_master: bool,
+        master_as_fallback: bool,
         /// Publish on every replica, instead of one in round-robin order.
         everywhere: bool,
         /// Publish on the master as well.

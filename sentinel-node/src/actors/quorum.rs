@@ -19,7 +19,7 @@ use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Conditions, Periods, ProbeLevel};
 use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
-    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult, REHEARSAL_MS,
+    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult, DISK_TEST_MS,
 };
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
@@ -191,7 +191,7 @@ impl Quorum {
                 }
             }
             GroupsEffect::Propose(master, proposer, Command::OpenFailover { .. })
-                if self.view.is_seeding.load(Ordering::Acquire) =>
+                if self.view.is_config_pending.load(Ordering::Acquire) =>
             {
                 later(ctx, async move { GroupsInput::Proposed(master, proposer, None) });
             }
@@ -255,16 +255,16 @@ impl Quorum {
         guard: Guard,
         ctx: &mut Context<Self>,
     ) {
-        let rehearsal = match &what {
-            Operation::PauseWrites { rehearsal, .. } => rehearsal.as_ref(),
+        let disk_test = match &what {
+            Operation::PauseWrites { disk_test, .. } => disk_test.as_ref(),
             _ => None,
         };
-        let rehearsal = rehearsal.map(|replica| self.order(replica, Operation::RewriteFile, &guard));
+        let disk_test = disk_test.map(|replica| self.order(replica, Operation::RewriteFile, &guard));
         let work = self.order(&instance, what, &guard);
         later(ctx, async move {
-            if let Some(rehearsal) = rehearsal {
+            if let Some(disk_test) = disk_test {
                 // The result is ignored: a replica that does not reply cannot count as caught up later.
-                let _ = tokio::time::timeout(Duration::from_millis(REHEARSAL_MS), rehearsal).await;
+                let _ = tokio::time::timeout(Duration::from_millis(DISK_TEST_MS), disk_test).await;
             }
             GroupsInput::Operated {
                 operation,

@@ -277,7 +277,7 @@ impl Supervisor {
         &mut self,
         group: &Group,
         payload: &Arc<str>,
-        allow_master: bool,
+        master_as_fallback: bool,
         (everywhere, on_master): (bool, bool),
     ) {
         let everywhere = everywhere && self.conditions.says_hellos_everywhere();
@@ -285,10 +285,10 @@ impl Supervisor {
         // The sentinels of another deployment would take the hello for a claim to their servers.
         places.retain(|place| !self.parts.view.is_foreign(&group.name, &place.address));
         let is_added = |place: &&HelloServer| place.is_isolated || on_master && place.is_master;
-        let mut all: Vec<&HelloServer> = publishes_on(&places, allow_master).collect();
+        let mut all: Vec<&HelloServer> = publishes_on(&places, master_as_fallback).collect();
         for place in places
             .iter()
-            .filter(|place| everywhere && allow_master && place.connected)
+            .filter(|place| everywhere && master_as_fallback && place.connected)
             .filter(is_added)
         {
             if all.iter().all(|other| other.address != place.address) {
@@ -549,12 +549,12 @@ impl Handler<ToSupervisor> for Supervisor {
             ToSupervisor::Publish {
                 master,
                 payload,
-                allow_master,
+                master_as_fallback,
                 everywhere,
                 on_master,
             } => {
                 if let Some(group) = self.state.groups.get(&master).cloned() {
-                    self.publish(&group, &payload, allow_master, (everywhere, on_master));
+                    self.publish(&group, &payload, master_as_fallback, (everywhere, on_master));
                 }
             }
             ToSupervisor::ReplicaFlag(name, address, flag) => {

@@ -75,7 +75,7 @@ impl Rewriter {
 
     /// Writes what is pending before the process ends. A hung disk does not keep it from ending.
     pub async fn finish(&self, view: &crate::views::view::NodeView) {
-        if !view.is_seeding.load(std::sync::atomic::Ordering::Acquire) {
+        if !view.is_config_pending.load(std::sync::atomic::Ordering::Acquire) {
             let _ = timeout(crate::deadlines::CONTACT, self.save(false)).await;
         }
     }

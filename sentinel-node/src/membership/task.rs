@@ -358,13 +358,13 @@ impl Task {
         match effect {
             Effect::Publish {
                 hello,
-                allow_master,
+                master_as_fallback,
                 everywhere,
                 on_master,
             } => self.publish(
                 &hello.master_name,
                 hello.to_string(),
-                allow_master,
+                master_as_fallback,
                 (everywhere, on_master),
             ),
             Effect::AnnounceSwitch(mut hello) => {
@@ -405,7 +405,7 @@ impl Task {
         &self,
         master: &MasterName,
         payload: String,
-        allow_master: bool,
+        master_as_fallback: bool,
         (everywhere, on_master): (bool, bool),
     ) {
         let message = ToSupervisor::Publish {
@@ -413,7 +413,7 @@ impl Task {
             on_master,
             master: master.clone(),
             payload: payload.into(),
-            allow_master,
+            master_as_fallback,
         };
         if self.parts.supervisor.try_send(message).is_err() {
             Mailbox::Supervisor.was_full();

@@ -159,7 +159,7 @@ async fn prefetched_info_is_not_used_for_a_late_promotion() {
 async fn a_deferred_rewrite_runs_even_if_the_link_is_dropped() {
     let (fake, link, _reports) = world().await;
     let order = Operation::Promote {
-        is_rehearsed: true,
+        is_disk_tested: true,
         recheck: Box::default(),
     };
     let server = async {
@@ -180,7 +180,7 @@ async fn a_deferred_rewrite_runs_even_if_the_link_is_dropped() {
 
 fn promotion() -> Operation {
     Operation::Promote {
-        is_rehearsed: false,
+        is_disk_tested: false,
         recheck: Box::new(Recheck {
             run_id: Some("a".into()),
             condition: Condition::Promotable {

@@ -63,7 +63,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
         let (majority, clock) = (majority.clone(), Arc::clone(&clock));
         if guard.plan.is_none()
             && !what.is_read()
-            && view.is_seeding.load(std::sync::atomic::Ordering::Acquire)
+            && view.is_config_pending.load(std::sync::atomic::Ordering::Acquire)
         {
             return std::future::ready(OperationResult::Denied(
                 "the configuration file is not applied yet".to_owned(),

@@ -297,7 +297,7 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     let names = dns::start(dir.facts(), Arc::clone(clock)).await?;
     names.set_policy(sentinel.resolve_hostnames, sentinel.announce_hostnames);
     let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
-    view.is_seeding = true.into();
+    view.is_config_pending = true.into();
     view.names = names;
     view.freshness.pulse();
     view.script_paths
@@ -449,7 +449,7 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
     let withheld = seeding::run(&lines.config, &lines.facts, &raft, via, &clock, by).await;
     lines
         .view
-        .is_seeding
+        .is_config_pending
         .store(false, std::sync::atomic::Ordering::Release);
     let facts = requests.is_none().then(|| lines.facts.clone());
     let logins = seeding::correct_logins(lines.config.masters.clone(), &raft, via, by);

@@ -81,7 +81,7 @@ pub struct NodeView {
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
     /// The file's lines are not applied yet. One may name another master, so no failover or repair begins.
-    pub is_seeding: AtomicBool,
+    pub is_config_pending: AtomicBool,
     /// The parameters of `SENTINEL DEBUG`.
     pub tuning: Arc<Tuning>,
     /// Requests to proxies to hold their clients during a planned failover.
@@ -159,7 +159,7 @@ impl NodeView {
             total_tilt: AtomicU64::new(0),
             is_overloaded: AtomicBool::new(false),
             lag_ms: AtomicU64::new(0),
-            is_seeding: AtomicBool::new(false),
+            is_config_pending: AtomicBool::new(false),
             tuning: Arc::default(),
             holds: Default::default(),
             replica_users: Default::default(),

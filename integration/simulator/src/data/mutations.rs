@@ -49,7 +49,7 @@ impl World {
             (DataMutant::PausesStay, Operation::PauseWrites { ms, .. }) => {
                 let longer = Operation::PauseWrites {
                     ms: ms * 10,
-                    rehearsal: None,
+                    disk_test: None,
                 };
                 self.servers.operate(server, &longer, sending)
             }
@@ -66,7 +66,7 @@ impl World {
                 self.paused_at = self.servers.process(server).map(|p| p.offset);
                 let shorter = Operation::PauseWrites {
                     ms: ms / 100,
-                    rehearsal: None,
+                    disk_test: None,
                 };
                 self.servers.operate(server, &shorter, sending)
             }
@@ -77,7 +77,7 @@ impl World {
             (DataMutant::OldReports, Operation::Promote { .. }) => {
                 let unchecked = Operation::Promote {
                     recheck: Box::default(),
-                    is_rehearsed: false,
+                    is_disk_tested: false,
                 };
                 self.servers.operate(server, &unchecked, sending)
             }

@@ -19,7 +19,7 @@ pub(crate) enum RoleChange<'a> {
     Promote {
         /// The server as it was when it was chosen.
         chosen: Option<&'a ServerSnapshot>,
-        is_rehearsed: bool,
+        is_disk_tested: bool,
     },
     Follow {
         /// It is the old master of a planned failover, and its clients are waiting.
@@ -58,7 +58,7 @@ pub(crate) fn pass(
     let unchanged = || recheck(snapshot, before_overwriting(view, server));
     let master = view.group.address.clone();
     is_allowed(view, server, change, accepts_loss).then(|| match change {
-        RoleChange::Promote { chosen, is_rehearsed } => {
+        RoleChange::Promote { chosen, is_disk_tested } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
             let bound = chosen.filter(|_| !is_named);
@@ -69,7 +69,7 @@ pub(crate) fn pass(
             };
             Operation::Promote {
                 recheck: recheck(bound, condition),
-                is_rehearsed,
+                is_disk_tested,
             }
         }
         RoleChange::Follow { resume_writes } => Operation::Follow {
@@ -139,7 +139,7 @@ fn pass_strictly(
             } else {
                 Operation::Promote {
                     recheck,
-                    is_rehearsed: false,
+                    is_disk_tested: false,
                 }
             })
         }

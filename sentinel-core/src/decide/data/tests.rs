@@ -369,7 +369,7 @@ fn an_unrelated_server_gets_no_role_change_even_after_its_restart() {
         for change in [
             RoleChange::Promote {
                 chosen: None,
-                is_rehearsed: false,
+                is_disk_tested: false,
             },
             RoleChange::Follow { resume_writes: true },
             RoleChange::TakeBack,
@@ -411,7 +411,7 @@ fn a_consistent_topology_is_accepted() {
 fn the_gate_notices_changes_since_the_decision() {
     let promote = RoleChange::Promote {
         chosen: None,
-        is_rehearsed: false,
+        is_disk_tested: false,
     };
     for (change, fields, expected) in [
         (promote, &[CUT_OFF][..], Ok(())),

@@ -85,12 +85,12 @@ impl Pause {
         &mut self,
         cx: &mut Context<'_>,
         longest_ms: u64,
-        rehearsal: Option<HostPort>,
+        disk_test: Option<HostPort>,
     ) -> Flow {
         super::hold::step(cx)?;
         match next(self.earlier, longest_ms, cx.now) {
             Next::PauseFor(ms) => {
-                if cx.send(&cx.group.address, Operation::PauseWrites { ms, rehearsal }) {
+                if cx.send(&cx.group.address, Operation::PauseWrites { ms, disk_test }) {
                     (self.count, self.until) = (self.count.saturating_add(1), Some(cx.now.plus(ms)));
                 }
             }

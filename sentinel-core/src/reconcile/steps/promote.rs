@@ -37,7 +37,7 @@ pub(crate) struct Promotion {
     pub(crate) backoff: Backoff,
     pub(super) objection: Option<Objection>,
     /// It has written its configuration file just before the pause.
-    pub(super) is_rehearsed: bool,
+    pub(super) is_disk_tested: bool,
     /// It is a master, and lacks writes of the old one.
     pub(super) has_diverged: bool,
     pub(super) demotion: super::rollback::Demotion,
@@ -105,7 +105,7 @@ impl Promotion {
             since: cx.now,
             backoff: Backoff::default(),
             objection: None,
-            is_rehearsed: false,
+            is_disk_tested: false,
             has_diverged: false,
             demotion: super::rollback::Demotion::NotStarted,
             report: None,
@@ -253,7 +253,7 @@ impl Promotion {
         let chosen = cx.work.candidates.snapshot(&self.replica).cloned();
         let change = RoleChange::Promote {
             chosen: chosen.as_deref(),
-            is_rehearsed: self.is_rehearsed && comparison.has_caught_up,
+            is_disk_tested: self.is_disk_tested && comparison.has_caught_up,
         };
         let not_after = comparison
             .valid_until

@@ -315,9 +315,9 @@ impl Revocation {
             rollback.is_some() || matches!(self.stage, Stage::Comparing(_)),
         );
         let paused = self.pause.take(cx, reply);
-        if let (Operation::PauseWrites { rehearsal, .. }, result) = reply.parts() {
-            promotion.is_rehearsed =
-                matches!(result, Done { .. }) && rehearsal.as_ref() == Some(&promotion.replica);
+        if let (Operation::PauseWrites { disk_test, .. }, result) = reply.parts() {
+            promotion.is_disk_tested =
+                matches!(result, Done { .. }) && disk_test.as_ref() == Some(&promotion.replica);
         }
         match reply.parts() {
             // A predecessor has demoted it already.

@@ -112,7 +112,7 @@ async fn our_own_address_is_reported_once_and_not_redialed() {
         !one.is_connected(2) && !two.is_connected(1)
     })
     .await;
-    assert_eq!(one.seen.borrow().line_count, 2);
+    assert_eq!(one.seen.borrow().dial_result_count, 2);
     // The result is reported again when the address returns to the targets.
     one.seen.send_modify(|seen| seen.lines.clear());
     let mut is_asked = true;

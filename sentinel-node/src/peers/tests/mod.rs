@@ -90,7 +90,7 @@ struct Seen {
     stated: Vec<(PublicKey, Arc<Statement>)>,
     lost: Vec<(PublicKey, String)>,
     lines: BTreeMap<HostPort, DialResult>,
-    line_count: usize,
+    dial_result_count: usize,
     asked: Vec<(PublicKey, u64)>,
     answers: Vec<(PublicKey, u64, JoinAnswer)>,
     copied: Vec<HostPort>,
@@ -114,7 +114,7 @@ impl PeerPorts for Recorder {
     }
     fn line(&self, address: HostPort, is: DialResult) {
         self.0.send_modify(|seen| {
-            seen.line_count += 1;
+            seen.dial_result_count += 1;
             seen.lines.insert(address, is);
         });
     }

@@ -57,7 +57,7 @@ impl World {
     }
 
     pub(crate) fn watch_convergence(&mut self) {
-        if self.healed_at.is_none() || self.awaits_probe() || !self.why_not_converged().is_empty() {
+        if self.healed_at.is_none() || self.awaits_test_kill() || !self.why_not_converged().is_empty() {
             self.stable_since = None;
             return;
         }

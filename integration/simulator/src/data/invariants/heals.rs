@@ -26,7 +26,7 @@ impl World {
     }
 
     /// Whether the history must go on until it has been probed.
-    pub(super) fn awaits_probe(&self) -> bool {
+    pub(super) fn awaits_test_kill(&self) -> bool {
         self.schedule.probe_from.is_some() && self.is_sync()
     }
 
