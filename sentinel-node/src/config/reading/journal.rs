@@ -64,13 +64,13 @@ fn journal_text(journal: &[u8], head: &str) -> Option<String> {
     let (first, rest) = journal.strip_prefix(head)?.split_once('\n')?;
     let (length, sum) = first.split_once(' ')?;
     let length: usize = length.parse().ok()?;
-    let mut text = String::with_capacity(length);
+    let mut text = String::new();
     for line in rest.split_inclusive('\n') {
         text.push_str(line.strip_prefix(MARK)?);
     }
-    text.truncate(length);
+    let text = text.get(..length)?;
     let sum = u64::from_str_radix(sum, 16).ok()?;
-    (text.len() == length && checksum(text.as_bytes()) == sum).then_some(text)
+    (checksum(text.as_bytes()) == sum).then(|| text.to_owned())
 }
 
 /// FNV-1a, which only has to detect torn writes, not tampering.
@@ -141,5 +141,9 @@ mod tests {
         let end = file.len() - 3;
         file[end] ^= 1;
         assert_eq!(recover(&file).as_deref(), Some(OLD));
+        for length in [1, usize::MAX] {
+            let file = format!("{OLD}\n{HEAD}{length} 0\n{MARK}\u{e4}\n");
+            assert_eq!(recover(file.as_bytes()).as_deref(), Some(OLD));
+        }
     }
 }
