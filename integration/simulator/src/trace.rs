@@ -8,6 +8,7 @@ fn short(text: String) -> String {
 
 pub(crate) fn input(input: &Input) -> String {
     match input {
+        // In traces, "gid" is the cluster ID and "settled" lists the masters with failover enabled.
         Input::Raft(facts) => format!(
             "raft id {:?} gid {:x} term {} last {:?} committed {} config {:?} leads {} leader {:?} settled {:?} dissolved {:?}",
             facts.raft_id,

@@ -175,13 +175,13 @@ impl Topology {
     fn end_pods(&mut self, pods: &[usize], is_graceful: bool) -> Result<()> {
         if is_graceful {
             // Replicas have no hook to wait for.
-            let mut sentinel_command = pods.to_vec();
-            sentinel_command.sort_by_key(|pod| {
+            let mut order = pods.to_vec();
+            order.sort_by_key(|pod| {
                 self.connect(*pod)
                     .and_then(|mut server| role_of(&mut server))
                     .is_ok_and(|role| role == "master")
             });
-            for pod in sentinel_command {
+            for pod in order {
                 self.run_stop_hook(pod)?;
                 // A server that is writing its first AOF refuses to exit, and is killed after the grace period.
                 let _ = self.process(pod)?.terminate();

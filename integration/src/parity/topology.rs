@@ -633,7 +633,7 @@ impl Topology {
     /// Waits until the group has been healthy for two seconds of writes.
     pub(super) fn await_stable(&mut self) {
         let mut since = self.client.acknowledged();
-        let enabled = self.wait("the group is healthy", || {
+        let stable = self.wait("the group is healthy", || {
             self.is_healthy()
                 .inspect_err(|_| since = self.client.acknowledged())?;
             ensure!(
@@ -642,7 +642,7 @@ impl Topology {
             );
             Ok(())
         });
-        self.note(enabled);
+        self.note(stable);
     }
 
     /// Waits until the sentinels name another master, and it accepts writes.

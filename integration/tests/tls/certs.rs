@@ -67,7 +67,7 @@ impl Ca {
     /// Issues a certificate with the defaults of `openssl x509 -req`. Up to OpenSSL 3.0, that is X.509 v1 without extensions.
     pub(crate) fn issue_by_openssl(&self, folder: &Path, name: &str) -> Pair {
         let path = |ending: &str| folder.join(format!("{name}.{ending}"));
-        let certificate = |path: &Path| path.display().to_string();
+        let path_text = |path: &Path| path.display().to_string();
         let (key, request, cert, ca_key) = (path("key"), path("csr"), path("crt"), path("ca-key"));
         std::fs::write(&key, KeyPair::generate().unwrap().serialize_pem()).unwrap();
         std::fs::write(&ca_key, self.issuer.key().serialize_pem()).unwrap();
@@ -79,15 +79,15 @@ impl Ca {
                 String::from_utf8_lossy(&done.stderr)
             );
         };
-        let (key_text, request_text) = (certificate(&key), certificate(&request));
+        let (key_text, request_text) = (path_text(&key), path_text(&request));
         run(format!(
             "req -new -key {key_text} -subj /CN={name} -out {request_text}"
         ));
         run(format!(
             "x509 -req -in {request_text} -CA {} -CAkey {} -set_serial 5 -days 30 -out {}",
-            certificate(&self.file),
-            certificate(&ca_key),
-            certificate(&cert)
+            path_text(&self.file),
+            path_text(&ca_key),
+            path_text(&cert)
         ));
         let der = CertificateDer::from_pem_file(&cert).unwrap().to_vec();
         Pair { cert, key, der }

@@ -521,8 +521,8 @@ fn a_unix_socket_is_served_and_removed() {
         "{info}"
     );
     let line = ask(&["CLIENT", "LIST"]);
-    let certificate = format!("addr={0}:0 laddr={0}:0", path.display());
-    assert!(line.contains(&certificate) && line.contains("flags=U"), "{line}");
+    let addresses = format!("addr={0}:0 laddr={0}:0", path.display());
+    assert!(line.contains(&addresses) && line.contains("flags=U"), "{line}");
     node.process().unwrap().terminate().unwrap();
     assert!(!path.exists(), "the socket's file is left");
 }

@@ -104,14 +104,14 @@ async fn wait(node: &RaftHandle, condition: impl FnMut(&RaftStatus) -> bool) {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exchange {
-    Recovered,
+    Bootstrap,
     Enter,
     Leave,
     Rebuild,
 }
 
 impl Exchange {
-    const ALL: [Self; 4] = [Self::Recovered, Self::Enter, Self::Leave, Self::Rebuild];
+    const ALL: [Self; 4] = [Self::Bootstrap, Self::Enter, Self::Leave, Self::Rebuild];
 
     fn is_of_group(self) -> bool {
         matches!(self, Self::Leave | Self::Rebuild)
@@ -119,7 +119,7 @@ impl Exchange {
 
     fn steps(self) -> &'static [&'static str] {
         match self {
-            Self::Recovered | Self::Rebuild => &["directory", "snapshot", "log", "CURRENT"],
+            Self::Bootstrap | Self::Rebuild => &["directory", "snapshot", "log", "CURRENT"],
             Self::Enter => &["directory", "log", "CURRENT"],
             Self::Leave => &["directory", "CURRENT"],
         }
@@ -127,7 +127,7 @@ impl Exchange {
 
     async fn perform(self, node: &RaftHandle) -> Result<Generation, ExchangeError> {
         match self {
-            Self::Recovered => node.bootstrap(7, 7, first_state).await,
+            Self::Bootstrap => node.bootstrap(7, 7, first_state).await,
             Self::Enter => node.enter(7, 7).await,
             Self::Leave => node.leave(LeftBecause::HalfFormed, Vec::new()).await,
             Self::Rebuild => {
@@ -155,7 +155,7 @@ impl Exchange {
         match self {
             Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Unjoined)),
             Self::Enter => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
-            Self::Recovered | Self::Rebuild => {
+            Self::Bootstrap | Self::Rebuild => {
                 assert_eq!(node.cluster_id(), 7);
                 assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
                 wait(node, |s| s.role == RaftRole::Leader).await;
@@ -193,7 +193,7 @@ async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
             } else {
                 assert_eq!(found.identity(), before);
                 exchange.check_old(&found).await;
-                if exchange == Exchange::Recovered {
+                if exchange == Exchange::Bootstrap {
                     enters_with_an_empty_log(&path).await;
                 }
                 // Leftovers of the interrupted attempt must not block a retry.
@@ -241,7 +241,7 @@ async fn a_disk_error_at_any_step_is_reported_and_loses_nothing() {
             assert!(error.to_string().contains("the disk is gone"), "{error}");
             failing.store(false, Ordering::SeqCst);
             let goes_on = match exchange {
-                Exchange::Recovered | Exchange::Enter => *step != "CURRENT",
+                Exchange::Bootstrap | Exchange::Enter => *step != "CURRENT",
                 Exchange::Leave => *step == "directory",
                 Exchange::Rebuild => false,
             };

@@ -63,10 +63,10 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
     dir.prepare(&generation, &content).unwrap();
     dir.activate(generation.clone()).unwrap();
     let disk = Arc::new(Failing::default());
-    let fingerprint = generation.path(dir.path());
-    std::fs::remove_file(fingerprint.join(identity::LOG)).unwrap();
-    let (log, found) = on_failing_disk(&fingerprint, generation.raft_id.0, Arc::clone(&disk));
-    let (snapshots, _) = SnapshotStore::open(fingerprint.join(identity::SNAPSHOT)).unwrap();
+    let generation_dir = generation.path(dir.path());
+    std::fs::remove_file(generation_dir.join(identity::LOG)).unwrap();
+    let (log, found) = on_failing_disk(&generation_dir, generation.raft_id.0, Arc::clone(&disk));
+    let (snapshots, _) = SnapshotStore::open(generation_dir.join(identity::SNAPSHOT)).unwrap();
     let stores = Stores {
         log,
         found,

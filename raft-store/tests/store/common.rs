@@ -61,7 +61,7 @@ impl Transport for Port {
         .boxed()
     }
 
-    fn is_met(&self, target: NodeId) -> bool {
+    fn is_connected(&self, target: NodeId) -> bool {
         let closed = self.net.closed.try_read();
         let me = self.me.try_read().map(|me| *me).unwrap_or_default();
         closed.is_ok_and(|closed| !closed.contains(&(me, target)))

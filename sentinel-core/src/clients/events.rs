@@ -142,7 +142,7 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
                 other => vec![Event::suspended(master, other.unwrap_or(0), false)],
             }
         }),
-        // `Dissolved` is not about a master: the gateway logs it.
+        // `Dissolved` is not about a master: the node logs it in `actors/gateway.rs`.
         _ => Vec::new(),
     }
 }

@@ -14,13 +14,13 @@ use crate::time::MonoTime;
 const STARTUP_HELLO_MS: u64 = 200;
 /// ... for this long.
 const STARTUP_MS: u64 = 3_000;
-/// Each master adds this much to a round of hellos. Receiving one costs as much as a probe, and at startup each is received six times.
+/// Each master adds this much to a round of hellos. Receiving one costs as much as a probe, and at startup each is received repeatedly.
 const MS_PER_MASTER: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Announcer {
     sent_at: BTreeMap<MasterName, MonoTime>,
-    /// When each master's present run of answers began, and when the last one was.
+    /// Per master, the times of this node's first and latest reply in its current series of replies to outsiders' hellos.
     answered_at: BTreeMap<MasterName, (MonoTime, MonoTime)>,
     /// The config epoch that was last announced to Redis Sentinels, and when.
     switches: BTreeMap<MasterName, (u64, MonoTime)>,

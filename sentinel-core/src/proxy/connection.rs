@@ -359,7 +359,8 @@ impl Connection {
         let mut needs_barrier = false;
         while let Some(&first) = input.first() {
             let is_start = self.server.replies.is_between();
-            // The interrupted command has run before its marker could be sent.
+            // A `CLIENT ID` marker verifies that a blocking command was interrupted. A reply that arrives before the
+            // marker is sent means that the command ran after all.
             if is_start && first != b'>' && self.server.unverified_interrupt.take().is_some() {
                 self.server.expect(Expected::Plain(1));
             }

@@ -178,12 +178,12 @@ fn run_as(
         let myid = SentinelId::from_bytes([1; 20]);
         let view = Arc::new(NodeView::new(me, myid, Arc::default()));
         let fake = || Fake(log.clone()).start();
-        let (snapshot, events, calls) = (Arc::clone(&view), log.clone(), log.clone());
+        let (event_view, events, calls) = (Arc::clone(&view), log.clone(), log.clone());
         let ports = GatewayPorts {
             supervisor: fake().recipient(),
             quorum_actor: fake().recipient(),
             events: Arc::new(move |event| {
-                let _ = events.send(Seen::Event(event.to_string(), snapshot.state.load().last_applied));
+                let _ = events.send(Seen::Event(event.to_string(), event_view.state.load().last_applied));
             }),
             reconfigured: Arc::new(move |call| {
                 let _ = calls.send(Seen::Script(call.argv("/s".to_owned()).join(" ")));
@@ -302,13 +302,13 @@ fn entries_are_batched_without_skipping_a_group_transition() {
     let seen = run_as(before, ME, all.collect(), 16);
     let told: Vec<&Seen> = seen.iter().filter(|s| matches!(s, Seen::Quorum(_))).collect();
     assert_eq!(told, [&Seen::Quorum(6), &Seen::Quorum(7)]);
-    let snapshot = seen.iter().filter_map(|s| match s {
+    let indexes = seen.iter().filter_map(|s| match s {
         Seen::Event(event, index) if event.starts_with('+') => Some(*index),
         _ => None,
     });
-    let mut snapshot: Vec<u64> = snapshot.collect();
-    snapshot.dedup();
-    assert_eq!(snapshot, [2, 3, 4, 5, 6, 7], "each with its own state");
+    let mut indexes: Vec<u64> = indexes.collect();
+    indexes.dedup();
+    assert_eq!(indexes, [2, 3, 4, 5, 6, 7], "each with its own state");
 }
 
 #[test]

@@ -61,7 +61,7 @@ pub struct PeerBridge {
 
 /// The other end, for [`PeersActor::start_with`].
 #[derive(Debug)]
-pub struct PeerEvent {
+pub struct PeerReceivers {
     notice: mpsc::Receiver<Notice>,
     changes: watch::Receiver<u64>,
 }
@@ -69,13 +69,13 @@ pub struct PeerEvent {
 impl PeerBridge {
     /// Creates both ends of the bridge.
     #[must_use]
-    pub fn new() -> (Arc<Self>, PeerEvent) {
+    pub fn new() -> (Arc<Self>, PeerReceivers) {
         let (notice, notice_rx) = mpsc::channel(NEWS);
         let (changes, changes_rx) = watch::channel(0);
         let bridge = Self { notice, changes };
         (
             Arc::new(bridge),
-            PeerEvent {
+            PeerReceivers {
                 notice: notice_rx,
                 changes: changes_rx,
             },
@@ -133,7 +133,7 @@ pub struct PeersActor {
 
 impl PeersActor {
     /// Starts the actor on the current actix System, and its forwarder on `main`.
-    pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, notice: PeerEvent) {
+    pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, notice: PeerReceivers) {
         let address = Self {
             view,
             ports,
@@ -209,7 +209,7 @@ fn count_if_full(full: bool) {
     }
 }
 
-async fn forward(mut ends: PeerEvent, actor: Recipient<Notice>) {
+async fn forward(mut ends: PeerReceivers, actor: Recipient<Notice>) {
     loop {
         let notice = tokio::select! {
             notice = ends.notice.recv() => notice,

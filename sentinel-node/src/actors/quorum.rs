@@ -87,7 +87,7 @@ pub struct Quorum {
     asked: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
     questions: u64,
     /// The number of groups in the published view.
-    snapshot: usize,
+    published_groups: usize,
 }
 
 impl Quorum {
@@ -108,7 +108,7 @@ impl Quorum {
             load: Load::default(),
             asked: BTreeMap::new(),
             questions: 0,
-            snapshot: 0,
+            published_groups: 0,
         }
     }
 
@@ -121,7 +121,7 @@ impl Quorum {
             self.run(effect, &mut changed, ctx);
         }
         self.tell_monitors();
-        if !changed.is_empty() || self.core.groups().len() != self.snapshot {
+        if !changed.is_empty() || self.core.groups().len() != self.published_groups {
             self.publish(&changed);
         }
         self.timer
@@ -190,6 +190,7 @@ impl Quorum {
                     self.view.total_tilt.fetch_add(1, Ordering::Relaxed);
                 }
             }
+            // The config file may name another master, so no failover begins until it is applied.
             GroupsEffect::Propose(master, proposer, Command::OpenFailover { .. })
                 if self.view.is_config_pending.load(Ordering::Acquire) =>
             {
@@ -303,6 +304,7 @@ impl Quorum {
             };
             let view = Arc::new(GroupView {
                 odown_since: observations.odown.since(),
+                // Why the failover is delayed. This is unrelated to the proxy's `view.holds`.
                 hold: observations.hold.as_ref().map(ToString::to_string),
                 executing: observations.executing(),
                 opinions: observations.opinions.clone(),
@@ -318,8 +320,8 @@ impl Quorum {
                 None => new.push((name.clone(), Arc::new(ArcSwap::new(view)))),
             }
         }
-        self.snapshot = self.core.groups().len();
-        if new.is_empty() && known.len() == self.snapshot {
+        self.published_groups = self.core.groups().len();
+        if new.is_empty() && known.len() == self.published_groups {
             return;
         }
         let mut groups = BTreeMap::clone(&known);

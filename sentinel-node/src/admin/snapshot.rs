@@ -140,23 +140,23 @@ fn summary(
 }
 
 fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {
-    let snapshot = group.resting(now).map(|(server, downtime)| model::Downtime {
+    let downtimes = group.resting(now).map(|(server, downtime)| model::Downtime {
         server: server.to_string(),
         until: downtime.until.0,
         reason: downtime.reason.clone(),
         by: downtime.by.clone(),
     });
-    snapshot.collect()
+    downtimes.collect()
 }
 
 fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
-    let snapshot = |row: &OptionRow| {
+    let entry = |row: &OptionRow| {
         let value = row.of(options).value();
         let is_secret = matches!(row.takes, ValueKind::Secret(_)) && !value.is_empty();
-        let snapshot = if is_secret { "******".to_owned() } else { value };
-        (row.name.to_owned(), snapshot)
+        let displayed = if is_secret { "******".to_owned() } else { value };
+        (row.name.to_owned(), displayed)
     };
-    OPTIONS.iter().map(snapshot).collect()
+    OPTIONS.iter().map(entry).collect()
 }
 
 /// The response to `/v1/masters/{name}`, or `None` for an unknown master.
@@ -205,7 +205,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
 
 fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {
     let servers = group.lineage.servers.iter();
-    let snapshot = servers.map(|(address, record)| model::RecordedServer {
+    let recorded = servers.map(|(address, record)| model::RecordedServer {
         address: address.to_string(),
         in_sync: record.in_sync,
         run_id: record.run_id.to_string(),
@@ -214,7 +214,7 @@ fn recorded_servers(group: &Group) -> Vec<model::RecordedServer> {
         persists: record.persists,
         seen_ms: record.seen.0,
     });
-    snapshot.collect()
+    recorded.collect()
 }
 
 fn config_files(group: &Group) -> Vec<String> {

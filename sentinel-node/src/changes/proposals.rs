@@ -61,7 +61,7 @@ pub struct Proposals {
     /// Provides the timestamps in commands.
     pub clock: SharedClock,
     /// Index of the state that clients read.
-    pub snapshot: watch::Receiver<u64>,
+    pub published_index: watch::Receiver<u64>,
     /// Prepares manual failovers.
     pub forced_choice: ForcedChoicePort,
     /// Takes simulated crashes.
@@ -186,7 +186,7 @@ impl Proposals {
         let applied = self.raft.state().last_applied;
         let _ = tokio::time::timeout(
             WRITE_VISIBLE,
-            self.snapshot.wait_for(|snapshot| *snapshot >= applied),
+            self.published_index.wait_for(|index| *index >= applied),
         )
         .await;
         Ok(words)

@@ -71,7 +71,7 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
         raft: raft.clone(),
         main: runtime::Handle::current(),
         clock: Arc::new(SystemClock::start()),
-        snapshot: watch::channel(u64::MAX).1,
+        published_index: watch::channel(u64::MAX).1,
         forced_choice: choosing(me, None),
         simulate: Arc::new(drop),
         heard: Arc::new(drop),

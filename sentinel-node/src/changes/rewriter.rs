@@ -35,7 +35,10 @@ pub struct Requests(pub(crate) mpsc::Receiver<Request>);
 /// Marks a data directory that was created with `rewrite-config auto` as the default.
 const AUTO_FACT: &str = "rewrite-auto";
 
-/// Whether the file is rewritten. Under `auto` that needs a sign that scripts treat it as Redis Sentinel's. Blocks on the disk.
+/// Whether the file is rewritten. Blocks on the disk.
+///
+/// Under `auto`, the file must be writable, the data directory must not come from an earlier release, and the setup must
+/// look like Redis Sentinel's: the file has `sentinel myid`, or the program was started as a drop-in replacement.
 pub(crate) fn is_wanted(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
     let sentinel = &config.sentinel;
     let is_new_directory = is_first_start || facts.get(AUTO_FACT).is_ok_and(|fact| fact.is_some());

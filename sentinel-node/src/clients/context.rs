@@ -143,11 +143,11 @@ fn listeners(config: &Config) -> Vec<ListenerInfo> {
 }
 
 fn shown_bind(bind: &[BindAddress]) -> Vec<String> {
-    let snapshot = |address: &BindAddress| {
+    let format_address = |address: &BindAddress| {
         let mark = if address.optional { "-" } else { "" };
         format!("{mark}{}", address.host)
     };
-    bind.iter().map(snapshot).collect()
+    bind.iter().map(format_address).collect()
 }
 
 /// Counters of the server, for INFO and metrics.

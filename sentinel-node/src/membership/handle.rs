@@ -94,7 +94,7 @@ impl MembersHandle {
 
     async fn write(self, by: Attribution, write: MembersWrite) -> Result<String, ControlError> {
         match write {
-            MembersWrite::Bootstrap => self.bootstrapped(by).await.map(|()| String::new()),
+            MembersWrite::Bootstrap => self.bootstrap(by).await.map(|()| String::new()),
             MembersWrite::ForgetAbsent => retried(NO_MAJORITY, || self.forget_absent())
                 .await
                 .map(|()| String::new()),
@@ -157,7 +157,7 @@ impl MembersHandle {
         Ok(forecast)
     }
 
-    async fn bootstrapped(self, by: Attribution) -> Result<(), ControlError> {
+    async fn bootstrap(self, by: Attribution) -> Result<(), ControlError> {
         if self.raft.identity().cluster_id != 0 {
             return Err(ControlError::Refused(
                 "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \

@@ -533,8 +533,8 @@ impl Task {
                     tracing::info!("{text}");
                     // The next change is decided from the status, which lags slightly.
                     let mut status = raft.watch();
-                    let snapshot = status.wait_for(|status| status.config.index >= config.index);
-                    let _ = tokio::time::timeout(MEMBERSHIP_VISIBLE, snapshot).await;
+                    let visible = status.wait_for(|status| status.config.index >= config.index);
+                    let _ = tokio::time::timeout(MEMBERSHIP_VISIBLE, visible).await;
                 }
                 Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
             }

@@ -58,16 +58,16 @@ impl Operations {
                 )
             }
         };
-        let snapshot = group
+        let replicas = group
             .replicas
             .keys()
             .filter_map(|replica| Some((replica, may_hold_keys(&reader, group, replica)?)));
-        let snapshot: Vec<(&HostPort, bool)> = snapshot.collect();
+        let replicas: Vec<(&HostPort, bool)> = replicas.collect();
         let address = |(replica, _): &(&HostPort, bool)| (*replica).clone();
         let running = Running {
             master: live(&reader, group),
-            replicas: snapshot.iter().map(address).collect(),
-            holding: snapshot.iter().filter(|(_, holds)| *holds).map(address).collect(),
+            replicas: replicas.iter().map(address).collect(),
+            holding: replicas.iter().filter(|(_, holds)| *holds).map(address).collect(),
             is_left_alone: !reader.state.may_act(&group.name),
         };
         let starting = Starting {

@@ -81,7 +81,7 @@ pub(super) enum Note {
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
     /// Shared state that this task reads may have changed.
-    CheckReachability,
+    Refresh,
 }
 
 /// The reply to `Note::Arrived`.
@@ -219,7 +219,7 @@ impl Registry {
                 self.complain(&address, &text);
                 self.shared.ports.copied(address);
             }
-            Note::CheckReachability => return true,
+            Note::Refresh => return true,
         }
         false
     }

@@ -108,7 +108,7 @@ impl Shared {
 
     /// Asks the registry to refresh. If its queue is full, its next refresh picks up the change.
     pub(super) fn look(&self) {
-        let _ = self.notes.try_send(Note::CheckReachability);
+        let _ = self.notes.try_send(Note::Refresh);
     }
 }
 

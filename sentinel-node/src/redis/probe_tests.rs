@@ -309,7 +309,7 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
 #[tokio::test]
 async fn a_refused_hello_is_retried_on_the_same_connection() {
     let short = Duration::from_millis(20);
-    for (refusal, snapshot) in [
+    for (refusal, expected) in [
         ("-BUSY x\r\n", Hearing::Unknown),
         ("-ERR x\r\n", Hearing::NoResp3),
     ] {
@@ -324,7 +324,7 @@ async fn a_refused_hello_is_retried_on_the_same_connection() {
         peer.expect(&["HELLO", "3"]).await;
         peer.say(refusal).await;
         peer.expect(&["HELLO", "3"]).await;
-        assert_eq!(world.hearing.get(), snapshot);
+        assert_eq!(world.hearing.get(), expected);
         peer.say(RESP3).await;
         peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
         peer.say(SUBSCRIBED).await;

@@ -49,8 +49,8 @@ pub(super) async fn look(
     if let Some(ahead) = connection.ahead.as_ref().filter(holds) {
         return recheck.judge(&ahead.snapshot).map_err(OperationResult::Unfit);
     }
-    let snapshot = read_all(&mut connection.commands, settings).await;
-    match snapshot.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
+    let result = read_all(&mut connection.commands, settings).await;
+    match result.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
         OperationResult::Done {
             report: Some(report), ..
         } => recheck.judge(&report).map_err(OperationResult::Unfit),

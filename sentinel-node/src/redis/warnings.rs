@@ -17,12 +17,12 @@ impl Complaint {
     /// Returns the warning for a failed connection, unless it is a repeat.
     pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
         if failure == LinkFailure::OurFault {
-            return self.notice(format!(
+            return self.if_changed(format!(
                 "is unreachable because of a fault of this host: {text}. It is not monitored, and not marked down"
             ));
         }
         if text.contains("invalid peer certificate") {
-            return self.notice(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
+            return self.if_changed(format!("has a certificate that this sentinel rejects: {text}. Check tls-ca-cert-file, and the supported certificates in docs/SECURITY.md"));
         }
         let remedy = match failure {
             // With TLS 1.3 the alert arrives after the handshake.
@@ -37,7 +37,7 @@ impl Complaint {
             _ => return None,
         };
         let text = text.trim_end_matches('.');
-        self.notice(format!("refuses this sentinel: {text}{remedy}"))
+        self.if_changed(format!("refuses this sentinel: {text}{remedy}"))
     }
 
     /// Returns the warning for a connection that works despite the `AUTH` error `refused`, unless it is a repeat.
@@ -65,12 +65,12 @@ impl Complaint {
             }
             Some(error) => {
                 let first = error.split(". ").next().unwrap_or_default();
-                self.notice(format!("answers PING with an error: {first}"))
+                self.if_changed(format!("answers PING with an error: {first}"))
             }
         }
     }
 
-    fn notice(&mut self, line: String) -> Option<String> {
+    fn if_changed(&mut self, line: String) -> Option<String> {
         let is_change = self.said.as_deref() != Some(&line);
         self.said = Some(line.as_str().into());
         is_change.then_some(line)

@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::actors::gateway::{Gateway, GatewayPorts};
 use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor, Tuned};
 use crate::actors::monitor::{KillScriptPort, MonitorPorts};
-use crate::actors::peers::{PeerEvent, PeersActor, PeersPorts};
+use crate::actors::peers::{PeerReceivers, PeersActor, PeersPorts};
 use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
 use crate::actors::supervisor::{Supervisor, SupervisorParts};
 use crate::actors::why::{self, AskWhy, WhyPort};
@@ -38,7 +38,7 @@ pub(super) struct ActorParts {
     /// The entries applied since then.
     pub(super) applied: mpsc::Receiver<Applied>,
     /// Notifications from the peer connections.
-    pub(super) notice: PeerEvent,
+    pub(super) notice: PeerReceivers,
     pub(super) peers: Peers,
     pub(super) events: EventSink,
     /// Client-reconfig scripts.

@@ -125,8 +125,8 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (clients, pulse) = (runtimes.0, ClientThread::pulse(runtimes.0, actors.pulse()));
     let say_ready = watch_over(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
-    let snapshot = (Arc::clone(&view), hub);
-    let (context, requests) = context(settings, rewrites, snapshot, control, &peers, shared, clients);
+    let view_and_hub = (Arc::clone(&view), hub);
+    let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
     let asked = (actors.explain(&context.view), peers.reachability_port());
     listeners.serve(&context, &config, counters::install(), asked, outgoing.clone());
     say_ready();
@@ -256,7 +256,7 @@ fn proposals(
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),
-        snapshot: view.snapshot(),
+        published_index: view.published_index(),
         forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
         simulate: ports::simulate(actors.quorum_actor.clone()),
         heard: ports::heard(actors.quorum_actor.clone()),

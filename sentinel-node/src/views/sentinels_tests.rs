@@ -77,13 +77,13 @@ fn monitoring_members_and_sentinels_expected_by_id_are_listed() {
     let group = reader.group("m").unwrap();
     assert_eq!(reader.other_sentinels(group), 3);
     assert_eq!(reader.usable_sentinels(group), 3, "who is expected is not there");
-    let snapshot = reader.sentinels(group);
-    let names: Vec<&str> = snapshot.iter().map(|s| s.summary.name.as_str()).collect();
+    let listed = reader.sentinels(group);
+    let names: Vec<&str> = listed.iter().map(|s| s.summary.name.as_str()).collect();
     assert_eq!(names, [id(2), id(3), id(9)].map(|id| id.to_string()));
-    assert_eq!(snapshot[2].summary.s_down_ms, Some(5_000));
-    assert!(snapshot[2].summary.flags.disconnected);
+    assert_eq!(listed[2].summary.s_down_ms, Some(5_000));
+    assert!(listed[2].summary.flags.disconnected);
     assert_eq!(
-        snapshot[1].summary.link_refcount, 1,
+        listed[1].summary.link_refcount, 1,
         "`m` only: this node does not watch the other"
     );
 }
@@ -117,9 +117,9 @@ fn each_connected_sentinel_is_listed_once() {
         let reader = reader(&view);
         let (m, other) = (reader.group("m").unwrap(), reader.group("other").unwrap());
         assert_eq!((reader.other_sentinels(m), reader.other_sentinels(other)), (1, 0));
-        let snapshot = reader.sentinels(m);
-        assert_eq!(snapshot[0].summary.run_id, id(7).to_string());
-        assert!(!snapshot[0].summary.flags.disconnected && snapshot[0].summary.s_down_ms.is_none());
+        let listed = reader.sentinels(m);
+        assert_eq!(listed[0].summary.run_id, id(7).to_string());
+        assert!(!listed[0].summary.flags.disconnected && listed[0].summary.s_down_ms.is_none());
         assert_eq!(reader.listed().count(), 2);
         assert!(reader.may_name(m), "its own settings are its word");
     }
@@ -128,9 +128,9 @@ fn each_connected_sentinel_is_listed_once() {
     meet(&[2, 7, 9]);
     let reader = reader(&view);
     let m = reader.group("m").unwrap();
-    let snapshot = reader.sentinels(m);
-    let names: Vec<&str> = snapshot.iter().map(|s| s.summary.name.as_str()).collect();
+    let listed = reader.sentinels(m);
+    let names: Vec<&str> = listed.iter().map(|s| s.summary.name.as_str()).collect();
     assert_eq!(names, [id(2), id(3), id(7), id(9)].map(|id| id.to_string()));
-    assert!(!snapshot[3].summary.flags.disconnected, "expected, and there");
+    assert!(!listed[3].summary.flags.disconnected, "expected, and there");
     assert_eq!(reader.usable_sentinels(m), 5);
 }

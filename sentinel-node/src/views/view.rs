@@ -44,7 +44,7 @@ pub type UnjoinedPeers = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 #[derive(Debug)]
 pub struct NodeView {
     node: AtomicU64,
-    snapshot: watch::Sender<u64>,
+    published_index: watch::Sender<u64>,
     /// This node's `myid`.
     pub myid: SentinelId,
     /// Applied state.
@@ -141,7 +141,7 @@ impl NodeView {
     pub fn new(node: NodeId, myid: SentinelId, state: Arc<State>) -> Self {
         Self {
             node: AtomicU64::new(node.0),
-            snapshot: watch::Sender::new(state.last_applied),
+            published_index: watch::Sender::new(state.last_applied),
             myid,
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
@@ -182,13 +182,13 @@ impl NodeView {
     pub(crate) fn show(&self, state: Arc<State>) {
         let index = state.last_applied;
         self.state.store(state);
-        self.snapshot.send_replace(index);
+        self.published_index.send_replace(index);
     }
 
     /// Index of the last entry in [`Self::state`].
     #[must_use]
-    pub fn snapshot(&self) -> watch::Receiver<u64> {
-        self.snapshot.subscribe()
+    pub fn published_index(&self) -> watch::Receiver<u64> {
+        self.published_index.subscribe()
     }
 
     /// Whether this node is in TILT.

@@ -8,7 +8,7 @@ use sentinel_core::time::MonoTime;
 
 use super::world::World;
 
-fn snapshot(snapshot: &ServerSnapshot, now: MonoTime) -> String {
+fn describe_snapshot(snapshot: &ServerSnapshot, now: MonoTime) -> String {
     let id = snapshot.id.get(36..).unwrap_or_default();
     let run = snapshot.run_id.get(36..).unwrap_or_default();
     let (offset, keys) = (snapshot.offset.unwrap_or(0), snapshot.keys.unwrap_or(0));
@@ -63,7 +63,7 @@ impl World {
             let data = facts
                 .snapshot
                 .as_ref()
-                .map_or(String::new(), |s| snapshot(s, now));
+                .map_or(String::new(), |s| describe_snapshot(s, now));
 
             let is_master = if *address == group.address {
                 " (master)"

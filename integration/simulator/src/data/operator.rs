@@ -66,8 +66,8 @@ impl World {
             .filter(|server| *server != master && self.answering(node, *server).is_some())
             .filter_map(|server| Some((&self.servers.list[server].address, report(server)?)))
             .collect();
-        let snapshot = others.iter().map(|(address, report)| (*address, report));
-        let truth = report(master).and_then(|master| ChosenData::of(&master, snapshot));
+        let other_reports = others.iter().map(|(address, report)| (*address, report));
+        let truth = report(master).and_then(|master| ChosenData::of(&master, other_reports));
         let address = self.servers.list[master].address.clone();
         if let Some(truth) = truth {
             let master = self.master.clone();

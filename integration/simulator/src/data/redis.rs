@@ -176,7 +176,7 @@ pub(crate) struct Process {
     pub(crate) backlog: Option<u64>,
     pub(crate) upstream: Option<Upstream>,
     /// The time since which it has had no replica.
-    pub(crate) unjoined_since: u64,
+    pub(crate) no_replicas_since: u64,
     /// This process's changes since its last snapshot. A full sync does not reset the count.
     pub(crate) changes: u64,
     pub(crate) saved_at: u64,
@@ -333,7 +333,7 @@ pub(crate) struct Surroundings<'a> {
 }
 
 /// Formats a run ID or replication ID as 40 hexadecimal digits.
-pub(crate) fn snapshot(id: u64) -> String {
+pub(crate) fn hex_id(id: u64) -> String {
     // The literal zeros are faster, because `format!` pads with one call per character.
     format!("000000000000000000000000{id:016x}")
 }
@@ -383,12 +383,12 @@ impl Server {
         writeln!(
             text,
             "master_failover_state:{state}\nmaster_replid:{}",
-            snapshot(process.id)
+            hex_id(process.id)
         )?;
         writeln!(
             text,
             "master_replid2:{}\nmaster_repl_offset:{}",
-            snapshot(former),
+            hex_id(former),
             process.offset
         )?;
         writeln!(text, "second_repl_offset:{second}\nrepl_backlog_active:{active}")?;
@@ -408,7 +408,7 @@ impl Server {
         writeln!(
             text,
             "# Server\nredis_version:7.0.15\nredis_mode:standalone\nrun_id:{}",
-            snapshot(process.run)
+            hex_id(process.run)
         )?;
         writeln!(
             text,

@@ -317,7 +317,7 @@ impl Servers {
             former,
             backlog: (has_position && former.is_some()).then_some(offset + 1),
             upstream,
-            unjoined_since: now,
+            no_replicas_since: now,
             // Replaying an append-only file counts each write as a change.
             changes: if appended {
                 self.history.step(data).writes
@@ -352,7 +352,7 @@ impl Servers {
             process.former = Some((process.id, process.offset + 1));
             process.id = id;
             process.upstream = None;
-            process.unjoined_since = now;
+            process.no_replicas_since = now;
         }
     }
 
@@ -450,12 +450,12 @@ impl Servers {
             return;
         };
         if attached {
-            process.unjoined_since = now;
+            process.no_replicas_since = now;
             if now - process.pinged_at >= every && now >= process.paused_until {
                 process.pinged_at = now;
                 self.write(server, Kind::Ping, PING_BYTES);
             }
-        } else if process.backlog.is_some() && !copied && now - process.unjoined_since > ttl {
+        } else if process.backlog.is_some() && !copied && now - process.no_replicas_since > ttl {
             process.backlog = None;
             process.former = None;
             let id = self.new_id();

@@ -116,6 +116,7 @@ pub(crate) enum Fault {
     },
     ManualMaster {
         at: At,
+        /// The clients switch to the promoted server.
         clients: bool,
     },
     ManualReplica {
@@ -126,6 +127,7 @@ pub(crate) enum Fault {
     /// An unrelated server takes over an address until healing.
     UnrelatedServer {
         at: At,
+        /// It reports the same config file name as the server that it replaces.
         same_file: bool,
     },
     Priority {
@@ -143,7 +145,9 @@ pub(crate) enum Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     Both,
+    /// Only traffic from the selected sentinels is dropped.
     There,
+    /// Only traffic to the selected sentinels is dropped.
     Back,
 }
 
@@ -216,13 +220,14 @@ pub(crate) struct Schedule {
     /// The address of a stopped server drops packets, instead of refusing connections.
     pub(crate) has_containers: bool,
     pub(crate) failover_timeout: u64,
+    /// The `replica_witness` option: a master is not replaced while a replica still receives from it.
     pub(crate) witness: bool,
     /// `data-park`.
     pub(crate) park: bool,
     /// `data-grace`, if not the default.
     pub(crate) data_grace: Option<u64>,
     pub(crate) durability: super::Durability,
-    /// Under `durability sync`, an operator overrides every hold.
+    /// Under `durability sync`, an operator forces every failover that the data rules delay.
     pub(crate) overrides: bool,
     /// How long the proxies take to drain, if there are any.
     pub(crate) proxy_ms: Option<u64>,

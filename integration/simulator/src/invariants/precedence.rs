@@ -33,9 +33,9 @@ impl Precedence {
             Command::Dissolve { into } => (*into, enabled.contains_key(into)),
             _ => return Ok(()),
         };
-        let slot = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
+        let precedence = |cluster_id: u64| self.ranks.get(&cluster_id).map(|rank| (*rank, cluster_id));
         let applies = applied.outcome == Some(Outcome::Done);
-        let yields_wrongly = match (slot(other), slot(applied.cluster_id)) {
+        let yields_wrongly = match (precedence(other), precedence(applied.cluster_id)) {
             (Some(other), Some(own)) => other >= own,
             _ => false,
         };

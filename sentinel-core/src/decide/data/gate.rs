@@ -61,6 +61,7 @@ pub(crate) fn pass(
         RoleChange::Promote { chosen, is_disk_tested } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
+            // An operator names an address, not a process, so its run ID and replication ID are not rechecked.
             let bound = chosen.filter(|_| !is_named);
             let condition = Condition::Promotable {
                 id: bound.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
@@ -114,7 +115,7 @@ fn is_allowed(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>, a
     }
 }
 
-/// Under `durability sync`: only the committed choice is promoted, and only enrolled processes are attached.
+/// Under `durability sync`: only the committed choice is promoted, and only processes in the ledger become replicas.
 fn pass_strictly(
     view: &GroupView<'_>,
     ledger: &Ledger,

@@ -55,7 +55,7 @@ impl Candidate {
 }
 
 impl GroupObservations {
-    /// The input of the data rules, from this node's observations.
+    /// The input of the data rules, from this node's observations of the servers and of any Redis Sentinels.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
         GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())
     }
@@ -107,7 +107,7 @@ impl GroupObservations {
     }
 
     /// Converts a selection to its form in the log, which has a reason for every other replica. That includes replicas that have
-    /// not reported to this node yet, and those that were kept waiting until now.
+    /// not reported to this node yet, and those that the selection was still waiting for.
     pub(crate) fn for_the_plan(
         &self,
         group: &Group,

@@ -19,6 +19,7 @@ pub(super) fn decide(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let concerns = group.options.data_park || group.lineage.parked.is_some();
+    // Only the node that records this group's server reports proposes parking.
     if !concerns || group.plan.is_some() || !core.records(name) || !core.state.may_act(name) {
         return;
     }

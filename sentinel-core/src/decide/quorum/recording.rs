@@ -105,7 +105,7 @@ fn out_of_sync(
 
 /// When time alone makes a record or a warning due.
 pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
-    let position_batch = observations
+    let batch_due = observations
         .recording
         .behind_since
         .map(|since| since.plus(GATHER_MS));
@@ -114,7 +114,7 @@ pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
         .unlinked
         .values()
         .map(|since| since.plus(LEAVE_MS));
-    position_batch
+    batch_due
         .into_iter()
         .chain(left)
         .chain(observations.unrelated.values().flatten().copied())
@@ -130,13 +130,13 @@ fn note_unreachable(group: &Group, observations: &mut GroupObservations, serves:
             .filter(|_| facts.connected && facts.has_current_snapshot);
         snapshot.is_some_and(|s| s.is_linked && s.follows.as_ref().is_some_and(|f| group.has_server(f)))
     };
-    let unreachable = group.lineage.servers.iter().filter(|(server, record)| {
+    let unlinked = group.lineage.servers.iter().filter(|(server, record)| {
         serves
             && record.in_sync
             && **server != group.address
             && !observations.instances.get(server).is_some_and(is_linked)
     });
-    observations.recording.unlinked = unreachable
+    observations.recording.unlinked = unlinked
         .map(|(server, _)| {
             (
                 server.clone(),

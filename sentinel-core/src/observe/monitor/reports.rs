@@ -213,9 +213,9 @@ impl Reports {
                     EventName::Reboot,
                     &server.instance_ref(),
                 )));
-                let monitored = server.assignment.role == ReportedRole::Master
+                let tracks_reboot = server.assignment.role == ReportedRole::Master
                     && server.assignment.reboot_down_after_ms > 0;
-                server.facts.rebooting_since = monitored.then_some(now);
+                server.facts.rebooting_since = tracks_reboot.then_some(now);
             }
             server.facts.run_id.clone_from(run_id);
             schedule.process_changed(server, now);

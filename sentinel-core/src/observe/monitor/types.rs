@@ -226,7 +226,7 @@ pub struct Listing {
     pub replicas: Vec<HostPort>,
     /// Replicas in the log that are aliases of another server in the log.
     pub aliases: Vec<HostPort>,
-    /// An address that it lists, but which cannot be that replica's own.
+    /// A listed replica address that cannot be right: the master's own, or loopback when the master is remote.
     pub misnamed: Option<HostPort>,
 }
 

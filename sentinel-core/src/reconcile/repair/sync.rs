@@ -176,7 +176,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     if work.master.take().is_some() {
         work.not_before.insert(master.clone(), cx.now.plus(RETRY_MS));
     }
-    let is_not_enabled = has_new_id
+    let needs_refresh = has_new_id
         || !servers.is_empty()
         || !work.fenced.is_empty()
         || ledger.replicas.iter().any(|(server, replica)| {
@@ -186,7 +186,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
                 .and_then(|run_id| ledger.address_of(run_id))
                 != Some(server)
         });
-    if is_not_enabled && is_due(cx, master) {
+    if needs_refresh && is_due(cx, master) {
         cx.send(master, Operation::ReadAll);
     }
 }

@@ -14,6 +14,7 @@ async fn a_member_at_a_new_address_is_reached_before_anything_is_committed() {
     one.dial(&addresses[1..2]);
     two.dial(&addresses[..1]);
     wait_for("the moved node reaches the other", || two.connected_to(1)).await;
+    // Node 1 must have the new address in its peer view and in its latest connection event.
     wait_for("its new address is told and shown", || {
         let peers = one.view.peers.load();
         let shown = peers

@@ -278,9 +278,9 @@ async fn a_wrong_version_or_malformed_cluster_id_is_refused() {
 #[tokio::test]
 async fn peers_wait_until_a_node_has_a_statement() {
     let (mut doors, addresses) = listeners(2).await;
-    let silent = start_without_handshake_limit(1, settings(1, addresses[0].port));
-    let handshake_limit = tokio::spawn(serve_client_port(doors.remove(0), silent.peers.clone()));
-    let silent = replace_handshake_limit(silent, handshake_limit);
+    let silent = start_without_listener(1, settings(1, addresses[0].port));
+    let accept_task = tokio::spawn(serve_client_port(doors.remove(0), silent.peers.clone()));
+    let silent = replace_accept_task(silent, accept_task);
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     two.dial(&addresses[..1]);
     // Both sides have the same timeout, so either may give up first.

@@ -124,8 +124,8 @@ async fn a_stopped_node_is_marked_down_and_reconnects_after_a_restart() {
     let view = stacks[0].view.peers.load_full();
     assert!(view[&NodeId(3)].sdown_since.is_some());
 
-    let handshake_limit = rebind(&addresses[2]).await;
-    let again = start(3, settings(3, addresses[2].port), 7, handshake_limit);
+    let listener = rebind(&addresses[2]).await;
+    let again = start(3, settings(3, addresses[2].port), 7, listener);
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];
     again.peers.set_allowlist(allowlist(3, &members));
     again.dial(&addresses);

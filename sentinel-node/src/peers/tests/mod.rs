@@ -163,13 +163,13 @@ struct Stack {
     peers: Peers,
     view: Arc<NodeView>,
     seen: Arc<watch::Sender<Seen>>,
-    handshake_limit: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
 }
 
 impl Drop for Stack {
     fn drop(&mut self) {
         self.peers.stop();
-        self.handshake_limit.abort();
+        self.accept_task.abort();
     }
 }
 
@@ -267,19 +267,19 @@ fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
 
 /// Starts node `n` in `cluster_id`, with [`serve_client_port`] as its client port.
 fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
-    let stack = start_without_handshake_limit(n, settings);
+    let stack = start_without_listener(n, settings);
     stack.peers.say(Arc::new(statement(n, cluster_id)));
-    let handshake_limit = tokio::spawn(serve_client_port(listener, stack.peers.clone()));
-    stack.handshake_limit.abort();
-    replace_handshake_limit(stack, handshake_limit)
+    let accept_task = tokio::spawn(serve_client_port(listener, stack.peers.clone()));
+    stack.accept_task.abort();
+    replace_accept_task(stack, accept_task)
 }
 
-fn replace_handshake_limit(mut stack: Stack, handshake_limit: JoinHandle<()>) -> Stack {
-    stack.handshake_limit = handshake_limit;
+fn replace_accept_task(mut stack: Stack, accept_task: JoinHandle<()>) -> Stack {
+    stack.accept_task = accept_task;
     stack
 }
 
-fn start_without_handshake_limit(n: u8, settings: PeerSettings) -> Stack {
+fn start_without_listener(n: u8, settings: PeerSettings) -> Stack {
     let seen = Arc::new(watch::Sender::new(Seen::default()));
     let view = Arc::new(NodeView::new(NodeId(n.into()), id(n), Arc::default()));
     let clock = Arc::new(SystemClock::start());
@@ -291,7 +291,7 @@ fn start_without_handshake_limit(n: u8, settings: PeerSettings) -> Stack {
         peers,
         view,
         seen,
-        handshake_limit: tokio::spawn(async {}),
+        accept_task: tokio::spawn(async {}),
     }
 }
 
@@ -365,9 +365,9 @@ fn opinion(master: &str, down: bool) -> Opinion {
 async fn group() -> (Vec<Stack>, Vec<HostPort>) {
     let (doors, addresses) = listeners(3).await;
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];
-    let start = |(n, handshake_limit): (u8, TcpListener)| {
-        let port = handshake_limit.local_addr().unwrap().port();
-        let stack = start(n, settings(n, port), 7, handshake_limit);
+    let start = |(n, listener): (u8, TcpListener)| {
+        let port = listener.local_addr().unwrap().port();
+        let stack = start(n, settings(n, port), 7, listener);
         stack.peers.set_allowlist(allowlist(n, &members));
         stack.dial(&addresses);
         stack

@@ -43,7 +43,7 @@ fn tls(folder: &Path, name: &str, issuer: &Issuer, auth_clients: AuthClients) ->
     Tls::load(&config, &clock).unwrap().unwrap()
 }
 
-async fn tls_handshake_limit(listener: TcpListener, tls: Tls, acceptor: Peers) {
+async fn serve_tls_port(listener: TcpListener, tls: Tls, acceptor: Peers) {
     while let Ok((stream, _)) = listener.accept().await {
         let accept = TlsAcceptor::from(tls.server().load_full()).accept(stream);
         let acceptor = acceptor.clone();
@@ -59,10 +59,10 @@ fn start_in_tls(n: u8, tls: Tls, proves: bool, listener: TcpListener) -> Stack {
     let mut settings = settings(n, listener.local_addr().unwrap().port());
     settings.outgoing = Outgoing::new(None, tls.client());
     settings.tls_proves = proves;
-    let stack = start_without_handshake_limit(n, settings);
+    let stack = start_without_listener(n, settings);
     stack.peers.say(Arc::new(statement(n, 0)));
-    let handshake_limit = tokio::spawn(tls_handshake_limit(listener, tls, stack.peers.clone()));
-    replace_handshake_limit(stack, handshake_limit)
+    let accept_task = tokio::spawn(serve_tls_port(listener, tls, stack.peers.clone()));
+    replace_accept_task(stack, accept_task)
 }
 
 #[tokio::test]

@@ -80,7 +80,8 @@ pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Res
         return Ok(());
     };
     let group = committed.groups.get(&guard.master);
-    // Under `sync`, a released server may be promoted late, because it has no replica to confirm anything. An enrolled one may not.
+    // Under `sync`, a server removed from the ledger may be promoted late, because it has no replica to confirm
+    // anything. A server still in the ledger may not.
     if let Some(ledger) = group.and_then(|group| group.ledger.as_ref()) {
         let enrolled = plan
             .replica

@@ -7,7 +7,7 @@
 use sentinel_core::commit::{Command, PlanCause};
 use sentinel_proto::evidence::EvidenceClass;
 
-use super::super::redis::{Process, snapshot};
+use super::super::redis::{Process, hex_id};
 use super::super::world::World;
 use super::Kind;
 
@@ -74,7 +74,7 @@ impl World {
     pub(super) fn is_recorded(&self, master: usize, process: &Process) -> bool {
         let group = self.log.last().groups.get(&self.master);
         let record = group.and_then(|g| g.lineage.servers.get(&self.servers.list[master].address));
-        record.is_none_or(|record| record.run_id == snapshot(process.run))
+        record.is_none_or(|record| record.run_id == hex_id(process.run))
     }
 
     /// If the entry that was just committed opens a failover of a healthy master, records that for `check_promotion_justified`.

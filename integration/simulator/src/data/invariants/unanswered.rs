@@ -12,8 +12,8 @@ impl World {
             .memory
             .as_ref()
             .and_then(|m| m.monitors.get(&instance));
-        let snapshot = watch.and_then(|watch| self.shows_unanswered(&watch.core));
-        if snapshot.is_none_or(|(_, pending)| pending == 0) {
+        let reported = watch.and_then(|watch| self.shows_unanswered(&watch.core));
+        if reported.is_none_or(|(_, pending)| pending == 0) {
             let what = format!("n{node} shows no unanswered PING of R{instance}, which is dead");
             self.invariants.fail(Kind::Unanswered, what);
         }
