@@ -16,7 +16,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::clock::{Instant, left, now};
-use crate::deadlines::{REQUEST_TIMEOUT, DRAIN_DEADLINE, UNACKNOWLEDGED};
+use crate::deadlines::{DRAIN_DEADLINE, REQUEST_TIMEOUT, UNACKNOWLEDGED};
 use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};

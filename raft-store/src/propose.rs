@@ -238,7 +238,12 @@ impl ClusterEngine {
         }
     }
 
-    async fn ask_read_index(&self, raft_leader: u64, how: Confirm, until: RequestDeadline) -> Result<u64, String> {
+    async fn ask_read_index(
+        &self,
+        raft_leader: u64,
+        how: Confirm,
+        until: RequestDeadline,
+    ) -> Result<u64, String> {
         let deadline_ms = until.deadline_ms;
         let request = match how {
             Confirm::AtOnce => Request::ReadIndex { deadline_ms },
@@ -262,7 +267,9 @@ impl ClusterEngine {
     /// but is safe only if all clocks keep running at the same rate.
     pub(crate) async fn read_index(&self, how: Confirm, until: RequestDeadline) -> Result<u64, String> {
         let confirm = LinearizerOption::new(Some(Duration::ZERO), how == Confirm::AtOnce);
-        let read = self.raft.get_read_linearizer(confirm.with_wait_timeout(REQUEST_TIMEOUT));
+        let read = self
+            .raft
+            .get_read_linearizer(confirm.with_wait_timeout(REQUEST_TIMEOUT));
         match self.within(until, read).await {
             Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Some(Err(e)) => Err(e.to_string()),

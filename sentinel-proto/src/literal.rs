@@ -16,7 +16,9 @@ pub fn literal_ip(text: &str) -> Option<IpAddr> {
 fn numbers_and_dots(text: &str) -> Option<IpAddr> {
     let parts = text.split('.').map(number).collect::<Option<Vec<u32>>>()?;
     let (last, bytes) = parts.split_last()?;
-    let left = 4u32.checked_sub(u32::try_from(bytes.len()).ok()?).filter(|left| *left > 0)?;
+    let left = 4u32
+        .checked_sub(u32::try_from(bytes.len()).ok()?)
+        .filter(|left| *left > 0)?;
     let span = 256u64.checked_pow(left).filter(|span| u64::from(*last) < *span)?;
     let front = bytes.iter().try_fold(0u64, |front, byte| {
         let byte = u8::try_from(*byte).ok()?;
@@ -60,7 +62,8 @@ mod tests {
             ("4294967296", None),
             ("127.0.65536", None),
             ("256.1.1.1", None),
-            ("1.2.3.4.5", None),("1.2.3.4.0", None),
+            ("1.2.3.4.5", None),
+            ("1.2.3.4.0", None),
             ("127.0.0.08", None),
             ("1.2.3.", None),
             ("+1", None),

@@ -129,7 +129,10 @@ impl Group {
             .try_for_each(|writer| writer.wait_more(if clients == 1 { 50 } else { 1 }, PATIENCE))?;
         match is_crash {
             true => self.cluster.server_at_mut(old)?.kill()?,
-            false => self.cluster.node(0)?.expect_ok(&["SENTINEL", "FAILOVER", GROUP])?,
+            false => self
+                .cluster
+                .node(0)?
+                .expect_ok(&["SENTINEL", "FAILOVER", GROUP])?,
         }
         let new = self.cluster.wait_new_master(old, PATIENCE)?;
         writers

@@ -35,7 +35,9 @@ pub fn side_by_side(test: &str, cases: &[Case<'_>]) {
         .filter(|(name, _)| only.as_ref().is_none_or(|only| name == only));
     let failed: Vec<String> = std::thread::scope(|scope| {
         let threads: Vec<_> = wanted.map(|case| spawn(scope, test, *case)).collect();
-        let ends = threads.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| Some(panic_text(&*panic))));
+        let ends = threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap_or_else(|panic| Some(panic_text(&*panic))));
         ends.flatten().collect()
     });
     assert!(failed.is_empty(), "{test}: {}", failed.join("; "));

@@ -183,7 +183,9 @@ impl Real {
 
     /// Retries, because SAVE fails during a full sync.
     fn save(&self, server: usize) -> Result<()> {
-        wait_for("it is saved", PATIENCE, || self.daemons[server].expect_ok(&["SAVE"]))
+        wait_for("it is saved", PATIENCE, || {
+            self.daemons[server].expect_ok(&["SAVE"])
+        })
     }
 
     fn write(&mut self, server: usize, count: u64, ttl: &[&str]) -> Result<()> {

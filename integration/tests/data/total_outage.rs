@@ -103,7 +103,12 @@ fn full() -> bool {
 fn configure(cluster: &mut Cluster, keeps: Persistence, rng: &mut StdRng) -> Result<Vec<Persistence>> {
     let mut kept = Vec::new();
     // Any three of these have both kinds.
-    let mut mixed = [Persistence::Rdb, Persistence::Rdb, Persistence::Aof, Persistence::Aof];
+    let mut mixed = [
+        Persistence::Rdb,
+        Persistence::Rdb,
+        Persistence::Aof,
+        Persistence::Aof,
+    ];
     mixed.shuffle(rng);
     for (server, drawn) in cluster.servers.iter().zip(mixed) {
         let own = match keeps {
@@ -539,7 +544,11 @@ fn snapshots_with_a_short_grace() {
 #[test]
 #[ignore = "make soak"]
 fn snapshots_with_boot_role() {
-    rounds("snapshots_with_boot_role", Persistence::Rdb, Waits::BeforeStarting);
+    rounds(
+        "snapshots_with_boot_role",
+        Persistence::Rdb,
+        Waits::BeforeStarting,
+    );
 }
 
 #[test]

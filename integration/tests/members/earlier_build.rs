@@ -12,7 +12,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 const TEST: &str = "earlier_build::its_directories_are_taken_over";
 /// The environment variable with the path of that release's `sentinel-node`.

@@ -8,7 +8,7 @@ use integration::harness::cases::{Case, alone, side_by_side};
 use integration::harness::runs;
 use integration::harness::time::{now, pause};
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE, SECRET};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT, SECRET};
 
 /// Seconds allowed from the last start until failover is enabled, if the files name no peers.
 const NO_LINES: f64 = 10.0;

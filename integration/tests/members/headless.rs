@@ -10,7 +10,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 
-use super::files::{RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 const TEST: &str = "headless::one_name_for_all_sentinels";
 const HOSTS: &str = "127.0.0.1 sentinels\n127.0.0.2 sentinels\n127.0.0.3 sentinels\n";

@@ -11,7 +11,7 @@ use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE, SECRET};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT, SECRET};
 
 /// The number of PUBLISH calls on the master, and on all replicas together.
 fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {

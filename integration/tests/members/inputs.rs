@@ -11,7 +11,7 @@ use integration::harness::resp::Credentials;
 use integration::harness::time::now;
 use integration::harness::wait::holds_for;
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 /// Starts a master and two replicas, and returns their ports in that order.
 fn servers(world: &mut Deployment) -> Result<[u16; 3]> {

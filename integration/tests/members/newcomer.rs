@@ -13,7 +13,7 @@ use integration::harness::wait::wait_for;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 /// How far the join has progressed, according to the surviving node.
 fn step(seen: &Members) -> &'static str {

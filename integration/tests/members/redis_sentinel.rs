@@ -15,7 +15,7 @@ use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 const TEST: &str = "redis_sentinel::three_are_replaced_one_by_one";
 
@@ -43,23 +43,27 @@ const FIRST_OF_OURS: usize = 2;
 /// Waits until all sentinels and servers agree on a master, and returns it. Redis Sentinels sometimes replace the healthy
 /// master that they have just promoted (in about 2% of their failovers after a `kill -9`).
 fn wait_stable_master(world: &Deployment, nodes: &[usize]) -> Result<u16> {
-    wait_for("all servers follow the master that is named", RECOVERY_TIMEOUT, || {
-        let named = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
-        let named: Vec<u16> = named.collect::<Result<_>>()?;
-        let master = *named.first().context("no node")?;
-        ensure!(named.iter().all(|port| *port == master), "they name {named:?}");
-        for server in &world.servers {
-            let info = server.info("replication")?;
-            let follows = info.get("master_port").map(String::as_str);
-            let expected = (server.port() != master).then(|| master.to_string());
-            ensure!(
-                follows == expected.as_deref(),
-                "{} follows {follows:?}",
-                server.port()
-            );
-        }
-        Ok(master)
-    })
+    wait_for(
+        "all servers follow the master that is named",
+        RECOVERY_TIMEOUT,
+        || {
+            let named = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
+            let named: Vec<u16> = named.collect::<Result<_>>()?;
+            let master = *named.first().context("no node")?;
+            ensure!(named.iter().all(|port| *port == master), "they name {named:?}");
+            for server in &world.servers {
+                let info = server.info("replication")?;
+                let follows = info.get("master_port").map(String::as_str);
+                let expected = (server.port() != master).then(|| master.to_string());
+                ensure!(
+                    follows == expected.as_deref(),
+                    "{} follows {follows:?}",
+                    server.port()
+                );
+            }
+            Ok(master)
+        },
+    )
 }
 
 /// Kills the master. Exactly one sentinel must run the failover, and all `nodes` must report the new master.

@@ -11,7 +11,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{RECOVERY_TIMEOUT, PATIENCE};
+use super::files::{PATIENCE, RECOVERY_TIMEOUT};
 
 const NAME: &str = "redis-master-node";
 

@@ -10,7 +10,7 @@ use integration::harness::runs;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 /// The commands that change a server.
 const ORDERS: [&str; 8] = [

@@ -9,7 +9,7 @@ use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 /// Two data sets have the same master name. Both sides list one common server, so they receive each other's hellos.
 fn one_name_for_two_data_sets(world: &mut Deployment) -> Result<()> {

@@ -9,7 +9,7 @@ use integration::harness::observer::Observer;
 use integration::harness::runs;
 use integration::harness::time::now;
 
-use super::files::{self, RECOVERY_TIMEOUT, NAME, PATIENCE};
+use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
 /// How a node ends before its disk is lost.
 #[derive(Clone, Copy)]

@@ -334,9 +334,11 @@ impl OptionRow {
         match self.takes {
             ValueKind::Ms(least, change) => least > 0 && self.of(options) == change(0),
             ValueKind::Count(change) => self.of(options) == change(0),
-            ValueKind::YesNo(_) | ValueKind::SyncAsync(_) | ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => {
-                false
-            }
+            ValueKind::YesNo(_)
+            | ValueKind::SyncAsync(_)
+            | ValueKind::Word(_)
+            | ValueKind::Secret(_)
+            | ValueKind::Script(_) => false,
         }
     }
 }

@@ -8,8 +8,14 @@ fn other(takes: ValueKind) -> OptionChange {
         ValueKind::Ms(_, change) => change(77),
         ValueKind::SyncAsync(change) => change(true),
         ValueKind::Count(change) => change(7),
-        ValueKind::YesNo(change) => {let yes = change(true); let is_default = yes.row().unwrap().of(&GroupOptions::with_quorum(1)) == yes; change(!is_default)},
-        ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change) => change(Some("x".to_owned())),
+        ValueKind::YesNo(change) => {
+            let yes = change(true);
+            let is_default = yes.row().unwrap().of(&GroupOptions::with_quorum(1)) == yes;
+            change(!is_default)
+        }
+        ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change) => {
+            change(Some("x".to_owned()))
+        }
     }
 }
 

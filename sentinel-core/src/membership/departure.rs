@@ -30,7 +30,9 @@ impl Stalemate {
     fn has_lasted(&mut self, known: &Knowledge, now: MonoTime) -> bool {
         let holds =
             known.raft.raft_leader.is_none() && known.raft.config.is_majority(&known.connected_members());
-        let unbroken = self.since.filter(|_| now.ms_since(self.checked_at) < MAX_STEP_GAP_MS);
+        let unbroken = self
+            .since
+            .filter(|_| now.ms_since(self.checked_at) < MAX_STEP_GAP_MS);
         (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
         self.since
             .is_some_and(|since| now.ms_since(since) >= STALEMATE_MS)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::peer::{
-    DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE, ATTRIBUTION_SINCE,
+    ATTRIBUTION_SINCE, DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE,
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 

@@ -131,7 +131,10 @@ pub fn successor(
 
 /// The eligible sentinel that sees the most promotable replicas, and their number; `None` if none sees any.
 #[must_use]
-pub fn sentinel_with_most_candidates(opinions: &Opinions, is_eligible: impl Fn(NodeId) -> bool) -> Option<(NodeId, u32)> {
+pub fn sentinel_with_most_candidates(
+    opinions: &Opinions,
+    is_eligible: impl Fn(NodeId) -> bool,
+) -> Option<(NodeId, u32)> {
     let seen = opinions
         .iter()
         .map(|(node, (opinion, _))| (*node, opinion.promotable_replicas));

@@ -117,7 +117,9 @@ impl Obstacle {
         disabled_reason(state, &group.name)
             .map(Delay::NotEnabled)
             .or((!group.options.auto_failover).then_some(Delay::Manual))
-            .or(group.downtime(&group.address, wall).map(|_| Delay::MasterInDowntime))
+            .or(group
+                .downtime(&group.address, wall)
+                .map(|_| Delay::MasterInDowntime))
             .map(Self::Held)
     }
 }

@@ -147,7 +147,9 @@ impl Connection {
     /// Whether [`Self::client_sent`] may have a request to send even without input.
     #[must_use]
     pub fn has_own_request(&self) -> bool {
-        self.interrupted.is_some() || self.server.unverified_interrupt.is_some() || self.scripts.has_uncertain()
+        self.interrupted.is_some()
+            || self.server.unverified_interrupt.is_some()
+            || self.scripts.has_uncertain()
     }
 
     /// Whether the client has asked the server to close.

@@ -13,7 +13,7 @@ use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
-use crate::observe::delegation::{sentinel_with_most_candidates, counts, monitors_here};
+use crate::observe::delegation::{counts, monitors_here, sentinel_with_most_candidates};
 use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
 /// The maximum number of waiting requests per group.

@@ -183,7 +183,10 @@ fn run_as(
             supervisor: fake().recipient(),
             quorum_actor: fake().recipient(),
             events: Arc::new(move |event| {
-                let _ = events.send(Seen::Event(event.to_string(), event_view.state.load().last_applied));
+                let _ = events.send(Seen::Event(
+                    event.to_string(),
+                    event_view.state.load().last_applied,
+                ));
             }),
             reconfigured: Arc::new(move |call| {
                 let _ = calls.send(Seen::Script(call.argv("/s".to_owned()).join(" ")));

@@ -38,7 +38,10 @@ pub(super) fn listens_on<'p>(
 
 /// Chooses where to publish a hello: on all connected replicas. A PUBLISH on a master advances its replication offset, so the
 /// master is used only when no replica is reachable.
-pub(super) fn publishes_on(places: &[HelloServer], master_as_fallback: bool) -> impl Iterator<Item = &HelloServer> {
+pub(super) fn publishes_on(
+    places: &[HelloServer],
+    master_as_fallback: bool,
+) -> impl Iterator<Item = &HelloServer> {
     let is_replica = |place: &HelloServer| place.connected && place.says_replica && !place.is_master;
     let to_master = master_as_fallback && !places.iter().any(is_replica);
     places.iter().filter(move |place| {

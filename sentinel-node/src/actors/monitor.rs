@@ -223,7 +223,11 @@ impl Monitor {
     /// Falls back to a full report if the mailbox is full.
     fn report_progress(&mut self) {
         let (name, facts) = (self.core.assignment().master.clone(), self.core.facts());
-        let notice = ToQuorum(GroupsInput::Progressed(name, facts.address.clone(), facts.progress()));
+        let notice = ToQuorum(GroupsInput::Progressed(
+            name,
+            facts.address.clone(),
+            facts.progress(),
+        ));
         self.unsent = self.unsent || self.ports.quorum_actor.try_send(notice).is_err();
     }
 

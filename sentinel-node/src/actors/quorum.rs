@@ -19,7 +19,7 @@ use sentinel_core::engine::Engine;
 use sentinel_core::observe::monitor::{Conditions, Periods, ProbeLevel};
 use sentinel_core::observe::overload::Load;
 use sentinel_core::operation::{
-    Crash, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult, DISK_TEST_MS,
+    Crash, DISK_TEST_MS, FailoverPreview, FailoverRequest, Guard, NoChoice, Operation, OperationResult,
 };
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};

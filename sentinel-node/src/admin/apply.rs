@@ -114,7 +114,10 @@ fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
         return Err(bad("there is no 'sentinel monitor' line in the text"));
     }
     for option in masters.iter().flat_map(|master| &master.given) {
-        if let Some(row) = option.row().filter(|row| matches!(row.takes, ValueKind::Script(_))) {
+        if let Some(row) = option
+            .row()
+            .filter(|row| matches!(row.takes, ValueKind::Script(_)))
+        {
             let pair = (row.name.to_owned(), option.value());
             admin
                 .context

@@ -14,7 +14,7 @@ use tokio::time::error::Elapsed;
 use super::channel::{Channel, Relay, send};
 use super::link::LinkSettings;
 use super::local_errors;
-use super::pipeline::{PipelinedConnection, Failure};
+use super::pipeline::{Failure, PipelinedConnection};
 use super::recheck::Ahead;
 use super::reply;
 use crate::clock::Moment;

@@ -8,7 +8,10 @@ use super::*;
 async fn pair() -> (PipelinedConnection, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-    (PipelinedConnection::new(stream.into()), listener.accept().await.unwrap().0)
+    (
+        PipelinedConnection::new(stream.into()),
+        listener.accept().await.unwrap().0,
+    )
 }
 
 /// Decodes `text` as it arrives in pieces of `size` bytes.

@@ -36,7 +36,7 @@ use super::connect::{Conversation, converse};
 use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
 use super::info_text::InfoText;
 use super::link::LinkSettings;
-use super::pipeline::{PipelinedConnection, Failure, Incoming};
+use super::pipeline::{Failure, Incoming, PipelinedConnection};
 use super::reply;
 use super::warnings::Complaint;
 

@@ -11,7 +11,7 @@ use sentinel_proto::resp::Frame;
 
 use super::connect::converse;
 use super::link::LinkSettings;
-use super::pipeline::{PipelinedConnection, Failure};
+use super::pipeline::{Failure, PipelinedConnection};
 use super::reply::frame_error;
 
 use crate::deadlines::{CONNECT, STEP, TASK};

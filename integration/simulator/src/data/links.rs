@@ -383,7 +383,8 @@ impl World {
         let clock = self.nodes[node].mono(self.now);
         let committed = std::sync::Arc::clone(self.log.last());
         let applied = &self.log.states[self.nodes[node].applied];
-        let asked = if self.has_mutation(DataMutant::StaleLease) || self.has_mutation(DataMutant::NoMajority) {
+        let asked = if self.has_mutation(DataMutant::StaleLease) || self.has_mutation(DataMutant::NoMajority)
+        {
             std::sync::Arc::clone(applied)
         } else {
             std::sync::Arc::clone(&committed)

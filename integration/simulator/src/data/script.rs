@@ -16,7 +16,7 @@
 //! docs/dev/SIMULATION.md lists what can happen.
 
 use super::redis::{Denied, Persistence, Settings};
-use super::schedule::{At, Fault, Profile, Schedule, NetworkConditions, Way};
+use super::schedule::{At, Fault, NetworkConditions, Profile, Schedule, Way};
 
 /// A time beyond the end of any scenario, which stands for "never".
 const FOR_EVER_MS: u64 = 10_000_000;

@@ -10,5 +10,5 @@ mod sentinels;
 mod serve;
 
 pub use hogs::{CpuContention, crowd};
-pub use run::{Deaths, Figures, Plan, IdleCost, measure};
+pub use run::{Deaths, Figures, IdleCost, Plan, measure};
 pub use serve::serve;

@@ -58,7 +58,10 @@ pub(crate) fn pass(
     let unchanged = || recheck(snapshot, before_overwriting(view, server));
     let master = view.group.address.clone();
     is_allowed(view, server, change, accepts_loss).then(|| match change {
-        RoleChange::Promote { chosen, is_disk_tested } => {
+        RoleChange::Promote {
+            chosen,
+            is_disk_tested,
+        } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
             // An operator names an address, not a process, so its run ID and replication ID are not rechecked.

@@ -27,7 +27,7 @@ use crate::decide::groups::candidates::Occasion;
 use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::observe::delegation::{sentinel_with_most_candidates, counts, monitors_here};
+use crate::observe::delegation::{counts, monitors_here, sentinel_with_most_candidates};
 use crate::observe::repair_delay::{Presence, enabled_at, is_followed};
 use crate::time::MonoTime;
 

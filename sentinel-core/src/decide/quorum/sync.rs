@@ -9,7 +9,7 @@ use crate::commit::Group;
 use crate::decide::data::{GroupView, sync};
 use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::model::durability::{Blocker, Ledger};
-use crate::observe::delegation::{sentinel_with_most_candidates, counts};
+use crate::observe::delegation::{counts, sentinel_with_most_candidates};
 use crate::observe::preflight::Finding;
 use crate::observe::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
 use crate::time::MonoTime;
@@ -114,7 +114,8 @@ pub(crate) fn decide(
             && sentinels.connected.contains(&node)
             && counts(sentinels.state, sentinels.me, node, &group.name)
     };
-    let other = sentinel_with_most_candidates(&observations.opinions, is_eligible).filter(|(_, candidates)| *candidates > 0);
+    let other = sentinel_with_most_candidates(&observations.opinions, is_eligible)
+        .filter(|(_, candidates)| *candidates > 0);
     other
         .map(|(node, _)| (node, None))
         .ok_or(Delay::Unproven(blocker))

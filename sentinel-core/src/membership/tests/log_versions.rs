@@ -1,6 +1,6 @@
 //! Tests that a new log version is used only once all members support it.
 
-use sentinel_proto::peer::{POSITIONS_SINCE, ATTRIBUTION_SINCE};
+use sentinel_proto::peer::{ATTRIBUTION_SINCE, POSITIONS_SINCE};
 
 use super::*;
 

@@ -263,14 +263,18 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
     let change = match option_named(sub).map(|row| row.takes) {
         Some(ValueKind::Ms(least, change)) => change(milliseconds(line, value, least)?),
         // Redis Sentinel accepts any number here, but below 1 no replica would ever be reconfigured.
-        Some(ValueKind::Count(change)) => change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX)),
+        Some(ValueKind::Count(change)) => {
+            change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX))
+        }
         Some(ValueKind::SyncAsync(change)) => match value.to_ascii_lowercase().as_str() {
             "sync" => change(true),
             "async" => change(false),
             _ => return Err(line.error("durability must be 'sync' or 'async'.")),
         },
         Some(ValueKind::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
-        Some(ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => change(text()),
+        Some(ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => {
+            change(text())
+        }
         None if sub == "rename-command" => {
             let old = value.to_ascii_uppercase();
             if master.options.rename_commands.contains_key(&old) {

@@ -102,7 +102,10 @@ async fn our_own_address_is_reported_once_and_not_redialed() {
     let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
     let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
     one.dial(&addresses);
-    wait_for("recognised", || one.line(&addresses[0]) == Some(DialResult::Myself)).await;
+    wait_for("recognised", || {
+        one.line(&addresses[0]) == Some(DialResult::Myself)
+    })
+    .await;
     wait_for("the other one, too", || {
         one.line(&addresses[1]) == Some(DialResult::Key(key(2)))
     })
