@@ -207,7 +207,7 @@ impl Engine {
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
-                self.tell(name, |observations| observations.listed = Some((by, listing)))
+                self.tell(name, |group| group.listed = Some((by, listing)))
             }
             GroupsInput::Proposed(name, proposer, answer) => {
                 self.answered(&name, proposer, answer, now);
@@ -229,9 +229,7 @@ impl Engine {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
-            GroupsInput::Surveyed(name, on, found) => {
-                self.tell(name, |observations| observations.surveyed = (on, found))
-            }
+            GroupsInput::Surveyed(name, on, found) => self.tell(name, |group| group.surveyed = (on, found)),
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Arm(crashes) => {
                 self.core.armed = crashes;

@@ -186,10 +186,8 @@ impl MembershipCore {
             Input::Supported(key, support) => known.peers.record_support(&key, support, now),
             Input::AskedJoin(key, cluster_id) => admission::answer(known, key, cluster_id, out),
             Input::JoinAnswer(key, cluster_id, answer) if !is_leaving && known.copy_at.is_none() => {
-                let transition = self
-                    .phase
-                    .request()
-                    .take_answer(known, (key, cluster_id), answer, out);
+                let request = self.phase.request();
+                let transition = request.take_answer(known, (key, cluster_id), answer, out);
                 self.begin(transition, now, effects);
             }
             Input::ExchangeFailed(why) => {

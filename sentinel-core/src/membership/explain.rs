@@ -157,13 +157,8 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
     if !missing.is_empty() {
         return Some(Reason::WaitsForExpected(missing.into_iter().collect()));
     }
-    let odown_quorum = known
-        .raft
-        .state
-        .groups
-        .values()
-        .map(|group| group.options.odown_quorum)
-        .max()?;
+    let groups = known.raft.state.groups.values();
+    let odown_quorum = groups.map(|group| group.options.odown_quorum).max()?;
     Some(Reason::Alone { odown_quorum })
 }
 

@@ -90,7 +90,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
             )),
             Err(ended) => ended,
         };
-        let is = match ended {
+        let result = match ended {
             Ended::Myself => Some(DialResult::Myself),
             Ended::Duplicate(key) => {
                 tell(&shared, Note::Line(address.clone(), DialResult::Key(key))).await;
@@ -116,14 +116,11 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
             ))),
             Ended::Failed(reason) => Some(DialResult::Failed(reason)),
         };
-        let is_own = is == Some(DialResult::Myself);
-        if let Some(is) = is {
-            if !tell(&shared, Note::Line(address.clone(), is)).await {
+        if let Some(result) = result {
+            let is_own = result == DialResult::Myself;
+            if !tell(&shared, Note::Line(address.clone(), result)).await || is_own {
                 return;
             }
-        }
-        if is_own {
-            return;
         }
         match timeout(wait, kick.notified()).await {
             Ok(()) => wait = timing.retry_first,

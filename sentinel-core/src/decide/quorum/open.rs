@@ -338,7 +338,17 @@ pub(crate) fn decide(
     if selection.chosen.is_some() && sentinels.monitors {
         return Ok((sentinels.me, Some(selection)));
     }
-    // This node sees no promotable replica, but another sentinel may.
+    delegate(group, observations, sentinels, selection, now)
+}
+
+/// This node sees no promotable replica, but another sentinel may.
+fn delegate(
+    group: &Group,
+    observations: &GroupObservations,
+    sentinels: &Sentinels<'_>,
+    selection: Selection,
+    now: MonoTime,
+) -> Result<Decision, Delay> {
     let own = observations
         .opinions
         .get(&sentinels.me)
@@ -357,7 +367,7 @@ pub(crate) fn decide(
         {
             Err(Delay::Reports)
         }
-        _ => Err(nobody(&selection)),
+        _ => Err(no_candidate_reason(&selection)),
     }
 }
 
@@ -399,7 +409,7 @@ pub(crate) fn heed_witnesses(
 }
 
 /// Why no replica can be promoted. A replica in downtime is reported in preference to the general reason.
-fn nobody(selection: &Selection) -> Delay {
+fn no_candidate_reason(selection: &Selection) -> Delay {
     let mut refused = selection.refused.iter();
     let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
     resting.map_or(Delay::NoGoodReplica, |refusal| {

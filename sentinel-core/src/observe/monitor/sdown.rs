@@ -76,25 +76,7 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
         {
             reboot = Some((since.plus(assignment.reboot_down_after_ms), Cause::Reboot));
         }
-        // A replica of itself was parked by the sentinels (`data-park`), which is not a wrong role.
-        let is_replica =
-            |r: &&Report| r.role == ReportedRole::Replica && r.follows.as_ref() != Some(&facts.address);
-        if let Some(report) = facts.report.as_ref().filter(is_replica) {
-            // Sentinel's two INFO periods leave time to import data from an outside server.
-            let is_inside = report
-                .follows
-                .as_ref()
-                .is_some_and(|master| assignment.group.contains(master));
-            let import_ms = if is_inside {
-                0
-            } else {
-                assignment.conditions.periods.info_ms.saturating_mul(2)
-            };
-            wrong_role = Some((
-                report.role_since.plus(assignment.down_after_ms).plus(import_ms),
-                Cause::WrongRole,
-            ));
-        }
+        wrong_role = wrong_role_deadline(facts, assignment).map(|at| (at, Cause::WrongRole));
     }
     let deadlines = [silence, crash, reboot, wrong_role].into_iter().flatten();
     match deadlines.clone().find(|(deadline, _)| *deadline <= now) {
@@ -107,4 +89,18 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
             next: deadlines.map(|(deadline, _)| deadline).min(),
         },
     }
+}
+
+/// When a master that reports the replica role counts as down.
+fn wrong_role_deadline(facts: &InstanceFacts, assignment: &Assignment) -> Option<MonoTime> {
+    // A replica of itself was parked by the sentinels (`data-park`), which is not a wrong role.
+    let is_replica =
+        |r: &&Report| r.role == ReportedRole::Replica && r.follows.as_ref() != Some(&facts.address);
+    let report = facts.report.as_ref().filter(is_replica)?;
+    // Sentinel's two INFO periods leave time to import data from an outside server.
+    let import_ms = match &report.follows {
+        Some(master) if assignment.group.contains(master) => 0,
+        _ => assignment.conditions.periods.info_ms.saturating_mul(2),
+    };
+    Some(report.role_since.plus(assignment.down_after_ms).plus(import_ms))
 }
