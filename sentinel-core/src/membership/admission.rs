@@ -161,9 +161,12 @@ pub(super) fn objection(
     now: MonoTime,
 ) -> Option<JoinRefusal> {
     let (raft, statement) = (&known.raft, &peer.statement);
-    let duplicate = raft.state.members.values().find(|member| {
+    let is_recorded = raft.state.members.values().any(|member| member.key == key);
+    let duplicate = raft.state.members.iter().find(|(node, member)| {
         let answers = || member.key == known.local.key || known.silent_ms(member.key, now) < REPLACE_MS;
-        member.myid == statement.myid && member.key != key && answers()
+        // Two newcomers can be recorded at once, and must not block each other.
+        let precedes = !is_recorded || raft.config.has(**node) || member.key < key;
+        member.myid == statement.myid && member.key != key && precedes && answers()
     });
     if raft.state.membership.removed.contains(&key) {
         Some(JoinRefusal::Removed)
@@ -171,7 +174,7 @@ pub(super) fn objection(
         Some(JoinRefusal::Untrusted)
     } else if raft.dissolve_in_log {
         Some(JoinRefusal::Dissolving)
-    } else if let Some(member) = duplicate {
+    } else if let Some((_, member)) = duplicate {
         Some(JoinRefusal::SameId(member.address.clone()))
     } else if statement.cluster_id != 0 {
         None

@@ -613,6 +613,8 @@ fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
     let mut node = Node::leading(&[6]);
     let raft = RaftFacts {
         leads: false,
+        // A half-formed cluster would be left sooner, whoever connects.
+        enable_in_log: true,
         raft_leader: None,
         ..node.core.raft().clone()
     };
@@ -641,4 +643,31 @@ fn a_removed_sentinel_reports_its_removal_while_it_has_no_leader() {
     node.wait(4_000, &[]);
     let reasons: Vec<String> = node.core.reasons().map(|(_, why)| why.to_string()).collect();
     assert!(reasons.iter().any(|why| why.contains("removed")), "{reasons:?}");
+}
+
+#[test]
+fn one_of_two_recorded_newcomers_with_the_same_id_joins() {
+    let mut raft = Node::leading(&[]).core.raft().clone();
+    for n in [6, 7] {
+        let twin = Member {
+            myid: id(6),
+            ..member(n)
+        };
+        Arc::make_mut(&mut raft.state)
+            .members
+            .insert(NodeId(n.into()), twin);
+    }
+    let mut node = Node::of(raft, false);
+    for n in [6, 7] {
+        node.meet(
+            n,
+            true,
+            Statement {
+                myid: id(6),
+                ..said(n, 50)
+            },
+        );
+    }
+    assert!(!matches!(node.answer_to(6), JoinAnswer::No(_)));
+    assert_eq!(node.answer_to(7), JoinAnswer::No(JoinRefusal::SameId(at(26_386))));
 }

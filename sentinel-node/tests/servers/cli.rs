@@ -169,7 +169,9 @@ fn check_config_warns_of_likely_mistakes() {
 fn files_from_any_editor_load() {
     let unedited = include_str!("../../../deploy/sentinel.conf");
     assert!(checked(unedited.as_bytes()).1.contains("no master is monitored"));
-    let sample = unedited.replace("\n# sentinel ", "\nsentinel ");
+    let sample = unedited
+        .replace("\n# sentinel ", "\nsentinel ")
+        .replace("\n# requirepass ", "\nrequirepass ");
     let marked = format!("\u{feff}{}", sample.replace('\n', "\r\n"));
     let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for bytes in [
