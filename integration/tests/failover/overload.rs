@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::bench::scale::{Crowd, crowd};
+use integration::bench::scale::{CpuContention, crowd};
 use integration::harness::http::get;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(40);
 #[test]
 fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
     let is_soak = std::env::var_os("SENTINEL_TEST_SOAK").is_some();
-    let plan = Crowd {
+    let plan = CpuContention {
         masters: if is_soak { 100 } else { 20 },
         down_after_ms: DOWN_AFTER_MS,
         // Sized for two CPUs.

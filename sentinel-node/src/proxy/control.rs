@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::session::Session;
 use super::upstream::{Upstream, ask, has_code, next};
 use crate::deadlines::STEP;
-use crate::redis::pipeline::Dialogue;
+use crate::redis::pipeline::PipelinedConnection;
 
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// Also keeps the server's `timeout` from closing an idle control connection.
@@ -68,7 +68,7 @@ impl Servers {
         };
         control.check_role().await?;
         if self.is_exposed {
-            let mut anonymous = Dialogue::new(self.upstream.connect(&control.address).await?);
+            let mut anonymous = PipelinedConnection::new(self.upstream.connect(&control.address).await?);
             ensure!(
                 has_code(&ask(&mut anonymous, &["PING"], STEP).await?, "NOAUTH"),
                 "it does not require a password, and the proxy would bypass its protected mode; set requirepass, or listen on loopback"
@@ -80,7 +80,7 @@ impl Servers {
 }
 
 pub(super) struct Control<'a> {
-    server: Dialogue,
+    server: PipelinedConnection,
     /// The IP and port that it has reached.
     pub(super) address: String,
     servers: &'a Servers,

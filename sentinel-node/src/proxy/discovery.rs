@@ -10,7 +10,7 @@ use sentinel_proto::resp::Frame;
 use sentinel_proto::{HostPort, MasterName};
 use tokio::sync::watch;
 
-use crate::redis::pipeline::Dialogue;
+use crate::redis::pipeline::PipelinedConnection;
 
 use super::upstream::{Upstream, ask, next};
 use crate::deadlines::STEP;
@@ -84,7 +84,7 @@ async fn listen(
     }
 }
 
-async fn route(sentinel: &mut Dialogue, master: &str) -> Result<Route> {
+async fn route(sentinel: &mut PipelinedConnection, master: &str) -> Result<Route> {
     let reply = ask(sentinel, &["SENTINEL", "MASTER", master], STEP).await?;
     if let Some(error) = reply.as_error() {
         bail!("{error}");

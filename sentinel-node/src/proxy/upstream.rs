@@ -14,7 +14,7 @@ use crate::deadlines::STEP;
 use crate::net::dial;
 use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
-use crate::redis::pipeline::{Dialogue, Incoming};
+use crate::redis::pipeline::{Incoming, PipelinedConnection};
 
 const KEEPALIVE: Duration = Duration::from_secs(60);
 
@@ -81,10 +81,10 @@ impl Upstream {
     }
 
     /// Opens a connection for the proxy's own commands. Also returns the address that it reached.
-    pub(super) async fn log_in(&self, address: &str) -> Result<(Dialogue, SocketAddr)> {
+    pub(super) async fn log_in(&self, address: &str) -> Result<(PipelinedConnection, SocketAddr)> {
         let stream = self.connect(address).await?;
         let reached = stream.peer_addr().context("the connection was closed")?;
-        let mut dialogue = Dialogue::new(stream);
+        let mut dialogue = PipelinedConnection::new(stream);
         let password = self.password.get().await?;
         let words = ["AUTH", self.user.as_deref().unwrap_or_default(), &password];
         let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -102,7 +102,11 @@ pub(super) fn has_code(reply: &Frame, code: &str) -> bool {
     reply.as_error().is_some_and(|error| error.starts_with(code))
 }
 
-pub(super) async fn ask(dialogue: &mut Dialogue, words: &[&str], limit: Duration) -> Result<Frame> {
+pub(super) async fn ask(
+    dialogue: &mut PipelinedConnection,
+    words: &[&str],
+    limit: Duration,
+) -> Result<Frame> {
     dialogue.say(words);
     timeout(limit, next(dialogue))
         .await
@@ -110,7 +114,7 @@ pub(super) async fn ask(dialogue: &mut Dialogue, words: &[&str], limit: Duration
         .context("no answer in time")?
 }
 
-pub(super) async fn next(dialogue: &mut Dialogue) -> Result<Frame> {
+pub(super) async fn next(dialogue: &mut PipelinedConnection) -> Result<Frame> {
     match dialogue
         .next()
         .await
