@@ -228,6 +228,8 @@ impl Connection {
                         | Expected::CloseInstead(_)
                         | Expected::Marker(_)
                         | Expected::QueuedScript(_)
+                        // Redis 8 drops the error of a failed login while an earlier reply is unsent.
+                        | Expected::ScriptVerified(_)
                 )
             )
     }

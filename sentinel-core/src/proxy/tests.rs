@@ -530,6 +530,13 @@ fn a_scan_that_begins_after_a_move_continues() {
 }
 
 #[test]
+fn a_login_is_not_pipelined_behind_a_hidden_request() {
+    let mut scripted = Scripted::after("EVAL a 0 => -ERR");
+    let sent = scripted.send(&request("AUTH user wrong"));
+    assert!(sent.starts_with("SCRIPT EXISTS") && !sent.contains("AUTH"));
+}
+
+#[test]
 fn the_server_is_asked_whether_it_has_cached_a_failed_script() {
     for (answer, count, obstacle) in [
         ("*1\r\n:1\r\n", 1, None),

@@ -125,8 +125,12 @@ impl Session {
     }
 
     fn push(&mut self, rng: &mut Rng, request: Vec<u8>, is_fed: bool) {
+        // Redis 8 itself does not answer a failed login that is pipelined behind another request.
+        let may_follow = !is_fed && !String::from_utf8_lossy(&request).contains("wrong");
         match self.batches.last_mut() {
-            Some(last) if !is_fed && last.fed.is_none() && rng.chance(4_000) => last.requests.push(request),
+            Some(last) if may_follow && last.fed.is_none() && rng.chance(4_000) => {
+                last.requests.push(request)
+            }
             _ => self.batches.push(Batch {
                 cut: if rng.chance(2_000) {
                     rng.range(1, 40) as usize
