@@ -329,7 +329,16 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
 /// The sentinel on the master's host still reaches it, and the replicas report their links as up until `repl-timeout`.
 #[test]
 fn a_master_whose_writes_reach_no_replica_is_replaced() -> Result<()> {
-    running(PLAIN, |case| {
+    [0, 1].into_iter().try_for_each(replaces_cut_off_master)
+}
+
+/// The sentinel with the lowest ID bootstraps the cluster, and so becomes its Raft leader.
+fn replaces_cut_off_master(raft_leader: usize) -> Result<()> {
+    prepared(PLAIN, |case| {
+        case.site
+            .add_line(raft_leader, &format!("sentinel myid {:040}", 1))?;
+        case.site.start()?;
+        case.await_ready()?;
         for server in &case.site.deployment.servers {
             server.expect_ok(&["CONFIG", "SET", "repl-timeout", "600"])?;
         }

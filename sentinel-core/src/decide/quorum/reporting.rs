@@ -1,5 +1,6 @@
 //! Reports to operators why a failover is delayed, and collects the evidence that is committed when one opens.
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::types::{MasterName, NodeId};
 
@@ -51,7 +52,11 @@ pub(super) fn evidence(
         let age_ms = opinion.class_age_ms.saturating_add(now.ms_since(*at));
         Some(EvidenceNote {
             observer,
-            class: opinion.class,
+            class: match opinion.class {
+                // This sentinel reaches the master, and only its replicas do not. Its replies must not pass for a recovery.
+                EvidenceClass::Unreachable if opinion.is_calm() => EvidenceClass::Alive,
+                class => class,
+            },
             age_ms,
         })
     };
