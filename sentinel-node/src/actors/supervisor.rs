@@ -283,7 +283,9 @@ impl Supervisor {
         let everywhere = everywhere && self.conditions.says_hellos_everywhere();
         let mut places = self.places(group);
         // The sentinels of another deployment would take the hello for a claim to their servers.
-        places.retain(|place| !self.parts.view.is_foreign(&group.name, &place.address));
+        // But a new sentinel's own file may be wrong, and they tell it so only once they have heard it.
+        let is_new = group.lineage.line.is_empty() && self.parts.view.state.load().is_unjoined();
+        places.retain(|place| is_new || !self.parts.view.is_foreign(&group.name, &place.address));
         let is_added = |place: &&HelloServer| place.is_isolated || on_master && place.is_master;
         let mut all: Vec<&HelloServer> = publishes_on(&places, master_as_fallback).collect();
         for place in places

@@ -18,11 +18,9 @@ pub(super) fn warn(
     effects: &mut Vec<GroupsEffect>,
 ) {
     let view = observations.view(group, now, wall);
-    // Without a recorded history, this sentinel's own file may be wrong. It keeps sending hellos, to learn that from the others.
-    let has_history = !group.lineage.line.is_empty();
     let unrelated: Vec<&HostPort> = group
         .servers()
-        .filter(|server| has_history && is_unrelated(&view, server))
+        .filter(|server| is_unrelated(&view, server))
         .collect();
     if unrelated.len() != observations.unrelated.len()
         || unrelated
