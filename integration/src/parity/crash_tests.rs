@@ -15,7 +15,7 @@ use crate::harness::firewall::Firewall;
 use crate::harness::resp::{Value, encode};
 use crate::harness::runs;
 use crate::harness::sentinel::GROUP;
-use crate::harness::time::pause_ms;
+use crate::harness::time::{now, pause_ms};
 use crate::harness::wait::holds_for;
 
 /// `down-after-milliseconds` outlasts the test, so only crash detection can start a failover.
@@ -240,12 +240,20 @@ fn restarts(is_empty: bool) -> Result<()> {
                 d.wipe(old)?;
             }
             pause_ms(ms);
+            let restarted = now();
             d.start_server(old)?;
             d.await_stable();
-            let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
+            let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?;
+            // Without `boot-role`, the new process accepts writes until it is demoted. Parity gives a data rule the same time.
+            let (before, after) = lost.split_at(lost.partition_point(|write| write.at < restarted));
+            let is_brief = after
+                .iter()
+                .all(|write| write.at - after[0].at <= Duration::from_millis(800));
             ensure!(
-                !d.is_stuck && d.writable_masters() == 1 && lost <= IN_FLIGHT,
-                "{lost} writes are lost after {ms} ms"
+                !d.is_stuck && d.writable_masters() == 1 && before.len() <= IN_FLIGHT && is_brief,
+                "after {ms} ms, {} writes of the old process and {} of the new one are lost",
+                before.len(),
+                after.len()
             );
             d.start_client();
             d.await_stable();
