@@ -160,3 +160,93 @@ fn the_references_match_the_code() {
         );
     }
 }
+
+/// The text of every file below these folders.
+fn texts(folders: &[&str]) -> Vec<(PathBuf, String)> {
+    let (mut pending, mut found): (Vec<PathBuf>, _) = (
+        folders.iter().map(|folder| root().join(folder)).collect(),
+        Vec::new(),
+    );
+    while let Some(path) = pending.pop() {
+        match path.read_dir() {
+            Ok(entries) => pending.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => found.extend(std::fs::read_to_string(&path).map(|text| (path, text))),
+        }
+    }
+    found
+}
+
+/// The scripts in `integration/install` run a block with `follow PAGE 'TEXT'`, or say in a comment of that form what stands in for it.
+#[test]
+fn every_shell_block_of_the_start_pages_is_followed() {
+    let scripts: String = texts(&["integration/install"])
+        .into_iter()
+        .map(|(_, text)| text)
+        .collect();
+    for page in [
+        "README.md",
+        "docs/INSTALL.md",
+        "docs/KUBERNETES.md",
+        "docs/MIGRATION.md",
+    ] {
+        let (text, call) = (read(page), format!("follow {page} '"));
+        for block in text.split("\n\n").filter(|block| block.starts_with("    ")) {
+            let mut keys = scripts
+                .split(&call)
+                .skip(1)
+                .filter_map(|rest| rest.split('\'').next());
+            assert!(
+                keys.any(|key| block.contains(key)),
+                "no test follows this block of {page}:\n{block}"
+            );
+        }
+    }
+}
+
+#[test]
+fn the_figures_in_the_readme_are_those_of_the_benchmarks() {
+    let (readme, benchmarks) = (read("README.md"), read("docs/BENCHMARKS.md"));
+    let rows = |text: &str| -> Vec<Vec<String>> {
+        let lines = text
+            .lines()
+            .filter(|line| line.starts_with("| ") && line.contains(|c: char| c.is_ascii_digit()));
+        lines
+            .map(|line| {
+                line.trim_matches('|')
+                    .split('|')
+                    .map(|cell| cell.trim().to_owned())
+                    .collect()
+            })
+            .collect()
+    };
+    let section = readme
+        .split("\n## ")
+        .find(|section| section.starts_with("Compared with"))
+        .unwrap();
+    let (claimed, measured) = (rows(section), rows(&benchmarks));
+    assert!(claimed.len() >= 5);
+    for row in claimed {
+        assert!(
+            measured.iter().any(|other| other.starts_with(&row)),
+            "BENCHMARKS.md lacks {row:?}"
+        );
+    }
+    let prose = section
+        .lines()
+        .filter(|line| !line.starts_with('|'))
+        .collect::<String>();
+    assert!(
+        !prose.contains(|c: char| c.is_ascii_digit()),
+        "figures belong in the tables"
+    );
+}
+
+#[test]
+fn the_manual_has_fewer_than_20_000_words() {
+    let pages = texts(&["docs", "README.md"]);
+    let manual = pages
+        .iter()
+        .filter(|(path, _)| !path.starts_with(root().join("docs/dev")));
+    let words: usize = manual.map(|(_, text)| text.split_whitespace().count()).sum();
+    assert!(words < 20_000, "{words}");
+}
