@@ -102,6 +102,8 @@ impl Session {
         if rng.chance(1_000) {
             let ending = rng.pick(ENDINGS).to_vec();
             session.push(&mut rng, ending, false);
+            // Redis 8 itself does not answer a malformed request that arrives in pieces.
+            session.batches.last_mut().unwrap().cut = 0;
         }
         session
     }
