@@ -197,7 +197,13 @@ fn exception(plan: &Plan, ours: &Ending) -> Option<&'static str> {
     let is_full_early = plan
         .during(Stage::Forming)
         .any(|timed| matches!(timed.step, Step::Shortage(_, Shortage::FullDisk)));
+    // Without a password, replacements that know only a dead server cannot earn trust.
+    let loses_majority = !plan.setup.has_passwords && plan.during(Stage::Outage).any(|timed| matches!(&timed.step, Step::ReplaceSentinels(lost) if lost.len() * 2 > plan.setup.sentinels));
     [
+        (
+            loses_majority && says("no-majority") && has(&|step| matches!(step, Step::ReuseAddress(_))),
+            "another deployment's sentinels do not vote",
+        ),
         (says("replica-witness"), "a replica still receives data"),
         (has(&is_harmful), "an order to one sentinel applies to all"),
         (plan.lasts(Shortage::ReadOnlyDisk), "disks are read-only"),
