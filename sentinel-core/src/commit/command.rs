@@ -314,7 +314,7 @@ pub enum Command {
         held_ms: u64,
     },
     /// A change that a user requested, which is also recorded in the audit log. All members must support it; see
-    /// [`State::supports_attribution`](super::State::takes_signatures).
+    /// [`State::supports_attribution`](super::State::supports_attribution).
     Attributed {
         /// Who requested the change.
         by: Box<Attribution>,
