@@ -120,7 +120,8 @@ fn read(reader: &mut BufReader<TcpStream>) -> Result<String> {
         ("$" | "=" | "!", Ok(length)) => {
             let mut body = vec![0; length + 2];
             io::Read::read_exact(reader, &mut body)?;
-            let text = String::from_utf8_lossy(&body[..length]);
+            // Valkey keeps showing `multi=0` after a transaction has ended. `flags` shows whether one is open.
+            let text = String::from_utf8_lossy(&body[..length]).replace(" multi=0 ", " multi=-1 ");
             let is_kept = |field: &&str| {
                 !text.contains(" laddr=")
                     || field
