@@ -142,11 +142,16 @@ fn round(
         servers: group.world.servers.iter().map(Daemon::port).collect(),
         has_pauses: true,
     };
+    let is_valkey = control.program().to_string_lossy().contains("valkey");
     let mut rng = Rng::new(seeds.start);
     std::thread::scope(|scope| {
         let start = |seed| {
             scope.spawn(move || {
-                was_closed(&Session::draw(seed), direct, proxied).with_context(|| format!("seed {seed}"))
+                let mut session = Session::draw(seed);
+                if is_valkey {
+                    session.cut_only_first_requests();
+                }
+                was_closed(&session, direct, proxied).with_context(|| format!("seed {seed}"))
             })
         };
         let sessions: Vec<_> = seeds.map(start).collect();

@@ -108,6 +108,15 @@ impl Session {
         session
     }
 
+    /// Valkey 9.1 itself does not answer a request that arrives in pieces behind a blocked one.
+    pub(super) fn cut_only_first_requests(&mut self) {
+        for batch in self.batches.iter_mut().filter(|batch| batch.requests.len() > 1) {
+            if batch.cut > batch.requests[0].len() {
+                batch.cut = 0;
+            }
+        }
+    }
+
     fn add(&mut self, rng: &mut Rng, lines: &str, is_fed: bool) {
         let body = script(self.seed, u64::from(rng.chance(2_000)));
         for line in lines.split("; ") {
