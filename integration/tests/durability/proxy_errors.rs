@@ -99,6 +99,22 @@ fn a_line_feed_in_an_error_does_not_end_the_reply() {
 }
 
 #[test]
+#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+fn a_login_after_reset_that_the_new_master_rejects_closes_the_connection() {
+    with_program(&installed("redis-8"), &|group| {
+        group.start_sentinels("async")?;
+        let proxy = start_proxy(group, "")?;
+        group.tell(0, "ACL SETUSER local on >secret +@all")?;
+        let mut rejected = after(&proxy, "CLIENT NO-EVICT on, RESET, AUTH local secret")?;
+        let mut moved = after(&proxy, "CLIENT NO-EVICT on, RESET, SELECT 2")?;
+        group.switch_over()?;
+        contains(moved.command(&["CLIENT", "INFO"])?, "db=2")?;
+        expect_closed(&mut rejected)?;
+        proxy.await_metric("dropped_total{reason=\"restore\"} 1")
+    });
+}
+
+#[test]
 fn a_connection_whose_hello_half_failed_is_not_moved() {
     with_async(|group| {
         (0..3).try_for_each(|server| group.tell(server, "ACL SETUSER app on >secret +@all").map(drop))?;

@@ -60,11 +60,18 @@ impl Connection {
         self.server = Server {
             config_epoch,
             is_replica,
+            lacks_settings: true,
             ..Server::default()
         };
-        for request in self.settings.requests() {
-            to_server.extend_from_slice(request);
-            self.server.expect(Expected::Restored);
+        self.server
+            .restore(self.settings.requests_until_reset(), to_server);
+        self.restore_settings(to_server);
+    }
+
+    /// Waits until all replies have arrived, because Redis 8 drops the error of a failed login while an earlier reply is unsent.
+    fn restore_settings(&mut self, to_server: &mut Vec<u8>) {
+        if self.server.expected.is_empty() && std::mem::take(&mut self.server.lacks_settings) {
+            self.server.restore(self.settings.current.requests(), to_server);
         }
     }
 
@@ -148,6 +155,7 @@ impl Connection {
     #[must_use]
     pub fn has_own_request(&self) -> bool {
         self.interrupted.is_some()
+            || self.server.lacks_settings
             || self.server.unverified_interrupt.is_some()
             || self.scripts.has_uncertain()
     }
@@ -199,6 +207,7 @@ impl Connection {
     }
 
     fn send_own_requests(&mut self, is_held: bool, now: MonoTime, to_server: &mut Vec<u8>) {
+        self.restore_settings(to_server);
         if let Some(command) = self.server.unverified_interrupt.take() {
             encode(b"CLIENT", &["ID"], to_server);
             self.server.expect(Expected::Marker(command));
@@ -228,7 +237,7 @@ impl Connection {
                         | Expected::CloseInstead(_)
                         | Expected::Marker(_)
                         | Expected::QueuedScript(_)
-                        // Redis 8 drops the error of a failed login while an earlier reply is unsent.
+                        // The next request may be a login: see `restore_settings`.
                         | Expected::ScriptVerified(_)
                 )
             )

@@ -53,9 +53,19 @@ pub(super) struct Server {
     /// The cursor of an unfinished scan.
     pub(super) cursor: Option<u64>,
     pub(super) is_replica: bool,
+    /// The client's current login and settings have yet to be sent.
+    pub(super) lacks_settings: bool,
 }
 
 impl Server {
+    /// Sends requests that restore the client's state.
+    pub(super) fn restore<'a>(&mut self, requests: impl Iterator<Item = &'a [u8]>, to_server: &mut Vec<u8>) {
+        for request in requests {
+            to_server.extend_from_slice(request);
+            self.expect(Expected::Restored);
+        }
+    }
+
     pub(super) fn expect(&mut self, expected: Expected) {
         // A pipeline may repeat a script many times.
         let expected = match expected {

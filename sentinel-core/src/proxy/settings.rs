@@ -109,11 +109,9 @@ impl History {
         }
     }
 
-    pub(super) fn requests(&self) -> impl Iterator<Item = &[u8]> {
+    /// The requests that precede those of `current`. They end with `RESET`, if there are any.
+    pub(super) fn requests_until_reset(&self) -> impl Iterator<Item = &[u8]> {
         let reset = (!self.before_reset.0.is_empty()).then_some(&b"*1\r\n$5\r\nRESET\r\n"[..]);
-        self.before_reset
-            .requests()
-            .chain(reset)
-            .chain(self.current.requests())
+        self.before_reset.requests().chain(reset)
     }
 }

@@ -384,10 +384,20 @@ fn only_successful_settings_are_restored_and_the_login_comes_first() {
     );
     assert_eq!(scripted.receive("-NOPERM\r\n"), Err(Reason::Restore));
     assert_eq!(Scripted::after("SELECT 3, RESET").moved(), "");
-    assert_eq!(
-        Scripted::after("CLIENT NO-EVICT on, RESET, SELECT 1").moved(),
-        "CLIENT NO-EVICT on RESET SELECT 1"
-    );
+}
+
+#[test]
+fn a_login_after_reset_is_restored_once_the_reset_is_answered() {
+    let mut scripted = Scripted::after("CLIENT NO-EVICT on, RESET, SELECT 1, AUTH a x");
+    assert_eq!(scripted.moved(), "CLIENT NO-EVICT on RESET");
+    for (replies, sent) in [
+        ("+OK\r\n", ""),
+        ("+RESET\r\n", "AUTH a x SELECT 1"),
+        ("+OK\r\n+OK\r\n", "PING"),
+    ] {
+        assert_eq!(scripted.receive(replies), Ok((String::new(), false)));
+        assert_eq!(scripted.send(&request("PING")), sent);
+    }
 }
 
 #[test]
