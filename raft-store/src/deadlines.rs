@@ -7,8 +7,8 @@ use std::time::Duration;
 /// The timeout of a commit, or of a request to a connected peer. Only a fault, such as a hung disk, takes this long.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A Raft leader that no majority has acknowledged for this long pauses its sending for as long. Otherwise the followers that
-/// still hear it would never vote for another.
+/// A Raft leader that no majority has acknowledged for this long stops sending for the same duration. Otherwise the followers
+/// that still hear it would never vote for another. This is also the timeout of a leadership transfer.
 pub(crate) const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 
 /// A disk whose write takes this long is stalled: six times the slowest `fsync` that the manual promises to tolerate.
@@ -17,7 +17,7 @@ pub(crate) const DISK_STALLED: Duration = Duration::from_secs(3);
 /// An idle disk is tested this often, so that a hung one is known before a failover needs it.
 pub(crate) const DISK_PROBE: Duration = Duration::from_secs(5);
 
-/// Applying waits this long for the commit index to reach the page cache. Without it, a crash can only repeat an event.
+/// Applying waits this long for the commit index to reach the page cache. If a crash loses the index, at worst an event repeats.
 pub(crate) const COMMIT_INDEX: Duration = Duration::from_millis(20);
 
 /// After a failed write, the disk is tried again this often.

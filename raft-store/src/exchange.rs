@@ -5,10 +5,12 @@
 //!
 //! ```text
 //! bootstrap  unjoined -> sole member  stop the engine, write snapshot and log     │ CURRENT │ elect, commit the first entry
-//! enter      unjoined -> member       stop the engine, create an empty log        │ CURRENT │ wait for the Raft leader
+//! join       unjoined -> member       stop the engine, create an empty log        │ CURRENT │ wait for the Raft leader
 //! leave      member   -> unjoined     create the directory, stop openraft         │ CURRENT │ load the local settings
 //! rebuild    member   -> sole member  stop openraft, snapshot all of its entries  │ CURRENT │ as for bootstrap
 //! ```
+//!
+//! A cluster's *rank* is its precedence when two clusters meet: the smaller rank wins.
 //!
 //! Invariants:
 //! * Only one exchange runs at a time, and it completes even if its caller is cancelled.
@@ -98,8 +100,8 @@ impl RaftHandle {
             .await
     }
 
-    /// As [`RaftHandle::rebuild`], for an automatic recovery. The new cluster takes the next rank, and this node does not tell the
-    /// old one's members that it has ended.
+    /// As [`RaftHandle::rebuild`], for an automatic recovery. The new cluster takes the next rank, and this node does not notify
+    /// the former members that their cluster has ended.
     ///
     /// # Errors
     /// [`ExchangeError`].

@@ -56,7 +56,7 @@ fn birth_ns(file: &File) -> Option<u128> {
     Some(seconds * 1_000_000_000 + u128::from(stat.stx_btime.tv_nsec))
 }
 
-/// Describes how the current fingerprint differs from the stored one, `made`.
+/// Describes how the current fingerprint differs from the stored one. Returns `None` if they match or cannot be compared.
 pub(crate) fn moved(made: &DirFingerprint, here: &DirFingerprint) -> Option<String> {
     if made.dir_inode == 0 || here.dir_inode == 0 {
         return None;

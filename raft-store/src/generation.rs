@@ -6,7 +6,7 @@
 //!   CURRENT          the active generation (checksummed); replacing this file is the commit point of a change
 //!   gen-<number>/    a generation's log; a few older ones are kept
 //!
-//! enter      unjoined -> member    same number and Raft ID; the log is empty
+//! join       unjoined -> member    same number and Raft ID; the log is empty
 //! bootstrap  unjoined -> member    same number and Raft ID; the log starts from a snapshot
 //! leave      member   -> unjoined  next number, new Raft ID
 //! rebuild    member   -> member    next number, new Raft ID
@@ -16,7 +16,7 @@
 //! * A Raft ID never has two logs. Only an unjoined generation, which has never run Raft, passes its ID on.
 //! * A generation's directory and files are synced before `CURRENT` names it.
 //! * The directory of an unjoined generation, or with a number above the active one, was never used and may be removed.
-//! * `left` is stored in `CURRENT`, so it changes atomically with the generation.
+//! * `former_memberships` is stored in `CURRENT`, so it changes atomically with the generation.
 
 use std::fs;
 use std::io;
@@ -31,7 +31,7 @@ use crate::sealed::{self, Kind};
 
 const CURRENT: &str = "CURRENT";
 const PREFIX: &str = "gen-";
-/// How many former generations `Generation::left` records.
+/// The length limit of `Generation::former_memberships`.
 const LEFT_KEPT: usize = 64;
 /// How many former generations keep their files on disk.
 const OLD_KEPT: usize = 3;

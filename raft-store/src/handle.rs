@@ -198,8 +198,8 @@ impl RaftHandle {
     ///
     /// Like the confirmations below, it waits until `deadline`, and beyond that while a majority is heard but slow.
     ///
-    /// The proposal is retried only if it was certainly not accepted. After [`Proposal::Yes`] and
-    /// [`Proposal::No`] the entry is applied on this node as well, if that happens before the deadline.
+    /// The proposal is retried only if it was certainly not accepted. After `Proposal::Applied` and
+    /// `Proposal::Rejected` the entry is applied on this node as well, if that happens before the deadline.
     pub async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         let running = self.shared.running.load_full();
         match &running.engine {

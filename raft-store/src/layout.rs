@@ -26,7 +26,7 @@ use crate::codec::{self, CODEC_VERSION, CodecError};
 use crate::error::OpenError;
 use crate::sealed::{self, Kind};
 
-/// [`State::understood`].
+/// The log version that all members support.
 const UNDERSTOOD: u32 = 1;
 /// [`State::audit`].
 const AUDIT: u32 = 2;
@@ -38,13 +38,13 @@ const PROTECTED: u32 = 4;
 const LEDGERS: u32 = 5;
 /// [`State::recovery`].
 const RECOVERY: u32 = 6;
-/// `Ledger::strays` of all groups.
+/// The strays of all ledgers: replicas that were released without being fenced.
 const STRAYS: u32 = 7;
 /// [`Group::draining`] of all groups.
 const DRAINING: u32 = 8;
-/// [`Group::stamps`] of all groups.
+/// For all groups, the entry that last changed each setting.
 const STAMPS: u32 = 9;
-/// [`State::provenance`].
+/// Which other clusters' changes the state contains.
 const PROVENANCE: u32 = 10;
 
 type Groups = MasterMap<Arc<Group>>;

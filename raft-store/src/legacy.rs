@@ -4,15 +4,15 @@
 //! before                                  after
 //!   identity   node, myid, fingerprint      identity   the same myid and fingerprint, a new key
 //!   group      cluster ID                   lone       the old log's masters, options and epochs
-//!   log.redb, committed, snapshot           CURRENT    generation 1: not joined, new Raft ID; left: the old IDs
+//!   log.redb, committed, snapshot           CURRENT    generation 1: not joined, new Raft ID, a record of the old IDs
 //!                                           gen-0/     all the old files; never removed
 //! ```
 //!
 //! The old identity is copied, `lone` and `CURRENT` are written, and then the new identity replaces the old one. That rename
 //! is the commit point. After an earlier crash the conversion starts again; after a later one, only the old files need moving.
 //!
-//! The converted node is not joined, so the members are dropped, and only their addresses remain in `left`. Failovers in
-//! progress are dropped too. A damaged old log is reported as an error.
+//! The converted node is not joined, so the members are dropped, and only their addresses remain in `former_memberships`.
+//! Failovers in progress are dropped too. A damaged old log is reported as an error.
 
 use std::fs;
 use std::path::Path;

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! * Every change of voters passes through a joint configuration, although openraft would skip it for a single voter. The rules for
-//!   leaving and rebuilding a cluster rely on it: one of two voters must know of every change that can have been committed.
+//!   leaving and rebuilding a cluster rely on this: with two voters, no change can be committed without both of them knowing.
 //! * Each change carries the index of the membership that it is based on, and is refused if the membership has changed since.
 //! * A change does not wait for new nodes to catch up. If it is not committed in time, it returns `Unknown` and continues in the
 //!   background until it commits or this node loses leadership. Meanwhile, other changes fail with `InProgress`.
@@ -87,7 +87,7 @@ impl RaftHandle {
         .await
     }
 
-    /// Promotes a learner to voter and removes the voters in `out`, in a single change.
+    /// Promotes a learner to voter and removes the voters in `replaced`, in a single change.
     ///
     /// # Errors
     /// [`ChangeError`].
@@ -196,7 +196,7 @@ impl RaftHandle {
             .await
     }
 
-    /// `plan` derives the target from the configuration in use.
+    /// `target_of` derives the target from the configuration in use.
     async fn change(
         &self,
         expected: u64,

@@ -44,11 +44,11 @@ pub(crate) struct Peers {
     cluster_id: u64,
     /// When a peer was last heard, in either direction.
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
-    /// Appends are withheld: see [`crate::observe`].
+    /// Set while a Raft leader without a majority withholds its appends, so that followers can elect another.
     quiet: AtomicBool,
     /// The last entry that each peer acknowledged, as term of the request and index.
     acknowledged: watch::Sender<BTreeMap<u64, (u64, u64)>>,
-    /// The Raft leader said that this node's log went backwards.
+    /// The Raft leader reported that this node's log lacks entries which this node had acknowledged.
     pub(crate) is_reverted: AtomicBool,
 }
 
@@ -91,6 +91,7 @@ impl Peers {
     /// Sends a request and waits for the reply.
     pub(crate) async fn call(&self, to: u64, body: Request, deadline: Duration) -> Result<Reply, CallError> {
         let envelope = Envelope {
+            // The XOR names the receiver, so that a node that has rejoined cannot answer for its former Raft ID.
             cluster_id: if self.transport.checks_receiver(NodeId(to)) {
                 self.cluster_id ^ to
             } else {
@@ -194,6 +195,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 });
                 Ok(Ok(last))
             }
+            // The peer has lost an entry that it acknowledged in this term, so its log was rolled back. Notify it.
             (Appended::Conflict, _) if had_previous => {
                 self.ask(Request::Reverted, RPCTypes::AppendEntries).await?;
                 Err(unexpected())

@@ -1,6 +1,6 @@
 //! Computes [`RaftStatus`] from openraft's metrics, and pauses the sending of a Raft leader that no majority acknowledges.
 //!
-//! Such a leader alternates between silence and sending, each for [`UNACKNOWLEDGED`], so that followers that still hear it can
+//! Such a leader alternates between silence and sending, each for `QUORUM_ACK_TIMEOUT`, so that followers that still hear it can
 //! elect another. openraft's own rule would begin when the lease expires, which on a slow disk is before the first
 //! acknowledgement can arrive.
 
@@ -364,7 +364,7 @@ impl Observer {
     }
 }
 
-/// See [`Observer::pulse`].
+/// The part of the status whose changes are published immediately.
 struct Pulse {
     running: bool,
     failed: bool,

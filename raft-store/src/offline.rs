@@ -69,6 +69,7 @@ impl DataDir {
     /// As [`DataDir::open`]. A damaged directory of release 1247ca4 is not repaired.
     pub fn open_or_repair(dir: &Path, options: &DirOptions) -> Result<Self, OpenError> {
         match Self::open(dir, options).and_then(|opened| read_state(dir).map(|_| opened)) {
+            // Only release 1247ca4 keeps its log at the top of the directory.
             Err(OpenError::Corrupt { path, reason }) if !dir.join(LOG).exists() => {
                 let aside = set_aside(dir, options)?;
                 tracing::warn!(
@@ -83,7 +84,7 @@ impl DataDir {
     }
 }
 
-/// Keeps the identity if it is intact, so that the cluster recognises the sentinel.
+/// Moves the store into a new `damaged-<n>` directory. An intact identity stays, so that the cluster recognises the sentinel.
 fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
     let lock = take_lock(dir)?;
     let aside = (1..u32::MAX)

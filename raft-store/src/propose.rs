@@ -1,7 +1,7 @@
 //! Submits proposals and ReadIndex requests from any node, forwarding them to the Raft leader.
 //!
 //! ```text
-//! propose: Raft leader known? ── here ──> client_write ──┬─> applied: Yes / No
+//! propose: Raft leader known? ── here ──> client_write ──┬─> committed: Applied / Rejected
 //!            │        └──── elsewhere ─> Request::Propose ┤
 //!            │                                            ├─> certainly not accepted: again, until the deadline
 //!            └─ no: wait for one until the deadline       └─> anything else: Unknown
@@ -32,7 +32,7 @@ use crate::types::Logged;
 /// The delay before retrying a proposal that was not accepted.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// How long one request waits: until `least` in any case, and until `most` while a majority is heard.
+/// How long one request waits: until `soft` in any case, and until `hard` while a majority is heard.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestDeadline {
     least: Instant,
@@ -203,6 +203,7 @@ impl ClusterEngine {
         )
     }
 
+    /// False once a leadership transfer has begun in this term, because its target may already have been elected.
     pub(crate) fn leads(&self) -> bool {
         let transferred = self.transferred_term.load(Ordering::SeqCst);
         self.observer

@@ -66,7 +66,7 @@ fn allocate(file: &File) -> io::Result<()> {
 
     let (disk, metadata) = (fstatvfs(file)?, file.metadata()?);
     let wanted = metadata.len() + RESERVE_BYTES.min(disk.f_blocks.saturating_mul(disk.f_frsize) / 8);
-    // A failed allocation would keep whatever it got, which is the last free space.
+    // Take at most half of the free space. An allocation that failed midway would keep its blocks and leave the disk full.
     if wanted.saturating_sub(metadata.blocks() * 512) > disk.f_bavail.saturating_mul(disk.f_frsize) / 2 {
         return Err(io::ErrorKind::StorageFull.into());
     }

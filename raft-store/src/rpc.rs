@@ -99,7 +99,7 @@ pub(crate) enum Reply {
     Refused(String),
     /// To [`Request::Remove`]. An error means that the removal failed or that its outcome is unknown.
     Removed(Result<(), String>),
-    /// To [`Request::Hears`].
+    /// To `Request::RecentlyHeard`.
     Hears(BTreeSet<NodeId>),
 }
 

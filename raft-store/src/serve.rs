@@ -44,6 +44,8 @@ impl ClusterEngine {
                 left.cluster_id == self.cluster_id && left.why == sentinel_proto::peer::LeftBecause::Removed
             })
         };
+        // A request carries the cluster ID XOR the receiver's Raft ID. Release c481cb4 sends the plain cluster ID, which a node
+        // that has rejoined refuses, because the request may be meant for its former Raft ID.
         if envelope.cluster_id != self.cluster_id ^ self.me.0
             && (envelope.cluster_id != self.cluster_id || has_rejoined())
         {

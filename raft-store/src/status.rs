@@ -129,7 +129,7 @@ pub struct RaftStatus {
     pub is_disk_stalled: bool,
     /// Recently in contact with a majority: a Raft leader by acknowledgements, and a follower by heartbeats. This is no guarantee.
     pub has_majority: bool,
-    /// The Raft leader found that this log lacks entries which it had acknowledged.
+    /// The Raft leader found that this node's log lacks entries which this node had acknowledged.
     pub is_reverted: bool,
     /// Voters that do not answer this node. A follower that hears from the Raft leader does not ask the others,
     /// so there it is empty.

@@ -217,7 +217,8 @@ impl From<openraft::raft::VoteRequest<TypeConfig>> for VoteRequest {
 }
 
 impl VoteRequest {
-    /// The request does not name the Raft leader that authorised a transfer. It is the receiver's `own` if the terms are adjacent.
+    /// Converts a received request, which does not name the Raft leader that authorised a transfer. That is taken to be the
+    /// leader in `own`, the receiver's current vote, if the request is for the next term.
     pub(crate) fn received(self, own: types::Vote) -> openraft::raft::VoteRequest<TypeConfig> {
         let is_authorised = self.is_transfer && own.leader_id.term.checked_add(1) == Some(self.vote.term);
         openraft::raft::VoteRequest {

@@ -51,8 +51,8 @@ impl fmt::Display for Hello {
 }
 
 impl Hello {
-    /// The text with which our sentinels announce a switch to Redis Sentinels. Those read the epoch despite its plus sign.
-    /// Ours drop the message because of it, and so never mistake each other for Redis Sentinels.
+    /// Formats a hello that announces a new master to Redis Sentinels. The current epoch gets a leading `+`, which Redis Sentinel
+    /// accepts. This project's parser rejects it, so its sentinels never mistake each other for Redis Sentinels.
     #[must_use]
     pub fn announcement(&self) -> String {
         let Self {

@@ -52,7 +52,7 @@ impl Pattern {
         delta
     }
 
-    /// Finds the offset of the line with the key `wanted`. It is usually the next line after the offset `left`.
+    /// Finds the offset of the line with the key `wanted`. It is usually the next line after `position`.
     fn place_of(&self, wanted: &[u8], left: usize) -> usize {
         let next = left.saturating_add(line_length(after(&self.text, left)));
         match after(&self.text, next).starts_with(wanted) {

@@ -79,7 +79,7 @@ async fn open(path: &Path, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applie
     (opened.await.unwrap().0, applied)
 }
 
-/// Opens a node with one master. If `grouped`, it has also bootstrapped a cluster and added a second master.
+/// Opens a node with the master `lone`. If `in_cluster`, it has also bootstrapped a cluster and added the master `grouped`.
 async fn node(root: &TempDir, grouped: bool, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applied>) {
     let path = root.path().join("raft-1");
     let (node, _applied) = open(&path, StepHook::default()).await;

@@ -124,7 +124,7 @@ struct Old {
     path: PathBuf,
 }
 
-/// Creates a directory in the old layout. If `grouped`, the node belongs to a cluster.
+/// Creates a directory in the old layout.
 fn old(grouped: bool) -> Old {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");

@@ -11,6 +11,7 @@ use rand::{Rng as _, SeedableRng as _};
 use crate::common::{master, open};
 use crate::released::released;
 
+/// Applies one of six kinds of damage in turn. Kind 0 overwrites at least half of the file, so it must be detected.
 fn damage(bytes: &mut Vec<u8>, round: usize, rng: &mut StdRng) {
     let at = rng.random_range(0..bytes.len());
     let (page, end) = (at / 4096 * 4096, bytes.len());
@@ -24,6 +25,7 @@ fn damage(bytes: &mut Vec<u8>, round: usize, rng: &mut StdRng) {
     }
 }
 
+/// Starts a node from a damaged directory, and returns whether its store was moved aside.
 async fn start(path: &Path, what: &str) -> bool {
     let exported = raft_store::read_state(path);
     drop(DataDir::open_or_repair(path, &DirOptions::default()).unwrap_or_else(|e| panic!("{what}: {e}")));
@@ -42,7 +44,7 @@ async fn start(path: &Path, what: &str) -> bool {
     is_set_aside
 }
 
-/// redb repairs a file that was not closed, which reads other pages.
+/// Copies a log that is still open. redb repairs such a file on opening, and so reads other pages than after a clean close.
 async fn log_after_a_crash() -> Vec<u8> {
     let (folder, net) = (tempfile::tempdir().unwrap(), Arc::default());
     let path = released("b786344", folder.path());

@@ -76,7 +76,8 @@ pub enum SentinelRequest {
     AddReplica(String, HostPort),
     /// DECLARE-DESTROYED (extension): forget a replica that will never run again.
     DeclareDestroyed(String, HostPort),
-    /// HOLD (extension): a proxy asks whether to hold its clients for a planned failover, and names the last hold that it drained for.
+    /// HOLD (extension): a proxy asks whether to hold its clients for a planned failover of this master. The number identifies
+    /// the last hold for which the proxy has drained its requests, or is 0.
     Hold(String, u64),
     /// READABLE (extension): a proxy lists the replicas that it reads from, and asks which it may use.
     Readable(String, Vec<HostPort>),

@@ -72,7 +72,7 @@ impl InstanceRef {
         }
     }
 
-    /// Maps every address through `spell`, which converts between host names and IP addresses.
+    /// Maps every address through `convert`, which translates between host names and IP addresses.
     #[must_use]
     pub fn respelled(&self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
         match self {

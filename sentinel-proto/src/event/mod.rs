@@ -95,7 +95,7 @@ impl Event {
         }
     }
 
-    /// Maps the payload's addresses through `spell`, which converts between host names and IP addresses.
+    /// Maps the payload's addresses through `convert`, which translates between host names and IP addresses.
     #[must_use]
     pub fn respelled(self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
         let subject = match self.subject {
@@ -270,7 +270,7 @@ impl Event {
         Self::with(EventName::ReplicaForgotten, replica, &rest)
     }
 
-    /// `+foreign-instance` (extension): a server is not reconfigured, because `sign` shows that it is unrelated to the group.
+    /// `+foreign-instance` (extension): a server is not reconfigured, because `evidence` shows that it is unrelated to the group.
     #[must_use]
     pub fn foreign_instance(instance: &InstanceRef, sign: &str) -> Self {
         let rest = format!(

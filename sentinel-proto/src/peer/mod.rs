@@ -37,16 +37,16 @@ pub const PEER_VERSION: u32 = 2;
 /// | 6 | the replication positions of many groups in one entry |
 /// | 7 | protected servers; Raft requests that name their receiver |
 /// | 8 | `durability sync` |
-/// | 9 | servers are parked at [`HostPort::nowhere`]; sentinels report their disks |
+/// | 9 | servers are parked at `HostPort::parking_address`; sentinels report their disks |
 /// | 10 | automatic recovery |
 /// | 11 | strays in the ledger of `durability sync` |
-/// | 12 | `Reset` keeps the replicas; marks of `drain`; merging the state of another cluster |
+/// | 12 | `Reset` keeps the replicas; draining servers are recorded; merging the state of another cluster |
 pub const LOG_VERSION: u32 = 12;
 
 /// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
 pub const RESET_KEEPS_SINCE: u32 = 12;
 
-/// The first [`LOG_VERSION`] in which `drain` marks its server.
+/// The first [`LOG_VERSION`] that records which servers are being drained with `SENTINEL DRAIN`.
 pub const DRAIN_MARKS_SINCE: u32 = 12;
 
 /// The first [`LOG_VERSION`] with [`PeerBody::Merge`], and with the entries that it leads to.
@@ -56,10 +56,10 @@ pub const MERGE_SINCE: u32 = 12;
 /// released without being fenced.
 pub const STRAYS_SINCE: u32 = 11;
 
-/// The first [`LOG_VERSION`] with automatic recovery and [`PeerBody::Back`].
+/// The first [`LOG_VERSION`] with automatic recovery from a lost majority, and with `PeerBody::RecoverySupport`.
 pub const RECOVERY_SINCE: u32 = 10;
 
-/// The first [`LOG_VERSION`] that recognises a replica of [`HostPort::nowhere`] as parked.
+/// The first [`LOG_VERSION`] that recognises a replica of `HostPort::parking_address` as parked: read-only, with its data intact.
 pub const NOWHERE_SINCE: u32 = 9;
 
 /// A peer of an earlier [`LOG_VERSION`] cannot read a [`DiskReport`], and would close the connection.
@@ -131,7 +131,8 @@ pub struct Opinion {
     pub silent_ms: Option<u64>,
     /// How many replicas the sender can reach and could promote. This shows whether it could lead a failover.
     pub promotable_replicas: u32,
-    /// The sender would delay a promotion, for a replica witness or an unreachable server that may have more data (`data-grace`).
+    /// The sender would delay a promotion: replicas still receive from the master (`replica-witness`), or an unreachable server
+    /// may have more data (`data-grace`).
     pub holds_candidate: bool,
 }
 
@@ -194,7 +195,8 @@ pub enum PeerBody {
     Disk(DiskReport),
     /// Supports or opposes an automatic recovery. Without a Raft leader, it is sent every second to the survivor with the newest log.
     Back(Support),
-    /// Merges diverged state, between a Raft leader and a sentinel that has left another branch of its cluster.
+    /// Merges diverged state after a cluster has split in two. A sentinel that has left one side sends its state to the other
+    /// side's Raft leader.
     Merge(MergeMessage),
 }
 
@@ -215,12 +217,12 @@ pub enum MergeMessage {
     Taken(u32),
 }
 
-/// A sentinel's answer to whether a survivor may start a successor cluster.
+/// A sentinel's answer to whether a surviving member of a cluster that has lost its majority may start a successor cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Support {
     /// The survivor's cluster.
     pub cluster_id: u64,
-    /// The sender forbids it.
+    /// The sender forbids the recovery.
     pub objects: bool,
 }
 

@@ -93,7 +93,8 @@ pub struct MasterStatement {
     pub replicas: BTreeSet<HostPort>,
     /// The server at `address` reports the master role.
     pub is_master: bool,
-    /// The sender has received its own hellos on this master's servers for at least a second, or complete `peer` lines replace them.
+    /// The sender has received its own hellos on this master's servers for at least a second, which shows that discovery works.
+    /// Also true if complete `sentinel peer` lines make hellos unnecessary.
     pub hears_itself: bool,
     /// The sender receives hellos from another cluster that has enabled failover for this master.
     pub hears_cluster: bool,

@@ -14,7 +14,7 @@ pub struct MemberDescription {
     pub myid: Option<SentinelId>,
     /// The address announced to clients.
     pub address: HostPort,
-    /// `voter`, `learner`, `expected` or `lone`.
+    /// `voter`, `learner`, `expected` (known, but not a member yet) or `lone` (has not joined a cluster).
     pub role: &'static str,
     /// This is the sentinel that is replying.
     pub is_self: bool,
