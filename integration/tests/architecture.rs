@@ -371,7 +371,7 @@ fn product() -> Vec<(String, String)> {
         .collect()
 }
 
-/// Identifiers must say which one they mean; see `docs/dev/ARCHITECTURE.md`. The quorum actor's `quorum` modules are exempt.
+/// Identifiers must say which leader, quorum or epoch they mean, as in `raft_leader`. Modules named `quorum` are exempt.
 #[test]
 fn no_name_is_a_bare_leader_quorum_or_epoch() {
     let mut wrong = Vec::new();

@@ -109,7 +109,7 @@ fn encoded(text: &str) -> String {
     })
 }
 
-/// `durability_alerts_follow_the_state` and the TLS tests see these metrics.
+/// Whether the metrics exist only with `durability sync` or TLS. `durability_alerts_follow_the_state` and the TLS tests cover them.
 fn needs_sync_or_tls(expression: &str) -> bool {
     expression.contains("sentinel_durability_state") || expression.contains("sentinel_certificate_expiry")
 }

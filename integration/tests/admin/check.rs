@@ -22,7 +22,7 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
     wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
         let mut findings = findings(cluster)?;
-        // A fault that prevents a failover is also reported in the words of `why`.
+        // Ignore findings that only repeat the obstacle of `why`: a fault that prevents a failover is reported twice.
         let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
         findings.retain(|f| {
             codes.is_empty()

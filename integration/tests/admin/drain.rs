@@ -28,7 +28,7 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             let mut moments = vec![now()];
             for _ in 0..runs(2, 10) {
                 let old = cluster.master_port()?;
-                // The servers are not restarted, so from the third round on an earlier drain mark must expire first.
+                // `drain` marks a server so that it is not promoted. None restarts here, so from the third round on a mark must expire first.
                 let drained = cli(cluster, 0, &["drain", &address(old), "--timeout", "90"], "")?;
                 ensure!(drained.status == 0, "{drained:?}");
                 ensure!(cluster.master_port()? != old, "it is the master yet");

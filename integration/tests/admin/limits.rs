@@ -32,7 +32,7 @@ fn connect(port: u16) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// This process needs a descriptor for each of the connections, too.
+/// Raises this process's limit of open files to fit the idle connections. Returns whether the limit suffices.
 fn may_open_many() -> Result<bool> {
     let wanted = u64::try_from(idle_count())? + 200;
     let limit = getrlimit(Resource::Nofile);

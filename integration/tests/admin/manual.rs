@@ -176,7 +176,7 @@ fn texts(folders: &[&str]) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// The scripts in `integration/install` run a block with `follow PAGE 'TEXT'`, or say in a comment of that form what stands in for it.
+/// A script in `integration/install` must run each block with `follow PAGE 'TEXT'`, or name it so in a comment on its substitute.
 #[test]
 fn every_shell_block_of_the_start_pages_is_followed() {
     let scripts: String = texts(&["integration/install"])

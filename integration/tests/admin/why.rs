@@ -118,7 +118,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     cluster.server_at(old)?.command(&["DEL", "acknowledged"])?;
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
     writer.wait_more(200, PATIENCE)?;
-    // Redis does not stream to a replica before it has acknowledged its copy, which takes up to a second: it may be up, and behind.
+    // A replica can be up but behind: Redis streams to it only after it acknowledges its full sync, up to a second later.
     wait_for("both replicas receive what is written", PATIENCE, || {
         let mut client = cluster.server_at(old)?.client()?;
         ensure!(client.command(&["SET", "received", "by all"])?.is_ok());

@@ -31,7 +31,7 @@ struct Client {
 /// The credentials of the drivers.
 #[derive(Clone, Default)]
 struct Identity {
-    /// Credentials for the sentinels. With `own_users`, each library substitutes its own user name.
+    /// Credentials for the sentinels. With `per_library_users`, each library substitutes its own user name.
     sentinel: Option<Credentials>,
     own_users: bool,
     server: Option<Credentials>,

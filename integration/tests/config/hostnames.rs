@@ -42,7 +42,8 @@ fn ip(index: usize) -> String {
 const HOSTS: &str = "127.0.0.11 db1\n127.0.0.12 db2\n127.0.0.13 db3\n127.0.0.1 s1 s2 s3\n";
 
 impl Deployment {
-    /// `server` and `node` give the lines of each file, from its index and the ports of the servers and of the nodes.
+    /// `server` and `node` return a process's config lines, given its index and the servers' port. `node` also gets its peers' ports.
+    /// With `private`, the processes use their own hosts file and resolver.
     fn start(
         private: bool,
         server: impl Fn(usize, u16) -> String,

@@ -112,7 +112,7 @@ fn syslog_gets_messages_even_if_it_starts_late() {
             break message;
         }
     };
-    // local3 = 19, warning = 4.
+    // The priority is 8 * facility + severity, where local3 = 19, warning = 4 and notice = 5.
     assert!(
         message.starts_with("<156>") || message.starts_with("<157>"),
         "{message}"

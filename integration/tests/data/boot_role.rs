@@ -135,7 +135,7 @@ fn no_replica_copies_an_empty_master() {
     });
 }
 
-/// Waits until the time spent waiting for servers is reset. It accumulates over outages in quick succession.
+/// Waits until the used part of `data-grace` is reset to zero. It accumulates over outages in quick succession.
 fn expect_calm(cluster: &Cluster) -> Result<()> {
     wait_for("the master is back for good", PATIENCE, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;

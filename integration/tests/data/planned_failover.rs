@@ -104,7 +104,7 @@ fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
             .context("no blocked_clients")?
             .clone();
         let role = cluster.server_at(master)?.role()?;
-        // During a hand-over, writers wait for the address instead.
+        // During a coordinated failover, the writer may be waiting for a sentinel's reply instead of blocking on the master.
         let state = cluster
             .server_at(master)?
             .info("replication")?

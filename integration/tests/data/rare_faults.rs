@@ -103,7 +103,7 @@ fn manual_promotion(name: &str, has_aof: bool, is_rewritten: bool, comes: Stale)
             "{new} is the master; {made} holds {of_made} keys, {stale} {of_stale}"
         );
         if comes == Stale::AfterTheFailover && !has_aof {
-            // Data rule 4 protects it: it was not waited for, and no sentinel saw where the master forked from it.
+            // Rule 4 of `docs/DATA.md` protects the stale replica: the failover did not wait for it, and no sentinel saw the fork.
             protected(cluster, stale)?;
             ensure!(
                 cluster
@@ -322,7 +322,7 @@ fn server_positions_are_recorded_in_the_log() {
             // The change from empty to non-empty is recorded separately, so test later progress too.
             wait_for("the first keys are recorded", PATIENCE, || is_recorded(KEYS))?;
             write(cluster, master, "later", KEYS)?;
-            // One refresh may come between the master's count and a replica's.
+            // Keep writing: the positions may have been recorded after the master's key count was read, but before a replica's.
             wait_for("the later ones are", 2 * PATIENCE, || {
                 tell(cluster, master, &["SET", "later:0", "again"])?;
                 is_recorded(keys(cluster, master)?)

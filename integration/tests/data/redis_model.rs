@@ -34,7 +34,7 @@ trait Servers {
     fn info(&mut self, server: usize) -> Result<Fields>;
     /// The error code in the reply to `command`, or "none".
     fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String>;
-    /// Waits until the server's INFO satisfies `is`.
+    /// Waits until the server's INFO satisfies the condition.
     fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields>;
 }
 
@@ -333,8 +333,8 @@ impl Notes {
         let Some(offset) = offset else {
             return "none".to_owned();
         };
-        // Redis pings in the first round of its replication timer, whatever the period. After a load that took a moment that
-        // round comes up to a second after the start, when a replica may be there.
+        // Treat a single PING as offset 0. Redis pings on the first tick of its replication timer, whatever the period. After a
+        // slow load, that tick comes up to a second after the start, when a replica may already be attached.
         let offset = if offset == PING_BYTES { 0 } else { offset };
         if (-1..=1).contains(&offset) {
             return offset.to_string();

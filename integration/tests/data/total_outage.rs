@@ -252,7 +252,7 @@ fn await_replacement(cluster: &Cluster, best: u64) {
     );
 }
 
-/// Waits until the server has been overwritten, or is reported as protected and still has write number `had`.
+/// Waits until the server has been overwritten, or is reported as protected and still has write number `saved`.
 fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
     let server = cluster.server_at(port)?;
     wait_for("its data is replaced, or said to be held", PATIENCE, || {
@@ -315,7 +315,7 @@ fn whole(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_ready()
 }
 
-/// Writes in steps; in between servers save, and some lag behind.
+/// Writes in three steps, after each of which random servers save. One replica may be frozen for the last step.
 fn fill(
     cluster: &mut Cluster,
     master: u16,

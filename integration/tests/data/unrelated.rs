@@ -106,7 +106,7 @@ fn an_unrelated_server_is_not_asked_to_hand_over() {
                     .command(&["SENTINEL", "SET", GROUP, "auto-failover", "no"])?
                     .is_ok()
             );
-            // If all replicas copied it, its history would be accepted.
+            // Keep one replica from syncing: if all copied the unrelated server, the sentinels would accept its history.
             let replicas = cluster.ports_but(old);
             cluster
                 .server_at(replicas[0])?

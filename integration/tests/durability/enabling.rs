@@ -1,4 +1,7 @@
 //! Tests turning `durability sync` on and off, and the alarms for a group that breaks its requirements (`docs/DURABILITY.md`).
+//!
+//! The reported state is `pending` until the group qualifies, `held` while a failover is blocked, and `void` if the guarantee is
+//! broken. An enrolled replica is one that the ledger lists as a sync replica.
 
 use anyhow::ensure;
 use integration::harness::sentinel::GROUP;

@@ -281,7 +281,7 @@ impl Group<'_> {
         self.relays[other].cut(&[SERVERS[one]]);
     }
 
-    /// Only clients still reach these servers, which also reach each other.
+    /// Cuts these servers off from the sentinels and the other servers. Clients still reach them, and they reach each other.
     pub(crate) fn isolate(&self, servers: &[usize]) {
         for server in servers {
             self.relays[*server].cut(&SENTINELS);
@@ -393,7 +393,7 @@ impl Group<'_> {
         })
     }
 
-    /// A planned failover to the next server, which is returned.
+    /// Runs a planned failover to the next server, and returns that server's index.
     pub(crate) fn switch_over(&mut self) -> Result<usize> {
         let next = (self.await_calm()? + 1) % 3;
         self.switch_to(next).map(|()| next)
@@ -434,7 +434,7 @@ impl Group<'_> {
         })
     }
 
-    /// Checks that `cause` blocks the failover, and that no server is promoted for the duration of `HOLD`.
+    /// Checks that `cause` blocks the failover (state `held`), and that no server is promoted for `BLOCKED_FOR`.
     pub(crate) fn expect_hold(&mut self, master: usize, cause: &str) -> Result<()> {
         self.await_state("held")?;
         wait("why names the cause", || {

@@ -72,6 +72,7 @@ fn expect_closed(client: &mut Client) -> Result<()> {
     Ok(())
 }
 
+/// Returns whether a replica confirms the master's state so far. `SPUBLISH` advances the offset that `WAIT` waits for.
 fn barrier(client: &mut Client) -> Result<bool> {
     client
         .command(&["SPUBLISH", "__sentinel__:barrier", "x"])?

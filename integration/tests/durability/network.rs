@@ -9,12 +9,14 @@ use anyhow::Result;
 use integration::harness::relay::{Relay, Verdict};
 use integration::harness::resp::encode;
 
+// The last byte of the source IP of each kind of process.
 pub(crate) const CLIENTS: usize = 1;
 pub(crate) const SENTINELS: [usize; 3] = [2, 3, 4];
 pub(crate) const SERVERS: [usize; 4] = [5, 6, 7, 8];
 
 #[derive(Clone, Copy)]
 pub(crate) enum RoleChange {
+    /// `SLAVEOF 127.0.0.1 0`, which makes a server read-only and keeps its data.
     Park = 1,
     Promote,
     Attach,
@@ -39,12 +41,14 @@ impl Delay {
         self.kind.store(0, SeqCst);
     }
 
+    /// The index of the sentinel whose command was delayed, if any.
     pub(crate) fn sentinel(&self) -> Option<usize> {
         SENTINELS
             .iter()
             .position(|host| *host == self.sender.load(SeqCst))
     }
 
+    /// Whether `bytes` contain the armed command and `host` is its first sender. A `SLAVEOF` counts only if it comes with `EXEC`.
     fn holds(&self, host: usize, bytes: &[u8]) -> bool {
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         let armed = self.kind.load(SeqCst);

@@ -30,7 +30,7 @@ fn a_switchover_drops_a_dead_replica() {
         })?;
         group.switch_to(1)?;
         group.recover()?;
-        // The old master has a stray, so the other replica takes over, and the dead one still blocks nothing.
+        // Server 0 has a stray (the dead server 3), so server 2 takes over. The stray does not block the failover.
         group.kill(1)?;
         ensure!(group.await_failover(1)? == 2);
         group.start_parked(1)?;

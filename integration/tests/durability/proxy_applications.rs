@@ -165,7 +165,7 @@ fn await_work(drivers: &mut [Driver], queues: &mut [Process], folder: &Path) -> 
     outcome
 }
 
-/// Runs until it is told to stop, and returns how many `INCR`s it has sent.
+/// Runs until `is_over` is set, and returns the number of `INCR`s sent.
 fn benchmark(proxy: &Proxy, requests: u64, is_over: &AtomicBool) -> Result<u64> {
     let valkey = script("../../target/servers/valkey-9/bin/valkey-benchmark");
     let program = Some(valkey)
@@ -305,7 +305,7 @@ fn run(durability: &str, conditions: &str, switchovers: usize) -> Result<()> {
         .try_for_each(|framework| job_runtime(framework).map(drop))?;
     let slow = SlowNetwork::enter(conditions.parse()?)?;
     if slow.is_some() {
-        // Connections to this address then come from it too, so the proxies' are slow as well.
+        // Once the address is assigned, connections to it also use it as their source, so the proxies' links are delayed too.
         ensure!(
             Command::new("ip")
                 .args(["address", "add", IP, "dev", "lo"])

@@ -34,6 +34,7 @@ pub(crate) fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
     Ok(client)
 }
 
+/// Opens a connection and sends these comma-separated commands without reading their replies.
 pub(crate) fn blocked(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.session()?;
     lines.split(", ").try_for_each(|line| client.send(&words(line)))?;
@@ -45,7 +46,7 @@ pub(crate) fn await_blocked(group: &mut Group, count: usize) -> Result<()> {
     await_blocked_at(group, master, count)
 }
 
-/// Needs no address query, which would wait during a planned failover.
+/// Takes the master's index, because asking the sentinels for it would block during a planned failover.
 fn await_blocked_at(group: &mut Group, master: usize, count: usize) -> Result<()> {
     wait("the clients are blocked", || {
         contains(

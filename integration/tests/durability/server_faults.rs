@@ -154,7 +154,7 @@ fn a_replica_below_the_floor_is_not_promoted() {
         group.tell(new, "SAVE")?;
         group.kill(new)?;
         group.expect_hold(new, "has reached offset")?;
-        // The snapshot is at the floor, so it ends the hold.
+        // The snapshot is at the floor, so restarting from it unblocks the failover.
         group.start_parked(new)?;
         group.start_parked(old)
     });
@@ -197,7 +197,7 @@ fn a_replica_keeps_its_data_when_the_master_dies_during_a_full_copy() {
         group.await_info(copying, "master_sync_in_progress:1")?;
         group.kill(master)?;
         group.await_master(|new| new == complete)?;
-        // Its reconfiguration closes connections. It is still cut off, so it cannot get the writes back.
+        // Retry, because reconfiguring the replica closes its connections. It is still cut off, so it cannot have resynced.
         wait("the replica has kept the early writes", || {
             group.expect_writes(copying, &early)
         })?;

@@ -14,7 +14,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The number of writes that are pipelined once per `EVERY`.
+/// The number of writes that are pipelined once per `BATCH_INTERVAL`.
 const BATCH: u64 = 250;
 const EVERY: Duration = Duration::from_millis(5);
 const KEY: &str = "last";

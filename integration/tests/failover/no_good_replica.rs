@@ -23,7 +23,7 @@ fn count(cluster: &Cluster, line: &str) -> Result<usize> {
     counts.sum()
 }
 
-/// Waits until both replicas satisfy `what` on every node.
+/// Waits until both replicas satisfy `condition` on every node.
 fn all_know(cluster: &Cluster, what: impl Fn(&BTreeMap<String, String>) -> bool) -> Result<()> {
     for node in &cluster.nodes {
         wait_for("the replicas are known as they are", PATIENCE, || {
@@ -89,7 +89,7 @@ fn replicas_that_were_cut_off_for_too_long_are_no_candidates() {
         set_on(cluster, &replicas, "masterauth", "wrong")?;
         let mut client = cluster.server_at(master)?.client()?;
         client.command(&["CLIENT", "KILL", "TYPE", "replica"])?;
-        // Ten times down-after.
+        // A replica is no candidate once its link has been down for ten times `down-after-milliseconds`.
         all_know(cluster, |fields| {
             fields["master-link-down-time"]
                 .parse::<u64>()

@@ -41,7 +41,7 @@ fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds:
     Ok(wrong)
 }
 
-/// A stop that must cause a failover, in per cent of down-after. `make test` leaves room for a busy machine.
+/// The length of a freeze that must cause a failover, in per cent of down-after. `make test` allows for a busy machine.
 fn beyond() -> f64 {
     if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
         120.0

@@ -91,7 +91,7 @@ impl Link {
         Ok(codec::decode::<PeerFrame>(&bytes)?.body)
     }
 
-    /// Exchanges hellos and signatures, and returns the peer's hello. `lie` may alter the bytes before they are signed.
+    /// Exchanges hellos and signatures, and returns the peer's hello. `tamper` may alter the bytes before they are signed.
     pub(crate) fn prove(&mut self, key: &Key, lie: impl FnOnce(&mut Vec<u8>)) -> Result<PeerHello> {
         let ours = PeerHello {
             key: key.public()?,

@@ -84,7 +84,7 @@ fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
 /// One kind of attack, repeated against every node. An error means that the attack succeeded.
 type Attack = Box<dyn Fn(&Target, u16) -> Result<()> + Send>;
 
-/// Runs each attack in its own thread until `lift` is called.
+/// Runs each attack in its own thread until `finish` is called.
 struct Siege {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicU64>,
@@ -164,7 +164,7 @@ fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static st
 
 /// Forges a statement, a node's description of itself and its cluster, for the sentinel `id`.
 ///
-/// With `boast`, it claims to be the Raft leader and to have the newest membership.
+/// With `claims_lead`, it claims to be the Raft leader and to have the newest membership.
 fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
     let name = MasterStatement {
         monitored: true,

@@ -122,7 +122,7 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
             ensure!(why.contains("__sentinel__:hello"), "node {node} says: {why}");
             Ok(())
         })?;
-        // Only lasting reasons are logged, and this is one.
+        // A sentinel logs why failover is disabled only if the reason persists, as this one does.
         wait_for("it logs that hellos are refused", PATIENCE, || {
             ensure!(world.nodes[*node].logged("__sentinel__:hello") > 0, "not yet");
             Ok(())

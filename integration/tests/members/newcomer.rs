@@ -15,7 +15,8 @@ use rand::{Rng, SeedableRng};
 
 use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
 
-/// How far the join has progressed, according to the surviving node.
+/// How far the join has progressed, according to the surviving node. "Lone" means not joined, "founded" that the cluster is
+/// bootstrapped, and "settled" that failover is enabled, as in the `+settled` event.
 fn step(seen: &Members) -> &'static str {
     match (&seen.cluster_id, seen.count("voter"), seen.count("learner")) {
         (None, ..) => "both lone",
@@ -121,7 +122,7 @@ fn two_to_three(world: &mut Deployment, rng: &mut StdRng) -> Result<&'static str
     Ok(what)
 }
 
-/// Runs `one` repeatedly, each time on a fresh deployment.
+/// Runs `case` repeatedly, each time on a fresh deployment.
 fn tries(
     world: &mut Deployment,
     seed: u64,

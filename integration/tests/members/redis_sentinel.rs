@@ -37,7 +37,7 @@ fn chosen(world: &Deployment) -> usize {
         .sum()
 }
 
-/// From this stage on our sentinels are the majority.
+/// The first stage in which our sentinels are the majority. In stage N, N of the Redis Sentinels have been replaced.
 const FIRST_OF_OURS: usize = 2;
 
 /// Waits until all sentinels and servers agree on a master, and returns it. Redis Sentinels sometimes replace the healthy

@@ -59,7 +59,7 @@ fn protected_and_unrelated_servers_are_reported_with_a_remedy() {
 
 #[test]
 fn a_replica_that_fails_and_recovers_has_a_reason_at_each_step() {
-    // Setting this later would renew the links, and a replica that hangs in the handshake is `disconnected`.
+    // Set at startup: a later change would reconnect, and a replica frozen in the handshake is `disconnected`, not `stale-ping`.
     let mut options = options();
     options.settings.down_after_ms = 120_000;
     scenario(

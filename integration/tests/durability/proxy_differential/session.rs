@@ -74,7 +74,7 @@ pub(super) fn sha1(body: &str) -> String {
         .collect()
 }
 
-/// With an argument, it fails after its write.
+/// A Lua script that is unique to `seed` and `number`. Given an argument, the script fails after its write.
 fn script(seed: u64, number: u64) -> String {
     format!(
         "local n = redis.call('INCR', KEYS[1]) if ARGV[1] then error('failed') end return n -- {seed} {number}"
