@@ -1,6 +1,7 @@
 //! Makes the branches of a cluster diverge, and collects what the merge invariant needs to know about them.
 //!
 //! Branches are clusters with a common origin, such as a partitioned cluster and the successor that automatic recovery started.
+//! A cluster "acts" on a master while it has a Raft leader that may fail that master over.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

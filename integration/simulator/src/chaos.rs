@@ -204,6 +204,7 @@ impl World {
         }
     }
 
+    /// The running Redis Sentinels of the master with index `name`. Each master has four bits of the set.
     fn redis_sentinels(&self, name: usize) -> impl Iterator<Item = u8> {
         let running = self.redis_sentinel >> (name * 4);
         (0..self.schedule.redis_sentinel[name]).filter(move |number| running >> number & 1 == 1)

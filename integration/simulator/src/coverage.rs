@@ -1,5 +1,8 @@
 //! Counts the kinds of event in a run of membership histories. The run fails if a required kind never occurred, because it
 //! would have tested less than it claims.
+//!
+//! In the labels, "found" means bootstrap, "refound" rebuild, "settle" enable failover, "group" cluster, "lines" the imported
+//! config file, and "by word" at an operator's request.
 
 use std::collections::BTreeMap;
 

@@ -16,10 +16,13 @@ pub(crate) struct Disk {
     pub(crate) myid: SentinelId,
     pub(crate) raft_id: NodeId,
     pub(crate) cluster_id: u64,
+    /// The cluster's precedence when two clusters meet. The smaller rank wins.
     pub(crate) rank: u64,
+    /// The clusters that the node has left.
     pub(crate) left: Vec<Left>,
     /// The state that the node uses while it has not joined a cluster.
     pub(crate) settings: Arc<State>,
+    /// The ID of the cluster that has imported this node's config file.
     pub(crate) lines_cluster_id: u64,
     pub(crate) term: u64,
     pub(crate) vote: Option<NodeId>,

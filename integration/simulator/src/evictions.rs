@@ -1,8 +1,8 @@
 //! Simulates sentinels without volumes: evictions of a majority, replacements behind partitions, and old members that return.
 //!
-//! Once the network has healed, all sentinels must be in one cluster that acts. There are three exceptions: `durability sync`
-//! forbids a recovery; newcomers that heard of no survivor may have bootstrapped an unrelated cluster; and a cluster that loses
-//! its majority before it has enabled failover is not recovered.
+//! Once the network has healed, all sentinels must be in one cluster that acts (may run failovers). There are three exceptions:
+//! `durability sync` forbids a recovery; newcomers that heard of no survivor may have bootstrapped an unrelated cluster; and a
+//! cluster that loses its majority before it has enabled failover is not recovered.
 
 use std::collections::BTreeSet;
 

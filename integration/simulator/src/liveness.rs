@@ -1,5 +1,6 @@
 //! Checks liveness after healing. Within a time limit, exactly one cluster must act on each master that enough sentinels monitor.
 //! If none does, the simulated conditions must justify that, and every node that monitors the master must report a reason.
+//! A cluster "acts" on a master while it has a Raft leader that may fail that master over. `name` is a master's index.
 //!
 //! Source: R14 in docs/dev/MEMBERSHIP.md, which defines all numbered rules. Clean starts have tighter limits ([`ACTS_COMPLETE_MS`]).
 
@@ -318,6 +319,7 @@ impl World {
         if self.schedule.domains {
             return Some("end: different secrets");
         }
+        // Server number 9 is an unrelated server that is monitored under the same name.
         if self.nodes.iter().any(|node| node.file.master[name].0 == 9) {
             return Some("end: other data");
         }
@@ -424,7 +426,7 @@ impl World {
         })
     }
 
-    /// Whether no running node has the other voter's key, and `holds` is true of a surviving voter.
+    /// Whether no running node has the other voter's key, and `predicate` is true of a surviving voter.
     fn is_left_of(
         &self,
         cluster_id: u64,

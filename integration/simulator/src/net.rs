@@ -1,5 +1,5 @@
 //! Models the network of the membership simulation: one-way cuts, delays, losses and access to the Redis servers.
-//! A slot is a host that a sentinel can run on.
+//! A slot is a host that a sentinel can run on. `name` is a master's index. Rates are per 10,000 messages.
 
 use super::rng::Rng;
 use super::schedule::{Bits, NAMES, SLOTS, Schedule};

@@ -83,6 +83,7 @@ pub(crate) struct Node {
     pub(crate) slot: usize,
     /// Whether it is gone permanently.
     pub(crate) dead: bool,
+    /// Identifies its current process, or is 0 while it is down.
     pub(crate) boot: u64,
     /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
@@ -162,6 +163,7 @@ pub(crate) struct Context<'a> {
     /// The servers, in histories that model them.
     pub(crate) replication: Option<&'a Replication>,
     pub(crate) refused: u16,
+    /// A bit set of the groups in which a second server claims to be master.
     pub(crate) rivals: u16,
     pub(crate) auto_recover: bool,
     pub(crate) mutant: Option<AnyMutant>,

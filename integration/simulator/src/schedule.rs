@@ -33,10 +33,15 @@ pub(crate) struct File {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Files {
     None,
+    /// Complete `sentinel peer` lines.
     Peers,
+    /// Complete `sentinel known-sentinel` lines.
     Known,
+    /// `sentinel peer` lines for only some of the others.
     Partial,
+    /// `sentinel known-sentinel` lines that may omit sentinels, or name ones that do not exist.
     Stale,
+    /// Each file draws one of the other kinds.
     Mixed,
 }
 
@@ -141,7 +146,7 @@ pub(crate) struct Schedule {
     pub(crate) secret: bool,
     pub(crate) domains: bool,
     pub(crate) files: Files,
-    /// With `Files::Partial`, each file lists exactly the nodes of its own half.
+    /// With `PeerListing::Partial`, each file lists exactly the nodes of its own half.
     pub(crate) halves: bool,
     pub(crate) nodes: Vec<NodePlan>,
     /// Lost messages per 10,000.

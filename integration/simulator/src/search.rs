@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-/// The result of the lowest seed for which `shows` returns `Some`, regardless of the number of cores.
+/// The result of the lowest seed for which `try_seed` returns `Some`, regardless of the number of cores.
 pub(crate) fn first<T: Send>(seeds: Range<u64>, shows: impl Fn(u64) -> Option<T> + Sync) -> Option<T> {
     let next = AtomicU64::new(seeds.start);
     let end = AtomicU64::new(seeds.end);

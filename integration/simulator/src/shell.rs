@@ -1,4 +1,6 @@
 //! Stands in for `sentinel-node` around the membership core: it executes each effect, and feeds the result back as an input.
+//!
+//! An exchange replaces the node's Raft store, when it bootstraps, joins, leaves or rebuilds a cluster. Cluster ID 0 means unjoined.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;

@@ -16,7 +16,9 @@ use super::world::{Event, World};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Add,
+    /// A node restarts with its damaged Raft store set aside.
     Damage(u8),
+    /// A node restarts, and its log is found to have been rolled back.
     RollBack(u8),
     Recover,
     Wait,

@@ -70,10 +70,10 @@ impl Query<'_> {
         plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated)
     }
 
-    /// Whether the answer still waits. `seen` is the master of [`Self::group`], and `answered_probe` gives
+    /// Whether the answer still waits. `observed` is the master of [`Self::group`], and `answered_probe` gives
     /// [`ServerObservation::answered_probe`] for its replicas.
     ///
-    /// The old master is named only if the failover is held up, and a later probe shows that the master has kept its clients. The plan's
+    /// The old master is returned only if the failover stalls, and a later probe shows that the master has kept its clients. The plan's
     /// phase does not show that, because `durability sync` fences before it chooses, and this sentinel may apply the choice late.
     #[must_use]
     pub fn waits(

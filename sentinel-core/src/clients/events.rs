@@ -16,7 +16,7 @@
 //!
 //! * A node reports only on the masters that it monitors. The exceptions are `+switch-master` and the `+slave` events after it,
 //!   which cover all masters of the cluster, because address queries do too.
-//! * After a node moves to another cluster, it publishes only the difference from its previous state ([`jumped`]).
+//! * After a node moves to another cluster, it publishes only the difference from its previous state (`between_states`).
 //! * The failover leader's log reads like that of Sentinel's leader, and the other nodes' logs like those of its followers.
 //! * Each node publishes `+switch-master` once, when it applies the switch, followed at once by `+slave` for every replica.
 //!   Clients depend on both.
@@ -347,7 +347,7 @@ fn sentinel_of(group: &Group, member: &Member) -> InstanceRef {
     InstanceRef::sentinel(&member.myid, &member.address, &group.name, &group.address)
 }
 
-/// One event for each master that both this node and `member` monitor. The state in `seen` must contain the member.
+/// One event for each master that both this node and `member` monitor. The state in `view` must contain the member.
 fn about_sentinel(name: EventName, node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
     let Seen { state, me } = seen;
     let groups = state.groups.values();

@@ -59,7 +59,7 @@ impl ServerObservation<'_> {
 }
 
 impl StaleReads {
-    /// Whether the master's address may be returned, given what `see` reports of the group's servers.
+    /// Whether the master's address may be returned, given what `observe` reports of the group's servers.
     #[must_use]
     pub fn may_name<'a>(
         self,
@@ -87,8 +87,8 @@ fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime)
         && master.role == Some(ReportedRole::Master)
 }
 
-/// A server that restarts as a master, or as a replica of a dead server, only obeys its file. If that counted, the other servers'
-/// start scripts could wait for an address forever.
+/// Whether the servers show that a failover has replaced the master. A server that restarts as a master, or as a replica of a dead
+/// server, only obeys its file. If that counted, the other servers' start scripts could wait for an address forever.
 fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<ServerObservation<'a>>) -> bool {
     let was_promoted = |replica: &HostPort| {
         let recorded = group

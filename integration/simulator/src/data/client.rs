@@ -58,7 +58,7 @@ impl World {
         self.at(self.now + next, Event::Client(client));
     }
 
-    /// Whether a client keeps waiting, because the server has paused writes or hangs.
+    /// Whether a client keeps waiting, because the server has paused writes or hangs. On a hung server, it times out every 3 s.
     fn waits(&self, server: usize) -> bool {
         self.servers.process(server).is_some_and(|p| {
             let paused = p.is_master() && (self.now < p.paused_until || p.handing_over.is_some());
@@ -85,7 +85,7 @@ impl World {
     }
 
     /// Sends `SENTINEL get-master-addr-by-name` to a random node. This returns a former master more readily than
-    /// [`World::names_as_master`], because real clients cache addresses.
+    /// `reported_master`, because real clients cache addresses.
     fn ask_for_master(&mut self) -> Option<usize> {
         let node = self.rng.index(self.nodes.len());
         let of = &self.nodes[node];

@@ -1,5 +1,5 @@
 //! Counts the kinds of event in a run of failover histories. The run fails if a required kind never occurred, because it
-//! would have tested less than it claims.
+//! would have tested less than it claims. In the labels, an "order" is an operation on a Redis server.
 
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use super::schedule::{NODES, NetworkConditions};
 pub(crate) struct Net {
     /// For each sender, a bit set of the nodes that it cannot reach.
     nodes: [u32; NODES],
-    /// For each node, a bit set of the servers that it cannot reach. `back` is the opposite direction.
+    /// For each node, a bit set of the servers that it cannot reach. `replies_cut` is the opposite direction.
     there: [u32; NODES],
     back: [u32; NODES],
     travel: NetworkConditions,

@@ -73,6 +73,7 @@ pub(crate) struct Memory {
     pub(crate) groups_wake: Option<u64>,
     pub(crate) probe_level: ProbeLevel,
     pub(crate) in_tilt: bool,
+    /// The Raft leader and whether there is a majority, as last reported to the core.
     pub(crate) raft: Option<(Option<NodeId>, bool)>,
     /// The end of its read lease, during which its applied state counts as current.
     pub(crate) fresh_until: Option<MonoTime>,
@@ -93,6 +94,7 @@ pub(crate) struct Asking {
 
 #[derive(Debug)]
 pub(crate) struct Node {
+    /// Counts its starts, so that events for an earlier process can be dropped.
     pub(crate) boot: u64,
     /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,

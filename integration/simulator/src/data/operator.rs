@@ -1,5 +1,5 @@
 //! Models an operator who arrives after healing, reads the sentinels' advice, and acts as docs/DATA.md describes. This resolves
-//! the protected and unrelated servers, which the sentinels leave alone by design.
+//! the servers that the sentinels leave alone by design: unrelated ones, and protected ones, which may have data that the master lacks.
 
 use sentinel_core::commit::Command;
 use sentinel_core::model::history::ChosenData;

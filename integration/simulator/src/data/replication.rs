@@ -45,7 +45,7 @@ pub(crate) struct Servers {
     pub(crate) have_been_masters: BTreeSet<usize>,
     /// The furthest data sets that a replica has acknowledged to a master.
     pub(crate) confirmed: Vec<Point>,
-    /// Bits of the servers whose confirmations an override has given up, until they are chosen again.
+    /// A bit set of the servers whose confirmed writes `ACCEPT-LOSS` has given up, until they are chosen again.
     pub(crate) given_up: u32,
     next_id: u64,
     rng: Rng,
@@ -173,7 +173,7 @@ impl Servers {
         }
     }
 
-    /// Applies up to `most` commands of the master's stream. Unless `at_once`, only those older than the replica's lag qualify.
+    /// Applies up to `limit` commands of the master's stream. Unless `at_once`, only those older than the replica's lag qualify.
     fn receive(&mut self, replica: usize, most: u64, at_once: bool) {
         let Some(process) = self.list[replica].process.as_ref() else {
             return;

@@ -14,7 +14,8 @@ pub(crate) enum At {
     Master,
 }
 
-/// A fault or an operator's action. Durations are in milliseconds. `back` is the delay until a restart; 0 means after healing.
+/// A fault or an operator's action. Durations are in milliseconds. `down_ms` is the delay until a restart; 0 means after healing.
+/// `nodes` and `servers` are bit sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     Kill {

@@ -1,7 +1,7 @@
 //! Drives histories under `durability sync`: enabling it, the periodic surveys of the servers, overrides, and the allowed endings.
 //!
-//! The ledger is the log's record of the replicas that may confirm writes. A group is held, without a master, while no candidate
-//! provably has every confirmed write. An operator overrides a hold with `ACCEPT-LOSS`. See docs/DURABILITY.md.
+//! The ledger is the log's record of the replicas that may confirm writes. A failover is blocked ("held" in messages) while no
+//! candidate provably has every confirmed write. An operator overrides that with `ACCEPT-LOSS`. See docs/DURABILITY.md.
 
 use sentinel_core::commit::{Command, LedgerChange};
 use sentinel_core::decide::groups::GroupsInput;
@@ -16,9 +16,9 @@ use super::invariants::Kind;
 use super::node::Inbound;
 use super::world::World;
 
-/// A hold that lasts this long after healing needs an operator.
+/// A failover that is still blocked this long after healing needs an operator.
 const HELD_AFTER_MS: u64 = 20_000;
-/// An impatient operator looks this often, and overrides any hold.
+/// With `Schedule::overrides`, the operator checks this often, and forces any blocked failover.
 const OVERRIDE_EVERY_MS: u64 = 4_000;
 /// The periods of the node's surveys: with findings, and without.
 const SURVEY_MS: (u64, u64) = (1_000, 5_000);

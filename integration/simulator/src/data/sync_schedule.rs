@@ -26,7 +26,7 @@ impl Schedule {
             .max(last + 8_000 * u64::from(last >= self.heal_at) + 1);
         if rng.chance(2_000) {
             self.probe_from = Some(last + 1);
-            // Half of the probes can meet a fault that still lasts.
+            // Delay healing in half of these histories, so that the test kill can overlap another fault.
             self.heal_at += rng.pick(&[0, 15_000]);
         }
         self.proxy_ms = rng.pick(&[None, Some(5), Some(300), Some(60_000)]);
@@ -76,7 +76,8 @@ impl Schedule {
         }
     }
 
-    /// The sentinels lose a replica, an override or a switchover releases it, and then the others fall behind or fail.
+    /// Creates a stray: a replica that the sentinels cannot reach, and that `ACCEPT-LOSS` or a planned failover removes from the
+    /// ledger without fencing it. Then the other servers fall behind or fail.
     fn strays(&self, rng: &mut Rng) -> Vec<(u64, Fault)> {
         let (count, node) = (self.servers.len(), rng.index(self.nodes));
         let switchover = Fault::Failover {

@@ -1,4 +1,4 @@
-//! Invariant: no node acts on a master until its cluster has enabled failover for it.
+//! Invariant: no node may reconfigure a master's servers until its cluster has committed `EnableFailover` ("Settle" in messages).
 //!
 //! Otherwise an unjoined node or a forming cluster could reconfigure another cluster's servers. Source: docs/dev/MEMBERSHIP.md, R5.
 

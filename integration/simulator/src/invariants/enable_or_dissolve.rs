@@ -1,4 +1,5 @@
 //! Invariant: `EnableFailover` is never undone, no cluster dissolves after it, and nothing changes after `Dissolve`.
+//! A cluster dissolves so that its members can join another. Messages call `EnableFailover` "Settle".
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R4 to R6.
 

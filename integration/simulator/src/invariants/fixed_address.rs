@@ -1,4 +1,4 @@
-//! Invariant: once failover is enabled for a master, neither a file nor a joining node changes its address.
+//! Invariant: after `EnableFailover` ("Settle" in messages), neither a config file nor a joining node changes the master's address.
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R12.
 

@@ -1,4 +1,5 @@
 //! Invariant: a cluster that has enabled failover never loses its majority because members took it for half-formed and left.
+//! A half-formed cluster is one that lost its majority before it enabled failover.
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R7, which lets a member leave only if nothing in its log enables failover.
 
@@ -44,7 +45,7 @@ impl MajorityKept {
         self.votes.get(&cluster_id).map(|(_, votes)| votes)
     }
 
-    /// Runs at the end of a history. `is_there` says whether a disk with this cluster ID and Raft ID still exists.
+    /// Runs at the end of a history. `disk_exists` says whether a disk with this cluster ID and Raft ID still exists.
     pub(crate) fn check(&self, is_there: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
         for cluster_id in &self.enabled {
             let (Some(votes), Some(left)) = (self.votes(*cluster_id), self.left.get(cluster_id)) else {

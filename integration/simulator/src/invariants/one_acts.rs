@@ -1,4 +1,4 @@
-//! Invariant: two clusters that can hear each other act on the same master only briefly.
+//! Invariant: two clusters that can hear each other act on (may fail over) the same master only briefly.
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R8. In sentinel.c, a failover needs the one leader of its epoch (`sentinelGetLeader`).
 
@@ -12,6 +12,7 @@ const LONGEST_MS: u64 = 15_000;
 pub(crate) struct Actor {
     pub(crate) cluster_id: u64,
     pub(crate) node: usize,
+    /// The index of the master.
     pub(crate) name: usize,
 }
 

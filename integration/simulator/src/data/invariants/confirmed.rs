@@ -1,5 +1,6 @@
 //! Invariant: under `durability sync`, the committed master has every write that a replica has acknowledged to any master, since a
-//! barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no later ones.
+//! client's write barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no
+//! later ones. Strays are replicas that were removed from the ledger without being fenced.
 //!
 //! Source: docs/DURABILITY.md.
 
@@ -42,7 +43,7 @@ impl World {
             .servers
             .process(chosen)
             .filter(|process| process.failed_commands > 0)?;
-        // Any replica that has all of its data, is parked and was enrolled would have been a better choice.
+        // The chosen server failed to apply a write. A parked replica in the ledger with the same data would have been better.
         let before = self
             .log
             .states

@@ -1,6 +1,7 @@
 //! Invariant: after healing there is one master, all servers replicate from it, all sentinels agree, and no failover is open.
 //!
-//! An operator comes 30 s after healing, and decides about protected and unrelated servers.
+//! An operator comes 30 s after healing, and decides about unrelated servers and protected ones (kept detached to save their data).
+//! A history with a test kill (`heals.rs`) does not end here: it waits for the sentinels to report the group as `healthy`.
 
 use super::super::world::World;
 use super::Kind;

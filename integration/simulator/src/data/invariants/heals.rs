@@ -1,7 +1,7 @@
 //! Invariant: under `durability sync`, once the state has been `healthy` for longer than it takes to detect a fault, the group
 //! recovers unattended from the crash of any one server.
 //!
-//! A probe kills a server for good, and keeps every other fault as it is. Source: docs/DURABILITY.md.
+//! A test kill checks this: it kills a server for good, and keeps every other fault as it is. Source: docs/DURABILITY.md.
 
 use sentinel_core::decide::quorum::sync::Level;
 
@@ -20,12 +20,12 @@ pub(crate) struct Probe {
 }
 
 impl World {
-    /// Whether the probe has killed its server. From then on, faults neither begin nor end.
+    /// Whether the test kill has happened. From then on, faults neither begin nor end.
     pub(crate) fn is_probing(&self) -> bool {
         self.invariants.probe.crashed_at.is_some()
     }
 
-    /// Whether the history must go on until it has been probed.
+    /// Whether the history must go on until the outcome of its test kill is known.
     pub(super) fn awaits_test_kill(&self) -> bool {
         self.schedule.probe_from.is_some() && self.is_sync()
     }

@@ -55,7 +55,7 @@ pub enum Kind {
     Healthy,
     /// The group converges after healing.
     Convergence,
-    /// An ordinary crash is never held.
+    /// The failover after an ordinary crash is never delayed to protect data.
     NeverHeld,
     /// Clients are told the committed master, or nothing.
     Reads,

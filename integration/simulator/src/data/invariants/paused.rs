@@ -5,6 +5,7 @@
 use super::super::world::World;
 use super::Kind;
 
+/// The 5 s limit, with slack for the 100 ms between checks.
 const LONGEST_MS: u64 = 5_200;
 
 impl World {
