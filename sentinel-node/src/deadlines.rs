@@ -17,7 +17,7 @@ pub(crate) const STEP: Duration = Duration::from_secs(5);
 /// How long a request waits for a silent majority, so that `-NOQUORUM` comes within 2 s. The store waits longer for a slow one.
 pub(crate) const NO_MAJORITY: Duration = Duration::from_millis(1_600);
 
-/// How long health outlasts the read lease. An ordinary election or a few lost packets do not change it.
+/// How long a node still reports a majority after its read lease expires. This covers an election or a few lost packets.
 pub(crate) const CONTACT: Duration = Duration::from_secs(2);
 
 /// Work that takes several steps or syncs: a survey of a server, a membership change, writing a file.

@@ -192,7 +192,7 @@ impl Acl {
     /// Records another sentinel's login. The result resolves when its connection must be closed.
     pub(crate) async fn log_in(&self, user: Bytes) -> oneshot::Receiver<()> {
         let (open, closed) = oneshot::channel();
-        // An error drops `open`.
+        // An error drops `open`, which closes the connection.
         let _ = self.ask(|reply| Message::LogIn { user, open, reply }).await;
         closed
     }
@@ -202,7 +202,7 @@ impl Acl {
         self.ask(|reply| Message::Kill { user, reply }).await.unwrap_or(0)
     }
 
-    /// Runs `ACL SETUSER` for the client with ID `me`.
+    /// Runs `ACL SETUSER` on behalf of a client.
     pub(crate) async fn set(&self, me: u64, name: Bytes, rules: Vec<Bytes>) -> Result<(), ErrorReply> {
         self.ask(|reply| Message::Set {
             me,

@@ -16,7 +16,7 @@ use super::{Shared, file};
 
 type Reply<T> = oneshot::Sender<Result<T, ErrorReply>>;
 
-/// A request to the task. `me` is the requesting client's ID; that connection rechecks its own user after replying.
+/// A request to the task. `client_id` is the requester; that connection rechecks its own user after replying.
 #[derive(Debug)]
 pub(super) enum Message {
     Set {
@@ -177,7 +177,7 @@ impl Task {
         self.shared.file.clone().ok_or_else(ErrorReply::acl_no_file)
     }
 
-    /// Installs `users`, closes revoked connections, and has subscribers recheck their channels. Skips the client `me`.
+    /// Installs `users`, closes revoked connections, and has subscribers recheck their channels. Skips the requesting client.
     async fn publish(&mut self, me: u64, users: Users) {
         let before = self.shared.users.load_full();
         let mut changed = Changed::clone(&self.shared.changed.load());

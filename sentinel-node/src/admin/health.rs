@@ -47,7 +47,7 @@ pub(super) fn answer(reasons: Vec<String>) -> Health {
 /// The most remarks to list. Further ones are only counted.
 const REMARKS: usize = 10;
 
-/// Like `answer`, with a remark for each master that cannot fail over. These do not affect readiness, or one master
+/// Like `response`, with a remark for each master that cannot fail over. These do not affect readiness, or one master
 /// without a replica would take every sentinel out of service.
 pub(super) fn remarked(reasons: Vec<String>, explained: &[Explanation]) -> Health {
     let stuck = explained.iter().filter_map(|explained| {

@@ -5,7 +5,7 @@ use sentinel_core::decide::groups::Timeline;
 
 use super::model;
 
-/// Converts an open or finished plan, merging in the steps that this sentinel has `seen` locally.
+/// Converts an open or finished plan, merging in the steps that this sentinel has `observed` locally.
 pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
     let mut steps: Vec<_> = plan
         .timeline

@@ -291,6 +291,7 @@ pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion
     let Some(observations) = reader.group_view(group) else {
         return Vec::new();
     };
+    // Unchanged opinions of a healthy master are only confirmed by a digest, so their age counts from the last confirmation.
     let confirmed = reader.view.confirmed.load();
     let opinions = observations.opinions.iter().map(|(node, (opinion, at))| {
         let again = confirmed.get(node).filter(|_| opinion.is_calm());

@@ -42,7 +42,7 @@ impl MajorityCheck {
         self.raft.state()
     }
 
-    /// Extends the lease: a majority has confirmed or committed a request made at `asked`, and this node has applied it.
+    /// Extends the lease: a majority has confirmed or committed a request made at `requested_at`, and this node has applied it.
     pub fn heard(&self, asked: Moment) {
         heard(&self.until, asked);
     }

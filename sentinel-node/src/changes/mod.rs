@@ -4,6 +4,8 @@
 //! RESP, admin API, CLI --Write--> Proposals --Command--> Raft --applied--> visible in `views`, then answered
 //! configuration file --seeding----------------------------^
 //! ```
+//!
+//! Seeding is the import of the file's per-master lines into the log at startup.
 
 pub mod control;
 pub mod credentials;

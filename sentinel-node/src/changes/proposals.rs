@@ -72,7 +72,7 @@ pub struct Proposals {
     pub members: MembersPort,
     /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
     pub survey: SurveyPort,
-    /// Asks the servers after `SENTINEL RESET`.
+    /// Asks the servers which replicas are gone, after `SENTINEL RESET`.
     pub gone: GonePort,
 }
 
@@ -102,7 +102,7 @@ async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
     let cluster_id = raft.cluster_id();
     let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
     if matches!(proposal, Proposal::NoMajority(_)) && raft.cluster_id_after_exchange().await != cluster_id {
-        // It arrived while this sentinel was joining or leaving a cluster.
+        // The request arrived while this sentinel was joining or leaving a cluster, so retry once.
         proposal = raft.propose(command, NO_MAJORITY).await;
     }
     match answer(proposal) {

@@ -51,7 +51,7 @@ async fn gone(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec
     gone.map(|(replica, _)| replica).collect()
 }
 
-/// Follows a committed `Reset`. `groups` are as they were before it.
+/// Removes the replicas that are gone, once `Reset` is committed. `groups` are snapshots from before that entry.
 pub(super) async fn forget_replicas(raft: RaftHandle, gone: GonePort, groups: Vec<Arc<Group>>, at: WallTime) {
     stream::iter(groups)
         .for_each_concurrent(GROUPS_AT_ONCE, |group| forget_in(&raft, &gone, group, at))
@@ -64,7 +64,7 @@ async fn forget_in(raft: &RaftHandle, gone: &GonePort, group: Arc<Group>, at: Wa
     let Some(current) = raft.state().groups.get(&master).cloned() else {
         return;
     };
-    // While a member runs an earlier release, `Reset` itself forgets all replicas.
+    // While a member runs an earlier release, `Reset` itself forgets all replicas, so those that still belong are added back.
     let forgot_all = !raft.state().reset_keeps_replicas();
     let is_dropped =
         |replica: &&HostPort| forgot_all && !current.has_server(replica) && !gone.contains(replica);
@@ -85,6 +85,6 @@ async fn forget_in(raft: &RaftHandle, gone: &GonePort, group: Arc<Group>, at: Wa
     } else {
         return;
     };
-    // It is rejected if a failover has begun meanwhile, which makes the master's list out of date.
+    // The command is rejected if a failover has begun meanwhile, which makes the master's list out of date.
     raft.propose(command, NO_MAJORITY).await;
 }

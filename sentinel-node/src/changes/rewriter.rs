@@ -76,7 +76,8 @@ impl Rewriter {
         self.requests.is_some()
     }
 
-    /// Writes what is pending before the process ends. A hung disk does not keep it from ending.
+    /// Writes pending changes at shutdown, with a timeout in case the disk hangs. Does nothing if the file has not been imported
+    /// into the log yet, because it may then be newer than the log.
     pub async fn finish(&self, view: &crate::views::view::NodeView) {
         if !view.is_config_pending.load(std::sync::atomic::Ordering::Acquire) {
             let _ = timeout(crate::deadlines::CONTACT, self.save(false)).await;

@@ -9,7 +9,7 @@
 //! - Log entries never wait for the file. They are written in batches after a short pause, and not while a failover has yet to
 //!   switch its master.
 //! - Rewriting starts after `seeding` has imported the file, which until then may be newer than the log.
-//! - Written lines are recorded in `seeding::Remembered`, so that the next start does not take them for an operator's edit.
+//! - Written lines are recorded in `seeding::StoredLines`, so that the next start does not take them for an operator's edit.
 //! - If an operator edits such a line, rewriting stops until FLUSHCONFIG or the next start.
 //!
 //! References: sentinel.c `sentinelFlushConfig`; config.c `rewriteConfig`, `rewriteConfigOverwriteFile`.
@@ -47,7 +47,7 @@ pub struct Source {
     pub(crate) acl: Acl,
     /// Returns the current values of the `SENTINEL CONFIG SET` parameters.
     pub(crate) parameters: Box<dyn Fn() -> Arc<Parameters> + Send + Sync>,
-    /// Where this node remembers the lines.
+    /// The data directory's key-value store, which keeps a copy of the written lines.
     pub(crate) facts: LocalFacts,
 }
 
@@ -204,7 +204,7 @@ fn is_switching(state: &State) -> bool {
 }
 
 impl Writer {
-    /// Returns false if the write failed. `asked` means that it was requested explicitly.
+    /// Returns false if the write failed. An explicitly requested write happens even if the text is unchanged.
     async fn write(&mut self, force: bool, asked: bool) -> bool {
         let (source, known) = (Arc::clone(&self.source), Arc::clone(&self.known));
         let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked, RESTARTS)).await;

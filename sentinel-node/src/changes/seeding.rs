@@ -31,7 +31,7 @@ const FIRST: &str = "config-lines-first";
 const OPERATOR: &str = "config-lines-operator";
 /// The delay after a failed attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// A new or upgraded cluster needs a moment to commit its version.
+/// How often to check for a log version that supports `durability sync`. A new or upgraded cluster needs a moment to commit it.
 const VERSION_TRIES: u32 = 20;
 
 /// Applies the file, attributed to `by`, and retries while there is no majority. Returns the edits that are not yet safe.
@@ -129,7 +129,7 @@ pub async fn apply_withheld(
     }
 }
 
-/// Offers this file's credentials until the cluster has some that work.
+/// Proposes this file's `auth-user` and `auth-pass` for each master whose servers accept them, but not the committed ones.
 pub async fn correct_logins(
     mut masters: Vec<MasterConfig>,
     raft: &RaftHandle,
@@ -148,7 +148,7 @@ pub async fn correct_logins(
     }
 }
 
-/// Otherwise the next start would take these lines for new edits, and revert a later `SENTINEL SET`.
+/// Records finished edits as applied. Otherwise the next start would take them for new edits, and revert a later `SENTINEL SET`.
 async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> {
     let source = facts.clone();
     let lines = tokio::task::spawn_blocking(move || Remembered::new(&source).get(FACT))
@@ -315,8 +315,8 @@ impl<'a> Remembered<'a> {
         }
     }
 
-    /// Each master's options as this sentinel first read them. Its settings from before it joined began with these, whatever the
-    /// file says now.
+    /// Each master's options as this sentinel first read them. The local state that it used before joining a cluster started from
+    /// these, whatever the file says now.
     pub(crate) fn first_options(&self, current: &[MasterConfig]) -> BTreeMap<MasterName, GroupOptions> {
         let earlier = [FACT, FIRST]
             .into_iter()
@@ -352,7 +352,7 @@ impl<'a> Remembered<'a> {
         }
     }
 
-    /// Undoes `announce` after a failed write.
+    /// Undoes `store_pending` after a failed write.
     pub(crate) fn take_back(&self) {
         if let Some(last) = self.get(FACT) {
             // A failure is harmless, because the next start compares with both versions.

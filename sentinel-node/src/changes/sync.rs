@@ -22,7 +22,7 @@ const ROUND: Duration = Duration::from_secs(1);
 const ROUNDS_IN_FORCE: u8 = 5;
 const GROUPS_AT_ONCE: usize = 8;
 
-/// Surveys every server of a group.
+/// Surveys a group: reads the settings and state of each of its servers over a new connection.
 pub type SurveyPort = Arc<dyn Fn(&Group) -> BoxFuture<'static, Vec<Surveyed>> + Send + Sync>;
 
 /// Checks a requested command. If it asks for `sync`, returns the command that then puts the guarantee in force.
@@ -37,7 +37,7 @@ pub(super) async fn admit(
     }
 }
 
-/// Enables pending groups once they are suitable, and reports settings that void the guarantee.
+/// Puts `durability sync` in force for groups that request it, once they are suitable, and reports settings that void it.
 pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
     let mut troubled = BTreeSet::new();
     for round in (0..ROUNDS_IN_FORCE).cycle() {

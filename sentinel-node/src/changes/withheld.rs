@@ -186,7 +186,8 @@ pub(super) async fn withhold(
     few_at_once(each.collect()).await.into_iter().flatten().collect()
 }
 
-/// The first file to be committed may be the one with a mistyped password. This one's credentials then replace them.
+/// Replaces committed credentials that no server accepts with this file's, because the first sentinel to import its file may
+/// have had a mistyped password. Credentials that the audit log shows were changed later are left alone.
 ///
 /// Returns `None` once there is nothing to correct, and otherwise the correction, if it is possible yet.
 pub(super) async fn corrected_login(
@@ -239,7 +240,7 @@ impl Withheld {
         (self.edited.as_in(group) == self.committed).then_some(group)
     }
 
-    /// The edit, if it is safe now.
+    /// The command that applies the edit, if it is safe now.
     pub(super) async fn if_safe(&self, raft: &RaftHandle, via: (&SentinelId, &Outgoing)) -> Option<Command> {
         let (state, master) = (raft.state(), self.master.name.clone());
         let group = self.waits_for(&state)?;

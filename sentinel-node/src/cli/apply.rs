@@ -34,7 +34,7 @@ pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
     }
 }
 
-/// Prints the actual or predicted changes, or `same` if there are none, and returns the exit status.
+/// Prints the actual or predicted changes, or `no_changes` if there are none, and returns the exit status.
 pub(super) fn report(applied: &Applied, as_json: bool, same: &str) -> ExitCode {
     print(&if as_json {
         json(applied)

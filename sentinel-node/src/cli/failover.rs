@@ -106,7 +106,7 @@ pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
     format!("{}/failover?{}", path(&args.master), query.join("&"))
 }
 
-/// Starts the failover and waits for it, passing its progress to `seen`. Returns `None` if it outlasts `PATIENCE`.
+/// Starts the failover and waits for it, calling `on_progress` with its plan. Returns `None` if it outlasts `POLL_TIMEOUT`.
 ///
 /// # Errors
 /// The sentinel refused the failover or could not be reached.
@@ -136,7 +136,7 @@ pub(super) fn begin(
     }))
 }
 
-/// Polls until `look` returns a value, for at most `PATIENCE`.
+/// Polls until `check` returns a value, for at most `POLL_TIMEOUT`.
 pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
     let until = crate::clock::Moment::now().plus(PATIENCE);
     while until.is_future() {

@@ -109,7 +109,7 @@ impl Actors {
         let arbiter = self.system.arbiter().clone();
         Box::new(move || {
             let (beat, felt) = oneshot::channel();
-            // If the thread has ended, `beat` is dropped and the check fails.
+            // If the thread has ended, `sender` is dropped and the check fails.
             arbiter.spawn(async move {
                 let _ = beat.send(());
             });
@@ -117,7 +117,7 @@ impl Actors {
         })
     }
 
-    /// Stops them and waits for the thread.
+    /// Stops the actors and waits for their thread.
     pub(super) async fn stop(self) {
         self.system.stop();
         let joined = tokio::task::spawn_blocking(move || self.thread.join()).await;

@@ -108,7 +108,7 @@ impl Listeners {
             sight,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
-        // The default admin port of release 1247ca4.
+        // Also serve port + 20000, the default admin port of release 1247ca4, so that clients configured for it keep working.
         let is_default = config.admin.port.is_none() && config.admin_port().is_some();
         if let Some(port) = config.main_port().checked_add(20_000).filter(|_| is_default) {
             let (address, rules, admin) = (
@@ -143,7 +143,7 @@ impl Listeners {
 pub(super) struct PidFile(PathBuf);
 
 impl PidFile {
-    /// Writes it. As in Redis a failure is only logged.
+    /// Writes this process's ID to `path`. As in Redis, a failure is only logged.
     #[must_use]
     pub(super) fn write(path: &Path) -> Option<Self> {
         match std::fs::write(path, format!("{}\n", std::process::id())) {

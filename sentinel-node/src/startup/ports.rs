@@ -61,6 +61,7 @@ pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
 pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
     Arc::new(move |link, what, guard| {
         let (majority, clock) = (majority.clone(), Arc::clone(&clock));
+        // Commands outside a failover plan wait until the file is imported, because it may name another master.
         if guard.plan.is_none()
             && !what.is_read()
             && view.is_config_pending.load(std::sync::atomic::Ordering::Acquire)
@@ -84,7 +85,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             };
             let result = link.operate(what, Box::new(lease_check)).await;
             match &result {
-                // Logged only when it matters, which is after the promotion.
+                // A refused `CONFIG REWRITE` matters only after the promotion, and is logged then.
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
                 OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
                 OperationResult::Unfit(why) => {
@@ -160,6 +161,7 @@ fn canonicalized(mut what: Operation, view: &NodeView, group: &MasterName, insta
 
 /// Confirms a Raft majority, then checks that the applied state still allows the operation.
 async fn lease_check(majority: MajorityCheck, guard: Guard, clock: SharedClock) -> Result<(), String> {
+    // Commands under `durability sync` carry a ledger, and never rely on the lease.
     match guard.ledger {
         Some(_) => majority.confirm_afresh().await?,
         None => majority.confirm().await?,

@@ -94,12 +94,13 @@ impl Freshness {
         self.is_fresh()
     }
 
-    /// Records the confirmation of a request made at `asked`. No other Raft leader is elected within `lease` of that time.
+    /// Records the confirmation of a request. No other Raft leader is elected within `lease` of `requested_at`.
     pub fn extend(&self, asked: Moment, lease: Duration) {
         self.renew(asked, lease, Duration::ZERO);
     }
 
-    /// `usual` is how long a confirmation takes. The next one is asked for when this one arrives, and may take twice as long.
+    /// `usual` is how long a confirmation takes. Validity lasts three times that: once for this confirmation, and twice for the
+    /// next, which is requested when this one arrives and may be slower.
     fn renew(&self, asked: Moment, lease: Duration, usual: Duration) {
         let lasts = lease.max(usual.min(STEP) * 3);
         self.confirmed

@@ -18,9 +18,9 @@ const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
 #[derive(Debug, Default)]
 pub(crate) struct Replication {
     pub(crate) is_alive: bool,
-    /// It replicates from the committed master, with a link that is up.
+    /// The server replicates from the committed master, and its link is up.
     pub(crate) is_attached: bool,
-    /// In bytes.
+    /// The replication lag in bytes, if known.
     pub(crate) lag: Option<u64>,
 }
 

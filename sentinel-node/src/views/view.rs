@@ -2,15 +2,15 @@
 //!
 //! | Snapshot | Writer | Source |
 //! |---|---|---|
-//! | [`NodeView::state`] | gateway | applied log |
+//! | [`NodeView::state`] | gateway, the actor that receives applied Raft entries | applied log |
 //! | [`NodeView::instances`] | supervisor (the map), each monitor (its entry) | probes |
-//! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum actor | opinions, ODOWN, failovers that this node leads |
+//! | [`NodeView::groups`], `NodeView::opinions_confirmed` | quorum actor | opinions, ODOWN, failovers that this node leads |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
 //! | [`NodeView::members`] | membership task | the membership core, a few times a second |
 //! | [`NodeView::unjoined_peers`] | membership task | connections to sentinels that are not members yet |
 //! | [`NodeView::scripts`] | the script queue | scripts waiting and running |
 //! | [`NodeView::script_paths`] | startup | the configuration file |
-//! | [`NodeView::names`] | DNS task | lookups |
+//! | `NodeView::resolver` | DNS task | lookups |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +80,7 @@ pub struct NodeView {
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
-    /// The file's lines are not applied yet. One may name another master, so no failover or repair begins.
+    /// The configuration file is not imported into the log yet. It may name another master, so no failover or repair begins.
     pub is_config_pending: AtomicBool,
     /// The parameters of `SENTINEL DEBUG`.
     pub tuning: Arc<Tuning>,
@@ -88,7 +88,7 @@ pub struct NodeView {
     pub holds: super::holds::Holds,
     /// The replicas that proxies send clients to.
     pub replica_users: super::replicas::ReplicaUsers,
-    /// Host names.
+    /// Resolves host names, and compares addresses that may be written in different forms.
     pub names: Resolver,
 }
 

@@ -299,7 +299,7 @@ fn milliseconds(line: &Line, value: &str, least: u64) -> Result<u64, ConfigError
     })
 }
 
-/// `what` completes Sentinel's error text.
+/// Parses `yes` or `no`. `subject` names the option in Redis Sentinel's error text.
 fn yes_no(line: &Line, value: &str, what: &str) -> Result<bool, ConfigError> {
     if value.eq_ignore_ascii_case("yes") {
         Ok(true)

@@ -29,7 +29,7 @@ pub(crate) enum Step {
 /// just before the rename.
 ///
 /// # Errors
-/// Returns the step and the OS error. Before [`Step::Folder`], the target is untouched and the temporary file is removed.
+/// Returns the step and the OS error. Before `Step::SyncDir`, the target is untouched and the temporary file is removed.
 pub(crate) fn replace(
     target: &Path,
     text: &[u8],

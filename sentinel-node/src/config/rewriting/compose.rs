@@ -58,8 +58,9 @@ fn words(line: Line) -> Vec<String> {
     line.words
 }
 
-/// Whether a template has put back the operator's own lines: `present` has the masters of `operator_lines`, and changes no other
-/// line of `known` that this node writes.
+/// Whether configuration management has merely restored the operator's version of the file. That is so if `present`, the text
+/// on disk, has the masters of `operator_lines`, and every other line that this node maintains was already in `known`, the
+/// text last read or written, or in the file at startup.
 #[must_use]
 pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_lines: &str) -> bool {
     let whole = format!("{present}\n{}", config.extra);

@@ -285,7 +285,7 @@ pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptP
             replica.port
         ));
     }
-    // A sentinel that is replacing its former self has two records, and a file may name each ID only once.
+    // A sentinel that is rejoining under a new Raft ID has two member records, and a file may name each `myid` only once.
     let mut myids: Vec<&SentinelId> = state.members.get(&me).map(|own| &own.myid).into_iter().collect();
     for (node, member) in &state.members {
         if *node != me && !myids.contains(&&member.myid) {

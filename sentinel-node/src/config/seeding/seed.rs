@@ -33,7 +33,8 @@ pub struct Seeding {
     pub commands: Vec<Command>,
     /// The warnings to log, once each.
     pub warnings: Vec<String>,
-    /// Edited addresses of masters that have failed over since the line was written. The servers' roles decide.
+    /// Edited addresses of masters that have failed over since the line was written. The caller applies one only if a master
+    /// answers there, and none at the committed address.
     pub disputed: Vec<(sentinel_proto::MasterName, sentinel_proto::HostPort)>,
 }
 
