@@ -13,7 +13,7 @@ const END: usize = usize::MAX;
 pub(crate) struct Queue<T> {
     /// No event is due before this time.
     now: u64,
-    /// The head and tail of each millisecond's list, as indexes into `places`.
+    /// The head and tail of each millisecond's list, as indexes into `nodes`.
     wheel: Vec<(usize, usize)>,
     /// The list nodes: an event and the index of the next node.
     places: Vec<(Option<T>, usize)>,
