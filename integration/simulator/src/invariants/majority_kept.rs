@@ -1,5 +1,5 @@
 //! Invariant: a cluster that has enabled failover never loses its majority because members took it for half-formed and left.
-//! A half-formed cluster is one that lost its majority before it enabled failover.
+//! A half-formed cluster is one that stalled before it had enabled failover for any master.
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R7, which lets a member leave only if nothing in its log enables failover.
 
