@@ -7,7 +7,7 @@ use sentinel_proto::hello::Hello;
 use sentinel_proto::info::InstanceReport;
 
 fuzz_target!(|data: &[u8]| {
-    // A replica's line is at least `slave0:h,1`, and is kept twice.
+    // The memory limit allows for replica lines as short as `slave0:h,1`, each stored in both `replicas` and `attached`.
     let report = within(100 * data.len() + 4_096, || InstanceReport::parse(data));
     assert!(report.replicas.len() <= 10_000);
     assert_eq!(report.replicas.len(), report.attached.len());

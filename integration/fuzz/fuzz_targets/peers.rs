@@ -66,6 +66,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
         ("refusal", answer(JoinAnswer::No(other_data(master, address)))),
         ("goodbye", PeerBody::Goodbye("bye".into())),
     ];
+    // The first byte of each input controls how it is split into chunks. See `split_seed`.
     let mut all = vec![9];
     let mut seeds = Vec::new();
     for (name, body) in bodies {

@@ -22,6 +22,7 @@ fn depth(frame: &Frame) -> usize {
     }
 }
 
+/// Encodes `frame` and decodes it again.
 fn again(frame: &Frame, protocol: Protocol) -> Frame {
     let mut wire = BytesMut::new();
     encode(frame, protocol, &mut wire);

@@ -12,7 +12,7 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    /// Adds a row. A figure that could not be measured is NaN, and misses its budget.
+    /// Adds a row. `stock` is Redis Sentinel's figure. One that could not be measured is NaN, and misses its budget.
     pub fn judge(&mut self, what: &str, ours: f64, stock: f64, budget: f64) {
         let ratio = ours / stock;
         let is_met = ratio <= budget;

@@ -10,7 +10,8 @@ use crate::harness::time::pause_ms;
 use crate::parity::outage::{Contender, Death};
 
 const DEATHS: [Death; 3] = [Death::Process, Death::Container, Death::Host];
-/// Whether it is ours, `down-after-milliseconds`, and `crash-down-after-milliseconds`. The budgets compare the first two.
+/// Each entry: whether it runs `sentinel-node`, `down-after-milliseconds`, and `crash-down-after-milliseconds`.
+/// The budgets compare the first two entries.
 const CONTENDERS: [(bool, u64, u64); 6] = [
     (false, 30_000, 0),
     (true, 30_000, 100),

@@ -84,7 +84,7 @@ pub(crate) fn cpu_ns(pid: u32) -> Result<u64> {
     scheduler_statistic(pid, 0)
 }
 
-/// How often its threads have been scheduled so far.
+/// How often the threads of a process have been scheduled so far.
 pub(crate) fn scheduled(pid: u32) -> Result<u64> {
     scheduler_statistic(pid, 2)
 }

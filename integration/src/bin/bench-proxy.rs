@@ -20,6 +20,7 @@ use integration::harness::{Cluster, ClusterOptions, Daemon, http, ports::Port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const PATIENCE: Duration = Duration::from_secs(40);
+/// The proxy's minimum throughput under `durability async`, relative to HAProxy's.
 const HAPROXY_BUDGET: f64 = 0.85;
 /// Connections, pipeline depth, and the least throughput of `sync` relative to a direct connection.
 const CASES: [(u32, u32, Option<f64>); 4] = [
@@ -34,8 +35,9 @@ const CROWD: u64 = 2_000;
 /// Clients that write every millisecond during a switchover. `PAUSE_BUDGET` limits their pause relative to the `--before` build.
 const BUSY_CLIENTS: usize = 50;
 const PAUSE_BUDGET: f64 = 3.0;
+/// The proxy's memory budget with `IDLE_CONNECTIONS` clients.
 const IDLE_MIB: f64 = 200.0;
-/// The proxy keeps 256 for itself, and earlier connections may still be closing.
+/// The proxy keeps 256 file descriptors for itself, and earlier connections may still be closing.
 const RESERVED_DESCRIPTORS: u64 = 280;
 
 #[derive(Parser)]
@@ -143,6 +145,7 @@ impl Group {
             .map(|writer| Ok(writer.stop()?.longest_gap().as_secs_f64() * 1_000.0));
         let gaps = gaps.collect::<Result<Vec<_>>>()?;
         if is_crash {
+            // Under `durability sync`, a server must restart as a replica that reaches no master, here of its own address.
             let source = if self.is_sync { old } else { new };
             self.cluster
                 .server_at_mut(old)?

@@ -53,14 +53,15 @@ type Run = Box<dyn Fn(&Program) -> Result<Outcome> + Sync>;
 struct Row {
     name: String,
     setup: Setup,
+    /// The number of the rule in `docs/DATA.md` that makes this row differ from Redis Sentinel on purpose.
     rule: Option<u8>,
     is_planned: bool,
-    /// The sentinels may have to recover, which can take up to 30 s more.
+    /// The sentinels may have to recover from a lost majority, which can take up to 30 s more.
     may_take_longer: bool,
     run: Run,
 }
 
-/// The steps of one sequence under a chart.
+/// The number of random operations in one run under a Helm chart's scripts.
 const SIDECAR_STEPS: usize = 3;
 
 fn sidecar_row(scripts: Scripts, seed: u64, conditions: Conditions) -> Row {
@@ -242,7 +243,7 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
     rows.iter().filter(|row| !is_good(row)).count() == 0
 }
 
-/// Prints the row of one seed, and returns whether it is acceptable.
+/// Runs the mishaps (random faults and operator mistakes) of one seed, prints its row, and returns whether it is acceptable.
 fn compare_mishaps(seed: u64, program: &Program) -> bool {
     let plan = Plan::draw(seed);
     let (is_good, cells, details) = match mishaps::compare(&plan, program) {

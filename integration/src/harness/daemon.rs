@@ -341,7 +341,7 @@ impl Daemon {
     }
 
     /// Retries if a data server closes the connection, because sentinels disconnect its clients whenever they reconfigure it.
-    /// A disconnect by a sentinel is an error.
+    /// If this process is itself a sentinel, a closed connection is an error.
     fn talk<T>(&self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
         let is_server = self.program.to_string_lossy().ends_with("-server");
         match is_server && !self.args.iter().any(|arg| arg == "--sentinel") {

@@ -163,7 +163,7 @@ impl Deployment {
         Ok(first.clone())
     }
 
-    /// Waits for [`Deployment::acting`], and returns the time elapsed from `since`.
+    /// Waits until `check_enabled_on` succeeds, and returns the time elapsed from `since`.
     pub fn wait_acting(
         &self,
         nodes: &[usize],

@@ -248,7 +248,7 @@ impl Hosts {
         self.folder.join(format!("disk-{disk}"))
     }
 
-    /// The path at which the test itself finds that disk.
+    /// The path of a disk as seen by the test process, which is outside the hosts' mount namespaces.
     #[must_use]
     pub fn disk_from_outside(&self, disk: usize) -> PathBuf {
         format!("/proc/{}/root{}", self.router.0.id(), self.disk(disk).display()).into()

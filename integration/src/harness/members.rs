@@ -13,7 +13,7 @@ pub struct Members {
     pub cluster_id: Option<String>,
     /// How many voters may fail.
     pub failures_tolerated: i64,
-    /// Why failover is disabled for all masters. If it is empty, see `names`.
+    /// Why failover is disabled for all masters. If it is empty, see `masters`.
     pub reason: String,
     /// The monitored masters, by name.
     pub names: BTreeMap<String, NameSeen>,
@@ -41,7 +41,7 @@ pub struct MemberSeen {
     pub myid: String,
     /// `host:port`.
     pub address: String,
-    /// `voter`, `learner`, `expected` or `lone`.
+    /// `voter`, `learner`, `expected` or `lone` (not joined).
     pub role: String,
     /// The node that was asked.
     pub is_self: bool,
@@ -59,7 +59,7 @@ impl Members {
         Self::parse(&client.command(&["SENTINEL", "RAFT", "MEMBERS"])?).context("SENTINEL RAFT MEMBERS")
     }
 
-    /// Parses a RESP2 reply.
+    /// Parses a RESP2 reply. On the wire, `gid` is the cluster ID, and `settled` means that failover is enabled.
     pub fn parse(reply: &Value) -> Result<Self> {
         let fields = Fields::of(reply)?;
         let cluster_id = fields.text("gid")?;

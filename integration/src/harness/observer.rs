@@ -91,6 +91,7 @@ impl Drop for Observer {
 
 struct Watched {
     port: u16,
+    /// How often the test has wiped this node's disk. Its config epoch may decrease after a wipe.
     life: Arc<AtomicU32>,
     known_life: u32,
     epoch: Option<u64>,
@@ -115,6 +116,7 @@ impl Watched {
 struct Rounds {
     nodes: Vec<Watched>,
     name: String,
+    /// The master's address for each cluster ID and config epoch.
     addresses: BTreeMap<(String, u64), String>,
     seen: Observed,
 }

@@ -66,7 +66,8 @@ impl Port {
     }
 }
 
-/// The first user owns the shared directory. Others get their own, so only the listener check protects users from each other.
+/// The directory of the lock files. The first Unix user to run tests owns the shared one, and other users get their own.
+/// Between users, only the check for a listener prevents collisions.
 fn lock_folder() -> Result<PathBuf> {
     let me = geteuid().as_raw();
     let shared = std::env::temp_dir().join("sentinel-test-ports");

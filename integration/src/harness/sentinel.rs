@@ -246,12 +246,12 @@ impl Daemon {
         self.master_of(GROUP)
     }
 
-    /// The port of its master.
+    /// The port that this sentinel reports for the master `GROUP`.
     pub fn master_port(&self) -> Result<u16> {
         self.master_port_of(GROUP)
     }
 
-    /// Its line of `INFO sentinel`.
+    /// The line of `INFO sentinel` about `GROUP`.
     pub fn info_line(&self) -> Result<String> {
         self.info_line_of(GROUP)
     }

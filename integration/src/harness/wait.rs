@@ -9,7 +9,7 @@ use super::time::{now, pause};
 /// The default polling interval.
 const GAP: Duration = Duration::from_millis(25);
 
-/// Polls until `look` succeeds. After `deadline`, fails with `what` and the last error.
+/// Polls until `check` succeeds. After `deadline`, fails with the description `what` and the last error.
 pub fn wait_for<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
     wait_for_every(GAP, what, deadline, look)
 }
@@ -34,7 +34,7 @@ pub fn wait_for_every<T>(
     }
 }
 
-/// Checks that `look` succeeds on every poll for the duration `length`.
+/// Requires `check` to succeed on every poll for the duration `length`.
 pub fn holds_for(what: &str, length: Duration, mut look: impl FnMut() -> Result<()>) -> Result<()> {
     let start = now();
     while now().saturating_duration_since(start) < length {

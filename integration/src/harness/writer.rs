@@ -175,7 +175,7 @@ impl Writer {
         self.shared.1.borrow().acknowledged.len() as u64
     }
 
-    /// What it has seen so far.
+    /// The results so far.
     #[must_use]
     pub fn written(&self) -> Written {
         self.shared.1.borrow().clone()

@@ -24,6 +24,7 @@ pub(super) fn setup(conditions: &str) -> Result<Setup> {
     })
 }
 
+/// Starts a deployment, runs `steps`, and checks that the group ends healthy with one master.
 pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     let mut d = Topology::start(setup, &Program::from_environment()?)?;
     let outcome = d.await_voters().and_then(|()| steps(&mut d));
@@ -159,6 +160,7 @@ fn a_slow_link_that_prevents_commits_is_reported() -> Result<()> {
         d.start_sentinel(sentinel)?;
     }
     d.wait("why and the log name the round trip", || {
+        // The trailing "10" matches the start of a measured time just above 1000 ms.
         let names_it = |text: &str| text.contains("a round trip between the sentinels takes 10");
         ensure!(
             ALL.iter()

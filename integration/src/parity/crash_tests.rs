@@ -99,7 +99,7 @@ fn a_container_whose_name_vanishes_is_replaced_over_a_slow_link() -> Result<()> 
     )
 }
 
-/// Counts attempted failovers too.
+/// The number of failovers started, whether or not they completed.
 fn failovers(d: &Topology) -> usize {
     d.deployment.nodes[0].logged("+new-epoch")
 }
@@ -244,7 +244,7 @@ fn restarts(is_empty: bool) -> Result<()> {
             d.start_server(old)?;
             d.await_stable();
             let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?;
-            // Without `boot-role`, the new process accepts writes until it is demoted. Parity gives a data rule the same time.
+            // Without `boot-role`, the new process accepts writes until it is demoted. The 800 ms match `RULE_REACTION_MS`.
             let (before, after) = lost.split_at(lost.partition_point(|write| write.at < restarted));
             let is_brief = after
                 .iter()

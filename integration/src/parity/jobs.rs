@@ -62,8 +62,8 @@ pub struct JobOutcome {
 impl JobOutcome {
     /// Whether any count is worse than in `other`. A job may be in flight when its connection closes.
     ///
-    /// Under either sentinel, a busy worker exits by chance in about one failover of eight. Chance adds exits in more than half
-    /// of ten failovers less than once in a thousand runs, so only that counts.
+    /// Under either implementation, a busy worker exits by chance in about one failover of eight. Extra exits therefore count
+    /// only if they exceed half the failovers. With ten failovers, chance causes that in fewer than one run of a thousand.
     #[must_use]
     pub fn is_worse_than(&self, other: &Self, scenario: &JobScenario) -> bool {
         let by_chance = if scenario.is_busy {
@@ -219,7 +219,7 @@ fn count_errors(network: &Network, words: &[&str], is_over: &AtomicBool) -> usiz
     errors
 }
 
-/// Runs `steps` beside a blocked client and a writer, and returns their `-UNBLOCKED` and `-READONLY` replies.
+/// Runs `steps` while one client blocks and another writes, and counts their `-UNBLOCKED` and `-READONLY` replies.
 pub(super) fn errors_during(
     d: &mut Topology,
     steps: impl FnOnce(&mut Topology) -> Result<()>,

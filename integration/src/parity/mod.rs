@@ -103,8 +103,9 @@ impl Outcome {
             && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + wait.as_secs_f64()
     }
 
-    /// Whether a run with a recovery of the sentinels ends worse than `other`. A pod without a volume can lose everything under
-    /// either sentinel, and the longer run then loses more writes: up to twice as many are allowed, in no more steps.
+    /// Whether a run in which the sentinels had to recover their majority ends worse than `other`. A pod without a volume can
+    /// lose everything under either implementation, and the longer run then loses more writes. It may therefore lose twice as
+    /// many writes, but must not have more lossy steps.
     #[must_use]
     pub fn ends_worse_than(&self, other: &Self) -> bool {
         self.masters.abs_diff(1) > other.masters.abs_diff(1)

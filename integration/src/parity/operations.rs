@@ -51,7 +51,7 @@ pub(super) fn hang_master(d: &mut Topology) -> Result<()> {
     d.process(master)?.thaw()
 }
 
-/// A script that has written cannot be killed.
+/// Blocks the master with a Lua script. `SCRIPT KILL` cannot stop it, because it has already written.
 pub(super) fn run_endless_script(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     let mut client = d.connect(master)?;
@@ -125,7 +125,7 @@ pub(super) fn rolling_upgrade(d: &mut Topology) -> Result<()> {
     rolling_restart(d)
 }
 
-/// The inventory still names the first server as the master, although there has been a failover.
+/// Reruns configuration management after a failover. Its inventory still names the first server as the master.
 pub(super) fn rerun_playbook(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
     for server in ALL {
@@ -287,6 +287,7 @@ pub(super) fn redeploy_with_another_master(d: &mut Topology) -> Result<()> {
     crash_master(d)?;
     d.await_stable();
     let old = d.master()?;
+    // `old` is 1 or 2, so the first element is the server that has never been the master.
     let servers = [ALL.len() - old, 0, old];
     d.kill_all_sentinels();
     servers.into_iter().rev().try_for_each(|server| d.stop(server))?;
@@ -380,6 +381,7 @@ pub(super) fn unrelated_server_at_master(d: &mut Topology) -> Result<()> {
 pub(super) fn fill_master_disk(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.wipe(master)?;
+    // A directory in place of the RDB file makes every save fail, as a full disk would.
     std::fs::create_dir(d.dir(master).join("dump.rdb"))?;
     d.tell(master, &["BGSAVE"])?;
     d.await_failover(master);

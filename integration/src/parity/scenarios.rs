@@ -19,7 +19,7 @@ pub struct Scenario {
     pub rule: Option<u8>,
     /// A planned failover, which pauses writes where Redis Sentinel would risk them.
     pub is_planned: bool,
-    /// The master dies with the majority, so writes wait until the majority returns or is recovered.
+    /// The master dies together with a majority of the sentinels, so writes wait until that majority returns or is recovered.
     pub awaits_recovery: bool,
     pub(super) operation: Operation,
 }

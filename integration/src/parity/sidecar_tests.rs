@@ -98,6 +98,7 @@ fn an_automatic_recovery_keeps_the_settings_and_is_reported() -> Result<()> {
     })
 }
 
+/// Checks that a lost majority needs `sentinel-node recover`. In the status, `gid` is the cluster ID and `lone` means not joined.
 fn needs_recover(d: &mut Topology) -> Result<()> {
     let old = d.raft_status(0)?["gid"].clone();
     lose_two_directories(d)?;

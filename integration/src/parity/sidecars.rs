@@ -64,7 +64,7 @@ impl Topology {
         self.setup.chart.context("the setup has no chart")
     }
 
-    /// Asks a running sentinel, as through a Service. `Some(None)` is a nil reply.
+    /// Asks any running sentinel for the master, as through a Kubernetes Service. `Some(None)` is a nil reply.
     fn ask_service(&self) -> Option<Option<usize>> {
         let ready: Vec<usize> = self
             .running_sentinels()

@@ -26,6 +26,7 @@ fn idle_job_workers_survive_planned_failovers() -> Result<()> {
     Ok(())
 }
 
+/// Runs `SENTINEL FAILOVER` with the arguments `kind`. Clients may be disconnected, but must not get error replies or lose writes.
 fn only_closes(d: &mut Topology, kind: &[&str]) -> Result<()> {
     let errors = errors_during(d, |d| {
         loses_nothing(d, |d| {

@@ -29,9 +29,9 @@ pub(super) const ALL: [usize; 3] = [0, 1, 2];
 pub(super) const OUTSIDER: usize = 3;
 /// The most sentinels that run at once.
 pub(super) const SLOTS: usize = 5;
-/// For servers and sentinels, under a chart that sets one.
+/// The password of servers and sentinels, under a Helm chart that sets one.
 pub(super) const PASSWORD: &str = "chart-secret";
-/// Longer than a stall.
+/// The timeout of requests to servers. It outlasts an injected stall.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How the servers keep their data.
@@ -58,7 +58,7 @@ pub struct Setup {
     pub down_after_ms: Option<u64>,
     /// The network and disks.
     pub conditions: Conditions,
-    /// The chart whose scripts start and stop the processes.
+    /// The Helm chart whose scripts start and stop the processes.
     pub chart: Option<Chart>,
 }
 
@@ -84,6 +84,7 @@ pub(super) struct Network {
     port: Port,
     /// The TLS ports of servers and sentinels. The test itself uses the plain ones.
     tls_ports: Option<[Port; 2]>,
+    /// How often `rotate_ips` has passed the IPs around among the servers.
     rotation: AtomicUsize,
     /// How often each server has moved to a new IP.
     moves: [AtomicUsize; 4],
@@ -517,6 +518,7 @@ impl Topology {
         self.network.connect(server, TIMEOUT)
     }
 
+    /// Runs a command on a server, and fails on an error reply.
     pub(super) fn tell(&self, server: usize, words: &[&str]) -> Result<()> {
         let reply = retry_if_closed(|| self.connect(server)?.command(words))?;
         ensure!(reply.error().is_none(), "{words:?}: {reply}");
@@ -630,7 +632,7 @@ impl Topology {
         recovery.is_ok()
     }
 
-    /// Waits until the group has been healthy for two seconds of writes.
+    /// Waits until the group has been healthy for 100 writes, which take two seconds. Sets `is_stuck` on a timeout.
     pub(super) fn await_stable(&mut self) {
         let mut since = self.client.acknowledged();
         let stable = self.wait("the group is healthy", || {

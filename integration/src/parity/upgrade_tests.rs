@@ -118,6 +118,7 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             has_syncs(d, &format!("{stage}"))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
+            // Servers must be parked (made replicas of an unreachable address) on port 0 only once no sentinel runs b786344.
             let parks_anew = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
             let has_b786344 = commit == "b786344" && programs.contains(&&old);
             ensure!(!d.is_stuck && parks_anew != has_b786344, "stage {stage}");

@@ -57,7 +57,7 @@ impl Topology {
             .try_for_each(|sentinel| self.sentinel_command(sentinel, "RESET", &[]))
     }
 
-    /// Waits until the running sentinels, and no others, are voters of one cluster.
+    /// Waits until the running sentinels, and no others, are voters with the same cluster ID (`gid`) and applied index.
     pub(super) fn await_voters(&self) -> Result<()> {
         if !matches!(self.program, Program::Ours(_)) {
             return Ok(());

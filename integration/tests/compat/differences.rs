@@ -3,7 +3,7 @@
 /// A reason, and the cases that it explains.
 pub(crate) type Difference = (&'static str, &'static [&'static str]);
 
-/// Expected differences for `locked.txt`.
+/// Expected differences for `locked.txt`, whose requests go to a sentinel that requires a password.
 pub(crate) const LOCKED_DIFFERENCES: &[Difference] = &[
     (
         "later versions: the text names the <proto> argument",

@@ -107,7 +107,7 @@ impl World {
             .unwrap()
     }
 
-    /// Runs `redis-cli` over TLS with the client certificate `who`, and returns its output.
+    /// Runs `redis-cli` over TLS with an optional client certificate, and returns its output.
     pub(crate) fn ask(&self, port: u16, who: Option<&Pair>, words: &[&str]) -> Result<String> {
         let mut command = Command::new("timeout");
         command
@@ -127,7 +127,7 @@ impl World {
         Ok(printed)
     }
 
-    /// Like `ask`, with the shared certificate.
+    /// Like `cli_as`, with the shared certificate.
     pub(crate) fn tell(&self, node: &Daemon, words: &[&str]) -> Result<String> {
         self.ask(node.port(), Some(&self.certificate), words)
     }

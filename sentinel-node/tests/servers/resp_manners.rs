@@ -28,7 +28,7 @@ async fn info(client: &mut Client, field: &str) -> String {
         .to_owned()
 }
 
-/// Whether any data arrives within [`A_MOMENT`].
+/// Whether any data arrives within `REPLY_WAIT`.
 async fn anything(client: &mut Client) -> bool {
     tokio::time::timeout(A_MOMENT, client.stream.readable())
         .await

@@ -264,6 +264,7 @@ async fn a_reply_to_an_old_probe_does_not_verify_the_master() {
     }
 }
 
+/// The quorum values 77 and 78 make the fixture's `Recorder` fail the write.
 #[tokio::test]
 async fn writes_go_to_control_and_their_errors_have_sentinels_texts() {
     let mut server = start(|_| {});

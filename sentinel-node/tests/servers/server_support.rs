@@ -39,6 +39,7 @@ pub struct Server {
     pub hub: Hub,
     pub addr: SocketAddr,
     pub writes: mpsc::UnboundedReceiver<String>,
+    /// Each accepted peer connection: its stream, unread bytes, protocol version, cluster ID and credentials.
     pub peers: mpsc::UnboundedReceiver<(Stream, BytesMut, u32, String, Vec<Bytes>)>,
 }
 

@@ -32,6 +32,7 @@ pub(super) struct Server {
     /// The configured master, or `None` if this server is a master.
     follows: Option<Ipv4Addr>,
     id: String,
+    /// The previous replication ID, and the offset at which it ended.
     former: Option<(String, u64)>,
     /// Its offset at `since_ms`.
     offset: u64,

@@ -266,7 +266,7 @@ impl World {
         }
     }
 
-    /// Implements CLIENT KILL TYPE for subscribers (`listeners`) or normal clients, sparing the caller.
+    /// Implements CLIENT KILL TYPE for subscribers or normal clients, sparing the connection `own_id`.
     fn send_away(&self, server: usize, asker: u64, listeners: bool) -> i64 {
         let mut killed = 0;
         self.with_door(server, |door| {
@@ -383,6 +383,7 @@ impl Session {
             "PUBLISH" => match words {
                 [_, channel, text] => {
                     let heard = world.publish(server, channel, text);
+                    // A server that acts as a simulated sentinel has no subscribers.
                     match heard {
                         0 => world.greet_back(server, text),
                         _ => world.echo(server, channel, text),

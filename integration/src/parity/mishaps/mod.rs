@@ -32,7 +32,7 @@ const WORKING: Duration = Duration::from_secs(8);
 /// A longer time without a write is an interruption.
 const GAP: Duration = Duration::from_millis(1_500);
 
-/// Applies a plan, kills the master, and waits up to `patience` for a new one. Fails only if the steps cannot be carried out.
+/// Applies a plan, kills the master, and waits up to `timeout` for a new one. Fails only if the steps cannot be carried out.
 fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
     let mut site = Site::new(plan.setup, program)?;
     let mut after = Aftermath::default();

@@ -15,6 +15,7 @@ pub(super) struct Setup {
     /// No sentinel shares a host with a server.
     pub(super) is_apart: bool,
     pub(super) has_passwords: bool,
+    /// Processes are addressed by host name.
     pub(super) has_names: bool,
     /// The files have `sentinel peer` lines. Ignored for Redis Sentinel.
     pub(super) has_peer_lines: bool,
@@ -25,12 +26,14 @@ pub(super) struct Setup {
 /// How one sentinel's file differs from the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mistake {
+    /// The `sentinel monitor` line names 127.0.0.1. The next two variants put other wrong addresses there.
     Loopback,
     UnusedAddress,
     ReplicaAddress,
     ServerPassword,
     SentinelPassword,
     Quorum(usize),
+    /// It monitors the master under a different name.
     Name,
     /// It has the `myid` of the next sentinel.
     CopiedId,
@@ -72,12 +75,13 @@ pub(super) enum Step {
     Command {
         sentinels: Vec<usize>,
         line: &'static str,
+        /// The commands are repeated every two seconds.
         on_timer: bool,
     },
-    /// They lose their files unless they have volumes.
+    /// The sentinels lose their files unless they have volumes.
     RestartSentinels(Vec<usize>),
     RestartServer(usize),
-    /// New ones start at new addresses.
+    /// The sentinels are killed, and new ones start at new addresses.
     ReplaceSentinels(Vec<usize>),
     ReplaceServer(usize),
     /// The hosts of these servers vanish, with their sentinels, and new ones start.
@@ -111,7 +115,7 @@ pub struct Plan {
     pub(super) steps: Vec<Timed>,
 }
 
-/// The commands of Redis Sentinel 7.0 that change something, and all the others in one line.
+/// The `SENTINEL` subcommands of Redis 7.0 that change something. The last entry combines the read-only ones.
 const COMMANDS: [&str; 18] = [
     "RESET *",
     "RESET $m",

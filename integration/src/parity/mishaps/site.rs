@@ -25,7 +25,7 @@ pub(super) const DOWN_AFTER_MS: u64 = 3_000;
 /// Limits the total number of sentinels, including replaced ones, because each needs a disk.
 const DISKS: usize = 20;
 
-/// A server or a sentinel. Its process is in the [`Deployment`], under the same index.
+/// The host and name of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
 pub(super) struct Host {
     pub(super) host: usize,
@@ -60,6 +60,7 @@ pub(super) struct Site {
     pub(super) sentinels: Vec<Host>,
     /// The hosts on which no name resolves.
     pub(super) without_dns: Vec<usize>,
+    /// The sentinels whose disk is read-only.
     pub(super) read_only: Vec<usize>,
     pub(super) disks: SlowDisks,
     pub(super) hosts: Hosts,
@@ -145,7 +146,7 @@ impl Site {
         })
     }
 
-    /// Tells all hosts and the client about the present servers and sentinels.
+    /// Updates every `/etc/hosts` and the client's address list with the current servers and sentinels.
     pub(super) fn publish_names(&self) -> Result<()> {
         let entry = |place: &Host| (format!("{}.test", place.name), Hosts::ip(place.host));
         let all = self.servers.iter().chain(&self.sentinels).map(entry);

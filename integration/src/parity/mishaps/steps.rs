@@ -14,6 +14,7 @@ use crate::harness::resp::Client;
 use crate::harness::sentinel::GROUP;
 use crate::harness::wait::wait_for;
 
+/// The interval at which an `on_timer` command is repeated.
 const TIMER: Duration = Duration::from_secs(2);
 /// A start script waits this long for the sentinels to name a running master.
 const SCRIPT_PATIENCE: Duration = Duration::from_secs(15);
@@ -23,6 +24,7 @@ const SCRIPT_PATIENCE: Duration = Duration::from_secs(15);
 pub(super) struct Aftermath {
     /// The servers and sentinels that were replaced.
     retired: Team,
+    /// The second deployment on the same network, once it has started.
     pub(super) second: Option<Team>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
@@ -251,7 +253,7 @@ fn set_shortage(
     Ok(())
 }
 
-/// Errors are ignored, as in many scripts.
+/// Sends the `SENTINEL` subcommands in `line` to these sentinels. Errors are ignored, as in many scripts.
 fn command(site: &Site, after: &mut Aftermath, sentinels: &[usize], line: &str, on_timer: bool) {
     let has_password = site.setup.has_passwords;
     let login = if has_password {

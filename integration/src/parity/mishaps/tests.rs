@@ -286,7 +286,7 @@ fn deployments_that_form_at_a_reused_address_stay_apart() -> Result<()> {
     })
 }
 
-/// At that point the others are learners, or voters without a majority. Another deployment then takes the lost sentinel's
+/// The sentinel is lost while the others are still learners, or voters without a majority. Another deployment then takes its
 /// address, and the master dies too.
 #[test]
 fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {

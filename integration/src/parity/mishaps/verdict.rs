@@ -50,7 +50,7 @@ pub(super) struct Ending {
     pub(super) outage: Option<Duration>,
     /// Acknowledged writes that this master lacks.
     pub(super) lost: usize,
-    /// What each of our sentinels said before the kill, and at the end.
+    /// Each sentinel's forecast before the kill, and at the end. Empty for Redis Sentinel.
     pub(super) before: Vec<Forecast>,
     pub(super) afterwards: Vec<Forecast>,
     pub(super) folder: PathBuf,
@@ -116,7 +116,7 @@ pub struct Comparison {
 }
 
 impl Comparison {
-    /// What our sentinels said, and the folders that `SENTINEL_TEST_KEEP` keeps.
+    /// The sentinels' forecasts, and the folders that `SENTINEL_TEST_KEEP` keeps.
     #[must_use]
     pub fn details(&self) -> String {
         let Self { ours, stock, .. } = self;

@@ -7,7 +7,8 @@ use sentinel_proto::peer::LOG_VERSION;
 const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
 const READER: &str = "Authorization: Bearer look\r\n";
 
-/// Applies two attributed option changes to `m`, as log entries 20 and 21.
+/// Applies two option changes to `m`, with an author for the audit log, as entries 20 and 21. Also raises the cluster's log
+/// version to the current one.
 fn with_changes(server: &Server) {
     let mut state = (*state(9, 6379)).clone();
     state.understood = LOG_VERSION;

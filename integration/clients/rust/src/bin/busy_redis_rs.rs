@@ -10,6 +10,7 @@ use redis::{Client, Connection, RedisResult, TlsCertificates, cmd};
 fn connect(settings: &Settings) -> RedisResult<Connection> {
     let ((host, port), (user, password)) = (&settings.sentinels[0], settings.server.clone());
     let scheme = if settings.ca.is_some() { "rediss" } else { "redis" };
+    // The key's last character selects the RESP version.
     let protocol = &settings.key[settings.key.len() - 1..];
     let (user, password) = (user.unwrap_or_default(), password.unwrap_or_default());
     let url = format!("{scheme}://{user}:{password}@{host}:{port}/1?protocol={protocol}");
@@ -29,6 +30,7 @@ fn produce(settings: &Settings) -> Result<(), Box<dyn Error>> {
         let mut results: Vec<u64> = vec![cmd("INCR").arg(key).query(connection)?];
         results.extend(batch.query::<Vec<u64>>(connection)?);
         results.extend(batch.clone().atomic().query::<Vec<u64>>(connection)?);
+        // Each round increments five times: once alone, twice in a pipeline and twice in a transaction.
         if !results.iter().copied().eq(5 * n + 1..5 * n + 6) {
             return Err(format!("round {n} received {results:?}").into());
         }
