@@ -22,6 +22,7 @@ use crate::model::history::Record;
 /// `last_applied`. Changes are in the order in which they are to be published.
 pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<Change>) {
     state.last_applied = index;
+    // Enabling `durability sync` is tracked until every voter has stored it: see `Recovery::unstored_sync`.
     let may_enable_sync = command.enables_sync()
         && state.understood >= sentinel_proto::peer::RECOVERY_SINCE
         && !state.has_sync();
@@ -29,6 +30,7 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
     if may_enable_sync && state.has_sync() {
         state.recovery.unstored_sync = Some(index);
     }
+    // A merge carries the stamps of the cluster that made each change.
     if let (Ok(changes), false) = (&applied, matches!(command, Command::Merge(_))) {
         super::provenance::stamp(state, index, changes);
     }

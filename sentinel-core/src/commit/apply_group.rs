@@ -274,8 +274,8 @@ fn add_replicas(
     }
     let group = group_mut(state, master)?;
     if let Some(ledger) = &mut group.ledger {
-        // The master lists a replica that was never enrolled.
-        // An alarm about a second address is cleared again, so it must not replace an earlier one.
+        // The master lists a replica that the ledger lacks, which raises the ledger's alarm. An earlier alarm stays, because this
+        // one is cleared if the address turns out to be an alias of a known server.
         let earlier = ledger.alarm.take().filter(|_| ledger.strays.is_some());
         (ledger.version, ledger.alarm) = (index, earlier.or(new.first().cloned()));
     }

@@ -1,6 +1,8 @@
 //! Applies changes to the [`Ledger`], which records the replicas that may have confirmed a write under `durability sync`.
 //!
 //! The proposer computes the new ledger by the rules in `model/durability.rs`. This module checks that the state has not changed since.
+//! A replica is enrolled when the ledger lists it, and released when it is taken off that list. The alarm names a server that was
+//! found running without having been enrolled or fenced.
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use serde::{Deserialize, Serialize};

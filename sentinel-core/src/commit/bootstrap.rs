@@ -1,6 +1,7 @@
 //! Derives the state that a sentinel starts with when it bootstraps, rebuilds or leaves a cluster.
 //!
 //! A sentinel that has not joined a cluster keeps a local `State`, called its settings.
+//! Two clusters are branches if an automatic recovery has left both running. A stamp names the log entry that last changed a setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -344,7 +344,7 @@ pub enum Command {
         /// Each group is applied independently, and stale positions are skipped.
         groups: Vec<Positions>,
     },
-    /// Starts or ends the protection of a server. Needs [`sentinel_proto::peer::PROTECTION_SINCE`].
+    /// Starts or ends the protection of a server's data from being overwritten. Needs [`sentinel_proto::peer::PROTECTION_SINCE`].
     Protect {
         /// The master's name.
         master: MasterName,

@@ -23,7 +23,7 @@ use crate::model::history::{Lineage, Protection};
 /// One entry of a merge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MergeStep {
-    /// Nothing is reconfigured for these masters until [`Self::Release`].
+    /// Suspends failovers and repairs of these masters until `Resume`.
     Hold(Vec<MasterName>),
     /// Takes over changes of one master.
     Master(Box<MergedMaster>),
@@ -40,7 +40,7 @@ pub enum MergeStep {
         /// Its current epoch.
         current_epoch: u64,
     },
-    /// Ends all holds.
+    /// Ends the suspensions that `Suspend` began.
     Release,
 }
 
@@ -83,7 +83,7 @@ pub struct Adopted {
 pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Result<Vec<Change>, Rejection> {
     match step {
         MergeStep::Hold(masters) => {
-            // A hold lasts a second or two and needs no operator, so it publishes no event.
+            // This suspension lasts a second or two and needs no operator, so it publishes no event.
             masters
                 .iter()
                 .for_each(|master| drop(suspend(state, master, FOR_MERGE)));

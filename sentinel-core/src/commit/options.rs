@@ -146,7 +146,7 @@ pub enum ValueKind {
     SyncAsync(fn(bool) -> OptionChange),
     /// A string; an empty one unsets the option.
     Word(fn(Option<String>) -> OptionChange),
-    /// Like `Word`, but masked in output.
+    /// Like `Text`, but masked in output.
     Secret(fn(Option<String>) -> OptionChange),
     /// The path of a program; an empty one unsets it. Each sentinel may have its own.
     Script(fn(Option<String>) -> OptionChange),

@@ -229,6 +229,7 @@ impl Plan {
     /// Whether the plan gave up on this replica after it may have been sent a promotion.
     #[must_use]
     pub fn may_have_sent(&self, replica: &HostPort) -> bool {
+        // A replica that was replaced before it was sent anything is recorded as `RankedLower` instead of `PromotionFailed`.
         let is_untold = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
         self.failed.contains(replica) && !self.refused.iter().any(is_untold)
     }

@@ -57,7 +57,7 @@ impl Advance {
 }
 
 impl Positions {
-    /// Encodes records made at `seen` compactly. Returns `None` if anything but offsets and key counts has changed.
+    /// Encodes records made at `observed_at` compactly. Returns `None` if anything but offsets and key counts has changed.
     pub(crate) fn of(group: &Group, records: &[(HostPort, Record)], seen: WallTime) -> Option<Self> {
         let advance = |(server, record): &(HostPort, Record)| {
             let before = group.lineage.servers.get(server)?;

@@ -78,10 +78,10 @@ pub struct Membership {
     pub predecessors: Vec<u64>,
     /// The masters added by `SENTINEL MONITOR`, which every member monitors.
     pub monitored_by_all: MasterSet,
-    /// Keys of members that an operator removed, oldest first, at most [`REMOVED_KEPT`].
+    /// Keys of members that an operator removed, oldest first, at most [`MAX_BANNED_KEYS`].
     pub removed: VecDeque<PublicKey>,
     /// Each distinct set of voters, in order of appearance. A joint configuration counts as the union of its halves. Only the rules
-    /// for clusters of at most two voters need this, so at most [`HISTORY_OF_VOTERS`] sets are kept.
+    /// for clusters of at most two voters need this, so at most [`MAX_VOTER_HISTORY`] sets are kept.
     pub voters: Vec<BTreeSet<NodeId>>,
 }
 
@@ -164,8 +164,8 @@ impl State {
             .any(|group| group.options.is_sync || group.ledger.is_some())
     }
 
-    /// The master to give a server in order to park it. Earlier releases recognise only the server's own address, although under
-    /// TLS 1.3 a server that connects to itself freezes for seconds.
+    /// The `REPLICAOF` target that parks a server (makes it a read-only replica that receives nothing). Earlier releases recognise
+    /// only the server's own address, although under TLS 1.3 a server that connects to itself freezes for seconds.
     #[must_use]
     pub fn parking_address(&self, server: &HostPort) -> HostPort {
         match self.understood >= sentinel_proto::peer::NOWHERE_SINCE {

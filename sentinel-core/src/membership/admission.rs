@@ -64,6 +64,7 @@ impl Refusals {
             .is_some_and(|at| now.ms_since(*at) < REFUSED_MS)
     }
 
+    /// Adds to `ruled_out` the clusters of peers refused for monitoring other data, and the cluster that this one dissolved for.
     pub(super) fn judge_clusters(&mut self, raft: &RaftFacts, peers: &Peers) {
         let refused = (self.given.iter())
             .filter(|(_, refusal)| matches!(refusal.why, JoinRefusal::OtherData { .. }))

@@ -20,7 +20,8 @@ const MS_PER_MASTER: u64 = 2;
 #[derive(Debug, Default)]
 pub(super) struct Announcer {
     sent_at: BTreeMap<MasterName, MonoTime>,
-    /// Per master, the times of this node's first and latest reply in its current series of replies to outsiders' hellos.
+    /// This node answers a hello from outside its cluster with a hello of its own. Per master, the times of the first and the latest
+    /// such answer. A gap of `STARTUP_MS` starts a new series.
     answered_at: BTreeMap<MasterName, (MonoTime, MonoTime)>,
     /// The config epoch that was last announced to Redis Sentinels, and when.
     switches: BTreeMap<MasterName, (u64, MonoTime)>,
@@ -140,6 +141,9 @@ impl Announcer {
     }
 
     /// The hello about one master, if it is due or answers a sentinel outside the cluster.
+    ///
+    /// A hello normally goes to one replica, and to all replicas during discovery or as an answer. It also goes to the master if
+    /// discovery has stalled: this node is still unjoined, or is still answering outsiders, after `STARTUP_MS`.
     fn publish(
         &mut self,
         known: &Knowledge,

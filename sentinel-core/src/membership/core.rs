@@ -63,6 +63,7 @@ impl MembershipCore {
             return;
         }
         let statement = self.statement(now);
+        // While another process uses our key, this node neither publishes nor decides.
         if self.known.copy_at.is_none() {
             self.announcer.tick(&self.known, now, effects);
             self.decide(&statement, now, effects);
@@ -247,6 +248,7 @@ impl MembershipCore {
         is_applied && !is_enable && *topic != Topic::Merge
     }
 
+    /// `is_shared` is false if the hello came through an unrelated server at one of the group's addresses.
     fn record_hello(&mut self, hello: &ClusterHello, is_shared: bool, now: MonoTime) -> Option<Effect> {
         let known = &mut self.known;
         if hello.key == known.local.key.fingerprint() {
@@ -332,7 +334,7 @@ impl MembershipCore {
             .is_some_and(|peer| self.known.is_trusted(key, peer, now))
     }
 
-    /// [`super::may_speak_raft`] for a connected key.
+    /// [`super::raft_sender_id`] for a connected key.
     #[must_use]
     pub fn may_speak_raft(&self, key: PublicKey, now: MonoTime) -> Option<NodeId> {
         let statement = &self.known.peers.get(&key)?.statement;
@@ -361,7 +363,7 @@ impl MembershipCore {
         snapshot::cluster(&self.known, &self.reasons, is_needed, now)
     }
 
-    /// Updates only the members of `before`, which is enough while [`Self::is_resting`].
+    /// Updates only the members of `before`, which is enough while [`Self::is_idle`].
     #[must_use]
     pub fn refresh_snapshot(&self, before: &ClusterSnapshot, now: MonoTime) -> ClusterSnapshot {
         snapshot::refreshed(&self.known, before, now)
@@ -395,13 +397,13 @@ impl MembershipCore {
         recovery::check(&self.known, now)
     }
 
-    /// Whether anything but routine hellos and entries has arrived since [`Self::rest`].
+    /// Whether anything but routine hellos and entries has arrived since [`Self::next_tick_delay`].
     #[must_use]
     pub fn has_input(&self) -> bool {
         self.pace.has_input
     }
 
-    /// Whether [`Input::Hellos`] can replace the next tick.
+    /// Whether [`Input::HelloTick`] can replace the next tick.
     #[must_use]
     pub fn is_resting(&self) -> bool {
         self.pace.is_resting()

@@ -10,7 +10,7 @@ use crate::commit::Expected;
 use crate::time::MonoTime;
 
 impl Knowledge {
-    /// The addresses that a line stands for. The name of a headless service has several.
+    /// The addresses that one configured address resolves to. The name of a headless Kubernetes service has several.
     pub(super) fn resolved(&self, line: &HostPort) -> Vec<HostPort> {
         let ips = self
             .names

@@ -149,8 +149,8 @@ impl JoinRequest {
     }
 }
 
-/// Picks a member of the cluster to join, preferring one that has enabled failover, then the smallest rank. A cluster that has refused
-/// this node comes last, unless it manages this node's servers.
+/// Picks a member of the cluster to join, preferring one that has enabled failover, then the smallest rank (a number drawn at
+/// bootstrap). A cluster that has refused this node comes last, unless it manages this node's servers.
 pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, &Statement)> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let is_dissolved = peer

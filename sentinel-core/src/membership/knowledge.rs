@@ -22,7 +22,7 @@ use crate::model::hostnames::Hostnames;
 use crate::observe::infrastructure::{Measured, Measurements};
 use crate::time::MonoTime;
 
-/// A node counts for a master once it has received its own hellos for this long.
+/// A node counts towards enabling failover for a master once it has received its own hellos for this long.
 const ECHO_MS: u64 = 1_000;
 
 /// The versions that changed the log, newest first.

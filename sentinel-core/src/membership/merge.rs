@@ -1,4 +1,5 @@
 //! Decides what this cluster adopts from another branch of it whose members are joining (R20 in docs/dev/MEMBERSHIP.md).
+//! Two clusters are branches if an automatic recovery has left both running.
 //!
 //! | The other cluster has | This one |
 //! |---|---|
@@ -21,7 +22,7 @@ use crate::commit::provenance::{Setting, Stamps};
 use crate::commit::{Attribution, BY_OPERATOR, Group, OptionChange, State};
 use crate::model::history::{Lineage, Protection};
 
-/// One master in both states. `theirs` are the settings of a departed sentinel.
+/// One master as both clusters know it. `theirs` is the state offered by a sentinel that has left the other cluster.
 pub(super) struct Sides<'a> {
     pub(super) ours: &'a State,
     pub(super) theirs: &'a State,

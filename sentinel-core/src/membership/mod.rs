@@ -80,7 +80,7 @@ pub const HEARD_MS: u64 = 10_000;
 const RECENT_MS: u64 = 1_500;
 /// The longest gap between a node's own hellos that still counts as receiving them.
 const ECHO_GAP_MS: u64 = 2_500;
-/// The silence after which a member counts as gone, and the leaderless time after which a half-formed cluster is left.
+/// The silence after which a member counts as gone, and the leaderless time after which a cluster that never enabled failover is left.
 pub const GONE_MS: u64 = 30_000;
 /// A sentinel that cannot take part delays the bootstrap, and the first `EnableFailover`, for about this long.
 const PATIENCE_MS: u64 = 8_000;

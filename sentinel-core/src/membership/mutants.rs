@@ -42,7 +42,7 @@ pub enum Mutant {
     RecoverUnderSync,
     /// Automatic recovery ignores the hellos of unreachable members.
     RecoverDeaf,
-    /// Automatic recovery needs no backers.
+    /// Automatic recovery needs no supporters.
     RecoverAlone,
     /// Members leave a working cluster for its automatic successor.
     SuccessorDisplaces,

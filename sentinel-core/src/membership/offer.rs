@@ -36,7 +36,7 @@ pub struct Offer {
 #[derive(Debug, Default)]
 pub(super) struct Offering {
     cluster_id: u64,
-    /// Since when that cluster has had a Raft leader, or has last taken a part.
+    /// Since when that cluster has had a Raft leader, or when it last acknowledged a part.
     since: Option<MonoTime>,
     sent: Option<(PublicKey, MonoTime)>,
     part: u32,

@@ -8,7 +8,7 @@ use super::{HELLO_WHEN_ENABLED_MS, MAX_STEP_GAP_MS, TICK_MS};
 use crate::commit::{Group, State};
 use crate::observe::infrastructure::Infrastructure;
 
-/// After a step, the node rests for this many times its duration ...
+/// The next step waits for this many times the duration of the last one ...
 const REST_FACTOR: u64 = 20;
 /// ... but no longer than this, because a busy machine also makes steps slow.
 const LONGEST_REST_MS: u64 = 1_000;
@@ -79,6 +79,7 @@ impl Pace {
     pub(super) fn rest(&mut self, raft: &RaftFacts, has_timers: bool, took_ms: u64) -> Rest {
         let is_enabled = raft.state.membership.enabled.len() >= raft.state.groups.len();
         let names = u64::try_from(raft.state.groups.len()).unwrap_or(u64::MAX);
+        // The delay grows with the number of masters: 0.5 ms each while forming, 2 ms once failover is enabled, and 5 ms if quiet.
         let (by_names_ms, longest_ms) = match is_enabled {
             true => (names.saturating_mul(2), LONGEST_REST_MS),
             false => (names / 2, LONGEST_FORMING_REST_MS),

@@ -18,8 +18,10 @@ const MAX_REMEMBERED: usize = 1024;
 /// A connected sentinel.
 #[derive(Debug, Clone)]
 pub(super) struct Peer {
+    /// A random number that identifies its process.
     boot: u64,
     pub(super) address: HostPort,
+    /// It presented the password or a client certificate.
     pub(super) secret: bool,
     /// Since when it has been connected with its current Raft ID and cluster.
     pub(super) since: MonoTime,

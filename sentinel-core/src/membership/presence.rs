@@ -163,6 +163,7 @@ impl Knowledge {
             .get(&node)
             .and_then(|member| self.peers.get(&member.key));
         let cluster = peer.and_then(|peer| peer.statement.group.as_ref());
+        // A statement has the log position `(0, 0)` while its sender has a working Raft leader.
         cluster.is_none_or(|cluster| cluster.last == (0, 0))
             && raft
                 .matched

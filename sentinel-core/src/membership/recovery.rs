@@ -88,7 +88,7 @@ pub fn real_master<'a>(group: &'a Group, roles: &'a Roles) -> Option<&'a HostPor
     heads.first().copied().filter(|_| heads.len() == 1)
 }
 
-/// What [`correct`] will do, one line for each master.
+/// What [`prepare_manual`] will do, one line for each master.
 #[must_use]
 pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
     let line = |group: &Arc<Group>| {

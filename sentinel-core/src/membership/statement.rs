@@ -134,7 +134,8 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
     clusters.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
-/// The keys of members and of hello senders. They are not needed if all peers have the password.
+/// The keys that this node asks its peers to trust: those of members, and those of hello senders with the masters that they
+/// announced. They are not needed if all peers have the password.
 fn vouches(known: &Knowledge, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<MasterName>> {
     let mut vouches: BTreeMap<KeyHash, BTreeSet<MasterName>> = BTreeMap::new();
     let mut peers = known.peers.iter().peekable();

@@ -1,11 +1,12 @@
 //! Recovers automatically when a majority of the sentinels have lost their data directories (R18 and R19 in docs/dev/MEMBERSHIP.md).
 //!
-//! Every sentinel that knows no Raft leader backs one survivor, the one with the newest log. A survivor that more than half of
-//! all known sentinels have backed for [`HOLD_MS`] starts a successor cluster. Redis Sentinel would fail over with the same count.
+//! A survivor is a member that still has its log. Every sentinel that knows no Raft leader supports the one with the newest log.
+//! A survivor that more than half of all known sentinels have supported for `STABLE_MS` starts a successor cluster. Redis Sentinel
+//! would fail over with the same count.
 //!
 //! The old cluster may only be unreachable, so the successor takes the next rank and has no precedence. If the two meet, the
 //! one without a Raft leader gives up its members. If both have one, the successor is suspended under R8 and then gives up its own.
-//! They bring their state with them: see R20.
+//! Members that move bring their state with them: see R20.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use crate::time::MonoTime;
 
 /// All conditions must hold for this long.
 const HOLD_MS: u64 = 10_000;
-/// A backer repeats its message this often ...
+/// A supporter repeats its message this often ...
 const BACK_MS: u64 = 1_000;
 /// ... and each counts for this long. A survivor that is not scheduled for as long starts its wait again.
 const SUPPORT_LASTS_MS: u64 = 3_500;
@@ -38,7 +39,7 @@ pub(super) struct Supporter {
 impl Supporter {
     pub(super) fn step(&mut self, known: &Knowledge, now: MonoTime) -> Option<Effect> {
         let (key, cluster_id) = survivor(known, now)?;
-        // The previous survivor's backing must expire first, so that no key backs two.
+        // Support for the previous survivor must expire first, so that no key supports two.
         let is_due = self.last.is_none_or(|(previous, at)| {
             now.ms_since(at)
                 >= if previous == key {
@@ -121,7 +122,7 @@ pub(super) fn has_leader(statement: &Statement) -> bool {
         .is_some_and(|cluster| cluster.raft_leader.is_some())
 }
 
-/// The key and cluster of the survivor to back, which may be this node. A member only backs one of its own cluster.
+/// The key and cluster of the survivor to support, which may be this node. A member only supports one of its own cluster.
 fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
     let raft = &known.raft;
     if known.has_working_leader() || raft.dissolve_in_log {
@@ -183,7 +184,7 @@ fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
 
 fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
     let raft = &known.raft;
-    // Silence is evidence only if this node or a backer receives its own hellos. The backers may know newer replicas.
+    // Silence is evidence only if this node or a supporter receives its own hellos. The supporters may know newer replicas.
     let receives_hellos = || {
         let backers = || {
             known
@@ -211,7 +212,7 @@ fn support(known: &Knowledge, peer: &Peer, now: MonoTime) -> Option<Support> {
     (support.cluster_id == known.raft.cluster_id && now.ms_since(at) < SUPPORT_LASTS_MS).then_some(support)
 }
 
-/// One known sentinel.
+/// One known sentinel, connected or not, in the count of which a survivor needs a majority.
 struct Seat<'a> {
     myid: Option<&'a SentinelId>,
     address: &'a HostPort,

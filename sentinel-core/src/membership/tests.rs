@@ -121,7 +121,7 @@ impl Node {
         self.core.step(self.now, input, &mut self.effects);
     }
 
-    /// Advances time, while this node receives its own hellos and those of `speakers`.
+    /// Advances time, while this node receives its own hellos and those of `senders`.
     fn wait(&mut self, ms: u64, speakers: &[u8]) {
         for _ in 0..ms / TICK_MS {
             self.now = self.now.plus(TICK_MS);

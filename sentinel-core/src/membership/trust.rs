@@ -122,8 +122,9 @@ impl Knowledge {
         })
     }
 
-    /// Whether a member of another cluster shares only master names with this node. An unjoined node may know only a dead
-    /// server, so it leaves that judgement to the cluster. A cluster that is still forming does so once.
+    /// Whether a member of another cluster shares only master names with this node, and no servers. An unjoined node may know only
+    /// a dead server, so it concludes this only after that cluster has refused it. A cluster that is still forming also concludes
+    /// it for the clusters in `Refusals::ruled_out`.
     pub(super) fn is_other_deployment(&self, other: &Statement, now: MonoTime) -> bool {
         let is_forming = self.raft.cluster_id != 0 && self.raft.state.membership.dissolved.is_none();
         let is_judged = self.raft.enable_in_log

@@ -180,7 +180,7 @@ pub enum Published {
 pub enum Input {
     /// Sent every [`super::TICK_MS`].
     Tick,
-    /// Sent instead of a tick while [`super::MembershipCore::is_resting`].
+    /// Sent instead of a tick while [`super::MembershipCore::is_idle`].
     Hellos,
     /// Raft's status has changed.
     Raft(Box<RaftFacts>),
@@ -206,7 +206,7 @@ pub enum Input {
     Dialled(HostPort, Dialled),
     /// A server of this group delivered a hello in this implementation's format, possibly this node's own.
     Heard(MasterName, ClusterHello),
-    /// Like `Heard`, but from an unrelated server, so it does not show that the sender monitors the same data.
+    /// Like `Hello`, but from an unrelated server, so it does not show that the sender monitors the same data.
     HeardOnForeign(MasterName, ClusterHello),
     /// A server of this group delivered a Redis Sentinel's hello.
     RedisSentinel(MasterName, Hello),
@@ -216,7 +216,7 @@ pub enum Input {
     AskedJoin(PublicKey, u64),
     /// A peer answers our request to join the cluster with this ID.
     JoinAnswer(PublicKey, u64, JoinAnswer),
-    /// A peer backs this node as the survivor of its cluster, or objects.
+    /// A peer supports an automatic recovery by this node, or objects to it.
     Supported(PublicKey, Support),
     /// A peer hands over part of the state of the cluster that it has left.
     Offered(PublicKey, Offer),
@@ -257,7 +257,7 @@ pub enum Topic {
     RaiseLogVersion,
     /// All voters have stored `durability sync`.
     SyncStored,
-    /// Holding masters for a merge, or releasing them.
+    /// Suspending masters for a merge, or resuming them.
     Hold,
     /// Taking over another cluster's changes.
     Merge,
@@ -270,9 +270,9 @@ pub enum Topic {
 pub enum RebuildCause {
     /// R10: the other of two voters is gone, so this node has every committed entry.
     PartnerGone,
-    /// R17: an operator ran `recover`. See [`super::recovery::correct`].
+    /// R17: an operator ran `recover`. See [`super::recovery::prepare_manual`].
     Operator,
-    /// R18: the successor takes the next rank. See [`super::recovery::resume`].
+    /// R18: the successor takes the next rank. See [`super::recovery::prepare_automatic`].
     Automatic,
 }
 
@@ -346,7 +346,7 @@ pub enum Effect {
     },
     /// Tell the Redis Sentinels of a group about its new master.
     AnnounceSwitch(Hello),
-    /// Back a peer as the survivor of its cluster, or object.
+    /// Support an automatic recovery by this peer, or object to it.
     Back(PublicKey, Support),
     /// Hand part of this node's former state to a Raft leader.
     Offer(PublicKey, Offer),
@@ -396,7 +396,7 @@ pub enum Effect {
     },
     /// Propose these commands in order until one fails, and answer with [`Input::Proposed`].
     Propose(Topic, Vec<Command>),
-    /// Change the configuration if it still has this index, and answer with [`Input::Changed`].
+    /// Change the configuration if it still has this index, and answer with [`Input::ConfigChanged`].
     Change(ConfigChange, u64),
     /// Record on disk that the cluster with this ID has imported the file.
     FileImported(u64),

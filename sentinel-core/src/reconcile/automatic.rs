@@ -111,7 +111,7 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
     }
 }
 
-/// `None` until the replica has reported its role to a leader that inherited the plan.
+/// Whether the replica may already have been promoted. `None` until it has reported its role to a leader that inherited the plan.
 fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
     let term = &cx.work.term;
     if term.has_sent() || promotion.is_promoted() {
@@ -141,7 +141,7 @@ fn is_recovering(cx: &Context<'_>) -> bool {
 /// Whether the old master should stay. A reply to this node is not enough, because this node may have been outvoted. The fault
 /// that the other sentinels saw must have ended too.
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
-    // The sentinel that opened the plan may not have reached this replica.
+    // A replica may still be receiving from the master. The sentinel that opened the plan may not have reached that replica.
     let feeds_a_replica = witness(cx.group, cx.observations, cx.now).is_some();
     let is_reason_gone =
         || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);

@@ -54,7 +54,7 @@ impl Candidates {
             .filter(|snapshot| snapshot.run_id == *run_id)
     }
 
-    /// Whether these facts may come from a process other than the chosen one.
+    /// Whether these facts may come from a process other than the chosen one. An operator names an address, so any process counts.
     pub(super) fn may_be_other(&self, plan: &Plan, facts: &InstanceFacts) -> bool {
         let is_other = |run_id: &SmolStr| *run_id != facts.run_id;
         !matches!(plan.cause, PlanCause::Named { .. })

@@ -210,6 +210,7 @@ impl<'a> Context<'a> {
         }
         let number = self.last_command.saturating_add(1);
         *self.last_command = number;
+        // These commands are decided from the log's record of the server, so the guard also checks that record before sending.
         let rests_on_log = self.group.ledger.is_none()
             && matches!(operation, Operation::Follow { .. } | Operation::Protect { .. });
         let guard = Guard {

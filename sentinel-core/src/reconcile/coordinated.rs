@@ -88,7 +88,7 @@ struct Waiting {
     claim: Claim,
 }
 
-/// A master at the replica's address may be another process, so its replication history is checked.
+/// The server at the replica's address reports the master role. It may be another process, so its replication history is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Claim {
     None,

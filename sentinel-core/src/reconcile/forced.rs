@@ -11,7 +11,7 @@ use super::steps::revoke::Revocation;
 use super::steps::{rollback, select, switch};
 use crate::commit::{Plan, PlanOutcome};
 
-/// The progress on the chosen replica and on the old master.
+/// The progress in promoting the chosen replica, and in stopping writes on the old master (the revocation).
 #[derive(Debug)]
 pub(super) struct Forced {
     promotion: Promotion,

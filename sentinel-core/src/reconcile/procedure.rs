@@ -29,6 +29,7 @@ pub(super) trait Strategy: Sized {
 
     fn promotion(&mut self) -> &mut Promotion;
 
+    /// Takes the next steps that are due.
     fn act(
         &mut self,
         cx: &mut Context<'_>,
@@ -36,6 +37,7 @@ pub(super) trait Strategy: Sized {
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome>;
 
+    /// Handles a server's reply.
     fn take(
         &mut self,
         cx: &mut Context<'_>,

@@ -252,6 +252,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     }
     match plan {
         Some(plan) if may_act => take_over::step(cx, plan),
+        // One sentinel is responsible for each group's repairs. The others step in only if a replica stays misconfigured.
         None if may_act && node.records(name) => repair::step(cx),
         None if may_act && node.has_majority && monitors_here(&node.state, node.me, name) => {
             repair::step_if_neglected(cx, neglected_since)

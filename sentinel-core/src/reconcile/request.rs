@@ -61,7 +61,7 @@ fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId,
     best.map(|(other, _)| other).ok_or(NoChoice::NoGoodReplica)
 }
 
-/// Answers a client at once, or queues its question for [`answer_questions`].
+/// Answers a client at once, or queues its request for `answer_pending`.
 pub(super) fn ask(
     node: &GroupsCore,
     queue: Option<&mut Vec<Question>>,
@@ -123,7 +123,7 @@ fn target(cx: &Context<'_>, requested: &FailoverRequest) -> Result<Option<HostPo
     if requested.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
         return Err(NoChoice::ForeignMaster(cx.group.address.clone()));
     }
-    // The replies count for as long as their inquiry is reused.
+    // The replicas' INFO replies count as fresh for as long as that round of requests is reused.
     let since = cx.work.inquiry.as_ref().map_or(cx.now, |inquiry| inquiry.since);
     let selection = cx.select(&[], since);
     match &selection.chosen {

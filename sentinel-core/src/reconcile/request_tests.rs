@@ -22,7 +22,7 @@ fn name() -> MasterName {
     MasterName::new("m").unwrap()
 }
 
-/// A cluster of three with failover enabled, in which `watchers` monitor the master.
+/// A cluster of three with failover enabled, in which only the listed nodes monitor the master.
 fn state(watchers: &[u64]) -> State {
     let mut state = State::default();
     let monitor = Command::Monitor {

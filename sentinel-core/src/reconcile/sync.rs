@@ -3,6 +3,7 @@
 //! The log holds the failover's progress (the plan) and the replicas that may have confirmed a write (the ledger). Each server is
 //! fenced, which detaches it and makes it read-only, and replies with a receipt: its run ID and final offset. The rules in
 //! `model/durability.rs` then decide which server may be promoted.
+//! Releasing a replica removes it from the ledger.
 //!
 //! ```text
 //! Starting --planned: pause writes--> Pausing --> CatchingUp --> Fencing --> Promoted --Switch--> Reconfiguring --> Close
@@ -41,10 +42,12 @@ use crate::model::history::Position;
 use crate::operation::{Crash, Operation, OperationResult};
 use crate::time::MonoTime;
 
-/// Short, because a successor pauses again. If it runs out, the old master is ahead when it is fenced, and is promoted again.
+/// The length of the write pause. It is short, because a successor pauses again. If it runs out, the old master is ahead when it is
+/// fenced, and is promoted again.
 const PAUSE_MS: u64 = 1_500;
 /// All replicas get this long to catch up, so that priority can decide between them.
 const ALL_CAUGHT_UP_MS: u64 = 100;
+/// The catch-up fails if no replica has caught up by then.
 const ONE_CAUGHT_UP_MS: u64 = 1_000;
 /// A plan that has no candidate by then is closed.
 const CHOICE_MS: u64 = 2_500;

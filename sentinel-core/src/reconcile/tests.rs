@@ -68,7 +68,7 @@ struct World {
     /// Queued inputs, so that the result of an effect arrives after the other effects of the same step.
     inbox: VecDeque<GroupsInput>,
     is_stepping: bool,
-    /// Runs before each operation, to inject a fault.
+    /// A hook that runs before each operation, to inject a fault.
     before: Option<fn(&mut World, &HostPort, &Operation)>,
 }
 

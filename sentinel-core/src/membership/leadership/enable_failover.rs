@@ -2,6 +2,9 @@
 //!
 //! The connected members must reach the ODOWN quorum and be more than half of the master's known sentinels, and membership must be
 //! stable. This keeps two clusters from managing the same master.
+//!
+//! An outsider is a sentinel of the master that is not in this cluster. A disturbance is anything that restarts the wait for
+//! stability: a new Raft configuration, a joining sentinel, or a sign of another cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +40,7 @@ struct Rival {
 #[derive(Debug, Default)]
 pub(super) struct EnableWaits {
     disturbed_at: BTreeMap<MasterName, MonoTime>,
-    /// When each master's present run of disturbances by outsiders began, and when the last one was.
+    /// Per master, when outsiders were first and last noticed. A gap of `QUIET_MS` clears the entry.
     outsiders: BTreeMap<MasterName, (MonoTime, MonoTime)>,
     rivals: BTreeMap<MasterName, Rival>,
     /// Since when each connected member's file has been missing from the log.
@@ -162,7 +165,7 @@ impl EnableWaits {
     }
 
     /// Membership must have been undisturbed for [`QUIET_MS`], or under R13 only at this moment. Outsiders that do not join count as
-    /// absent after [`PATIENCE_MS`], but a cluster that has enabled failover is waited for as long as it is there.
+    /// absent after [`OUTSIDER_WAIT_MS`], but a cluster that has enabled failover is waited for as long as it is there.
     fn check_quiet(
         &mut self,
         known: &Knowledge,

@@ -1,5 +1,7 @@
 //! Merges the state that sentinels bring from another branch of this cluster. The Raft leader suspends repairs and failovers of the
 //! disputed masters meanwhile. This is the receiving side of R20 in docs/dev/MEMBERSHIP.md; `offer.rs` is the sending side.
+//!
+//! Two clusters are branches if an automatic recovery has left both running. A master is disputed if they disagree on its address.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +27,11 @@ const SERVERS_MS: u64 = 4_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Merging {
-    /// Since when masters have been held.
+    /// Since when masters have been suspended for a merge.
     since: Option<MonoTime>,
-    /// The peers that the present hold is for, with their clusters.
+    /// The peers whose state the current suspension waits for, with their former clusters.
     awaited: BTreeMap<PublicKey, u64>,
-    /// The clusters for which a hold has run out. They get no second one.
+    /// The clusters whose state did not arrive in time. Masters are not suspended for them again.
     given_up: BTreeSet<u64>,
 }
 

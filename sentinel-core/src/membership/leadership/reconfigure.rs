@@ -50,7 +50,7 @@ pub(super) fn step(known: &Knowledge, absences: &Absences, reports: &Reports, ou
     }
 }
 
-/// The surplus voter, once it refuses connections or has been unreachable for a while.
+/// An absent voter out of an even number of voters, once it refuses connections or has been unreachable for a while.
 fn voter_to_demote(known: &Knowledge, absences: &Absences, now: MonoTime) -> Option<NodeId> {
     let voter = absences.surplus_voter(&known.raft.config)?;
     let dialled = known

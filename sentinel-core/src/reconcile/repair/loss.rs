@@ -12,7 +12,7 @@ use crate::reconcile::context::{Context, Reply};
 use crate::reconcile::steps::pause::unsigned;
 use crate::reconcile::steps::switch::LossBound;
 
-/// `REPLICAOF` has closed the monitor's connection, so its last report counts.
+/// Whether the replying server is the process in the log. `REPLICAOF` has closed the monitor's connection, so its last report counts.
 fn is_recorded_process(cx: &Context<'_>, reply: &Reply<'_>) -> bool {
     let recorded = cx
         .group

@@ -58,7 +58,8 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
         .then_some(RoleChange::Unpark)
 }
 
-/// One of the replicas may have been promoted in the master's place, and they are seldom asked while the master is healthy.
+/// Whether every reachable replica has reported since `since`. One may have been promoted in the master's place, and replicas are
+/// seldom queried while the master is healthy.
 fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
     cx.observations
         .replicas(cx.group)

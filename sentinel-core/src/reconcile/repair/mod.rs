@@ -1,6 +1,6 @@
 //! Corrects the servers whose role or master differs from the log, between failovers.
 //!
-//! One sentinel, the caretaker, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
+//! One sentinel, the repairer, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
 //! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured.
 
 pub(super) mod loss;
@@ -22,7 +22,7 @@ use crate::time::MonoTime;
 
 /// A role change that shows no effect is sent again after this long.
 const REPEAT_MS: u64 = 500;
-/// The caretaker may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
+/// The repairer may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
 const NEGLECTED_MS: u64 = 8_000;
 
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ pub(super) struct Repairs {
     pub(super) attempts: BTreeMap<HostPort, Attempt>,
     /// Some server differs from the log, whether or not anything can be done about it.
     pub(super) is_needed: bool,
-    /// Since when this node, which is not the caretaker, has seen a replica that differs from the log.
+    /// Since when this node, which is not the repairer, has seen a replica that differs from the log.
     pub(super) neglected_since: Option<MonoTime>,
     /// Replicas that show a `reconf` flag.
     flagged: BTreeSet<HostPort>,
@@ -72,7 +72,7 @@ pub(super) fn step(cx: &mut Context<'_>) {
     replicas::step(cx);
 }
 
-/// Corrects the replicas if the caretaker has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
+/// Corrects the replicas if the repairer has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
 pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     let is_wrong = |replica: &HostPort| {
         let need = reported(cx.observations, replica, &cx.group.address, cx.now);

@@ -57,6 +57,7 @@ pub(crate) fn needs(cx: &Context<'_>) -> Vec<(HostPort, Need)> {
         .collect()
 }
 
+/// What a replica needs according to its monitor's report, before the data safety rules apply.
 pub(crate) fn reported(
     observations: &GroupObservations,
     replica: &HostPort,

@@ -23,7 +23,7 @@ const RETRY_MAX_MS: u64 = 5_000;
 const REFUSED_RETRY_MAX_MS: u64 = 60_000;
 /// A replica of another master may already be in the process of being reconfigured.
 const WRONG_MASTER_GRACE_MS: u64 = 200;
-/// Right after a switch or a start, the next report may release a held server, so `+data-held` waits this long.
+/// Right after a switch or a start, the next report may show that a server would lose nothing, so `+data-held` waits this long.
 const HELD_GRACE_MS: u64 = 1_000;
 
 /// Corrects every reachable replica, as long as the master is healthy.
@@ -51,6 +51,7 @@ pub(super) fn step(cx: &mut Context<'_>) {
     }
 }
 
+/// Waits while the replica's unexpected role or master may still turn out to be intended.
 fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
     let rival = match need {
         Need::Correction => cx
@@ -127,7 +128,7 @@ fn doubled(ms: u64, attempt: &Attempt, max_ms: u64) -> u64 {
     ms.saturating_mul(1 << attempt.tries.min(6)).min(max_ms)
 }
 
-/// Handles the reply to [`follow`].
+/// Handles the reply to `REPLICAOF`.
 pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let attempt = cx.work.repairs.attempts.entry(reply.server.clone()).or_default();
     // The replica is not synchronising, so it does not count against `parallel-syncs`.
@@ -205,7 +206,7 @@ pub(crate) fn announce_held(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
                     cx.wake_at(at);
                 }
             }
-            // Whether the hold is over is not known.
+            // Whether it would still lose data is not known.
             Need::Unknown | Need::Loading => {}
             _ if held.remove(replica) == Some(None) => cx.publish(EventName::DataHeldEnd, replica),
             _ => {}

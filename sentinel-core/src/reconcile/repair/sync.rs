@@ -3,7 +3,8 @@
 //! The ledger is the log's record of the replicas that may have confirmed a write (see `model/durability.rs`). A receipt is a
 //! server's report of its run ID and offset. Fencing detaches a server and makes it read-only, so that its receipt stays valid.
 //!
-//! A new or restarted server is fenced, then the master's offset is read, then both are committed. Only then is it attached.
+//! To enrol a new or restarted server, it is fenced, then the master's offset is read, then both are committed to the ledger.
+//! Only then is it attached with `REPLICAOF`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -143,7 +144,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     };
     let (view, master) = (cx.view(), &cx.group.address);
     let mut next = upgraded(cx, ledger);
-    // A second address of an enrolled process breaks no assumption.
+    // The alarm names a server that ran without being enrolled or fenced. An alias of an enrolled process is harmless.
     next.alarm.take_if(|server| sync::is_alias(&view, server));
     next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
     if next != *ledger {

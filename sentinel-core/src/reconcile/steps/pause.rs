@@ -80,7 +80,7 @@ impl Pause {
         }
     }
 
-    /// Requests a pause; [`Self::take`] handles the reply. `rehearsal` is a replica whose disk is tested first.
+    /// Requests a pause; `on_reply` handles the reply. `disk_test` is a replica whose disk is tested first.
     pub(crate) fn begin(
         &mut self,
         cx: &mut Context<'_>,

@@ -44,7 +44,7 @@ pub(crate) struct Promotion {
     /// Its INFO right after the promotion.
     pub(crate) report: Option<Box<InstanceReport>>,
     pub(crate) loss: LossBound,
-    /// Either proposal may be committed at any time.
+    /// The switch, or (below) another replica, has been proposed. Either proposal may be committed at any time.
     pub(crate) is_switch_proposed: bool,
     pub(super) is_replacement_proposed: bool,
 }
@@ -235,7 +235,7 @@ impl Promotion {
         cx.cancel_late_commands(plan, &self.replica)
     }
 
-    /// Sends the promotion. [`Self::take`] handles the reply.
+    /// Sends the promotion. [`Self::on_reply`] handles the reply.
     pub(crate) fn send(&mut self, cx: &mut Context<'_>, plan: &Plan, comparison: Comparison) -> Flow {
         if self.is_untouched(cx) {
             if may_choose(plan) && !comparison.has_caught_up {

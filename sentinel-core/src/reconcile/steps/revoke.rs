@@ -99,8 +99,8 @@ impl Revocation {
             };
             return;
         }
-        // The operator names the replica for whose sake the master was fenced. That replica does not replicate from it, so it would
-        // never catch up, and the rollback would make the master writable.
+        // The master was fenced because a replica has more data, and the operator names that replica. It does not replicate from the
+        // master, so it would never catch up, and the rollback would make the master writable.
         let fenced = cx
             .group
             .lineage
