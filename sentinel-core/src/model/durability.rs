@@ -4,9 +4,9 @@
 //! a server's report of its offset, and the *floor* is the offset that a future master must have reached.
 //!
 //! A write is confirmed once a replica has acknowledged it. The [`Ledger`] in the Raft log maintains one invariant: **every
-//! confirmed write is covered by the floor, or was acknowledged by a current sync replica.** A process is enrolled before it
-//! is attached, and is released only by raising the floor. So once all are released, any server at the floor has every
-//! confirmed write, and the old master has no replica left to confirm another.
+//! confirmed write is covered by the floor, or was acknowledged by a current sync replica.** A process is *enrolled* (recorded as
+//! a sync replica) before it is attached, and is *released* (removed again) only by raising the floor. So once all are released,
+//! any server at the floor has every confirmed write, and the old master has no replica left to confirm another.
 //!
 //! A parked master process has every confirmed write, so it can vouch for a sync replica that cannot be reached. That replica is
 //! then a **stray**: it still replicates from its master's address, and would acknowledge writes if a master appeared there. So
@@ -220,7 +220,7 @@ impl Ledger {
         self.strays.as_mut().and_then(|strays| strays.remove(server));
     }
 
-    /// How far a server is in the floor's IDs, whether or not it has reached the floor.
+    /// A server's furthest position, as an index into `floor` and an offset under that ID. It may be below the floor.
     pub(crate) fn progress(&self, server: &Receipt) -> Option<(usize, u64)> {
         self.places(server).max()
     }

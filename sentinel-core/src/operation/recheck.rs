@@ -21,7 +21,7 @@ pub enum Condition {
     /// Any state will do.
     #[default]
     None,
-    /// Any state will do, but the change is for `durability sync`: see [`super::Operation::strict_role`].
+    /// Any state will do, but the change is for `durability sync`: see `Operation::sync_role_change`.
     Strict,
     /// It is still a replica.
     Replica,

@@ -24,7 +24,7 @@ impl Stage {
 }
 
 impl Obstacle {
-    /// Every [`Self::name`] that the `Held` variant can have.
+    /// Every [`Self::name`] that the `Delayed` variant can have.
     pub const HOLD_NAMES: [&str; 16] = [
         "replica-witness",
         "no-good-replica",

@@ -2,6 +2,12 @@
 //!
 //! Only a clean connection moves: one with no unanswered or partly sent request, and no open transaction. During a hold, which
 //! precedes a planned failover, new requests wait so that connections become clean.
+//!
+//! A blocking command is interrupted with `CLIENT UNBLOCK`, and resent after the hold. Redis 6.2 and 7.0 can report a paused command
+//! as interrupted and still run it, so the proxy then sends `CLIENT ID` as a *marker*. If the marker's reply comes next, the command
+//! did not run. Otherwise the command's reply goes to the client, and the command is not resent.
+//!
+//! Once requests and replies can no longer be matched, as after `SUBSCRIBE`, the bytes are only *copied* and the connection never moves.
 
 use sentinel_proto::resp::{Malformed, RequestScanner, Scanned};
 

@@ -1,7 +1,8 @@
 //! Builds every operation that sends `REPLICAOF`, and refuses those that the data rules (see the parent module) forbid.
 //!
 //! Each one carries a [`Recheck`]. The node evaluates it against `INFO` on the connection that sends the command, so a
-//! server that restarted or changed since the decision is not touched.
+//! server that restarted or changed since the decision is not touched. The exception is a promotion target that an operator
+//! named: any process at that address is accepted.
 
 use sentinel_proto::HostPort;
 

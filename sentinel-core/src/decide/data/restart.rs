@@ -171,6 +171,7 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     }
 }
 
+/// Whether `data-park` applies to the restarted master: an unreachable server may return with more data within `data-grace`.
 fn is_to_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
     let master = &view.group.address;
     let has_survivor = || {

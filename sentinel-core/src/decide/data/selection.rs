@@ -70,7 +70,7 @@ impl Selection {
             .is_some_and(|chosen| self.is_early_for(chosen, view))
     }
 
-    /// Like `is_early`, for a replica that was chosen earlier.
+    /// Like `awaits_report`, for a replica that was chosen earlier.
     pub(crate) fn is_early_for(&self, chosen: &HostPort, view: &GroupView<'_>) -> bool {
         use RefusalReason::{Disconnected, StaleReport};
         let mut late = self
@@ -239,6 +239,7 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     awaited
 }
 
+/// Narrows the candidates by the data rules, then ranks the rest as Redis Sentinel does: by priority, offset and run ID.
 pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Option<&'a HostPort> {
     narrow(&mut field, |x, _| successor(view) == Some(x));
     if !view.are_rules_off() {

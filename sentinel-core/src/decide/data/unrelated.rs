@@ -56,7 +56,8 @@ pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a
     (follows_outsider && is_new && *server != group.address).then_some(snapshot)
 }
 
-/// Whether a server lacks the group's history in a case where a server of the group would report it.
+/// Whether a server lacks the group's history although a restart cannot explain that: it loaded a snapshot that should have
+/// carried the group's replication ID, or it was already running while the previous process answered.
 pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool {
     let Some(snapshot) = view
         .last_snapshot(server)

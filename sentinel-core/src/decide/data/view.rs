@@ -265,7 +265,7 @@ impl<'a> GroupView<'a> {
         self.group.options.data_grace_ms == 0 || self.line.is_empty() && self.group.servers().all(has_no_id)
     }
 
-    /// Adds waiting time that is not committed yet.
+    /// Adds time spent waiting under `data-grace` that is not committed yet.
     pub(crate) fn held_also(mut self, ms: u64) -> Self {
         self.held_ms = self.held_ms.saturating_add(ms);
         self

@@ -80,7 +80,7 @@ pub(crate) fn witness_against<'a>(
     replicas.iter().find(received_after).map(|r| &r.address)
 }
 
-/// Finds a replica linked to a master that still replies to some sentinel (`is_heard`). The other sentinels are then cut off.
+/// Finds a replica linked to a master that still replies to some sentinel (`master_replies`). The others are then cut off.
 #[must_use]
 pub(crate) fn linked_replica<'a>(
     replicas: &[&'a InstanceFacts],

@@ -16,7 +16,7 @@ use crate::time::MonoTime;
 /// Replica reports older than this do not count as fresh.
 pub(crate) const FRESH_REPORT_MS: u64 = 300;
 
-/// The circumstances of a selection.
+/// One attempt to select a replica.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occasion<'a> {
     /// Replicas whose promotion failed.
@@ -106,8 +106,8 @@ impl GroupObservations {
         !selection.awaited.is_empty()
     }
 
-    /// Converts a selection to its form in the log, which has a reason for every other replica. That includes replicas that have
-    /// not reported to this node yet, and those that the selection was still waiting for.
+    /// Converts a selection to its form in the log, which has a reason for every other replica. A replica for which the selection
+    /// has no reason counts as ranked lower or, if its monitor has not reported yet, as disconnected.
     pub(crate) fn for_the_plan(
         &self,
         group: &Group,

@@ -31,9 +31,9 @@ pub(crate) const TURN_MS: u64 = 1_000;
 /// Why a group needs fast probes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Claim {
-    /// No decision of this node waits for the reports. Limited to [`AT_ONCE`] groups.
+    /// No decision of this node waits for the reports. Limited to `MAX_SUSPECTS` groups.
     Suspicion,
-    /// This node must choose or promote a replica. Limited to [`TURNS`] groups; the others queue.
+    /// This node must choose or promote a replica. Limited to `MAX_FAILOVERS` groups; the others queue.
     Failover,
     /// The master reports a new process or role. Never limited, because replicas can copy an empty master within milliseconds.
     Replaced,

@@ -41,7 +41,7 @@ impl Proposing {
         }
     }
 
-    /// `answer` is the proposal's log index, or `None` if it was refused or lost. `seen` is the index of the engine's state.
+    /// `answer` is the proposal's log index, or `None` if it was refused or lost. `last_applied` is that of the engine's state.
     pub(crate) fn answered(answer: Option<u64>, seen: u64, now: MonoTime) -> Self {
         match answer {
             Some(index) if index <= seen => Self::default(),
@@ -56,7 +56,7 @@ impl Proposing {
         }
     }
 
-    /// Notes that the engine's state has reached index `seen`. Returns whether that ends the wait.
+    /// Notes that the engine's state has reached `last_applied`. Returns whether that ends the wait.
     pub(crate) fn see(&mut self, seen: u64) -> bool {
         let arrived = self.applied.is_some_and(|index| index <= seen);
         if arrived {

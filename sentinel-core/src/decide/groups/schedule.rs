@@ -18,8 +18,8 @@ const CROWD_CALM_MS: u64 = 9_000;
 const SPREAD: u64 = 5;
 /// Periods are longer still above this many groups, where evaluating idle ones would take a fourteenth of all CPU time.
 const VERY_MANY_GROUPS: usize = 1_000;
-/// The range of periods above `THRONG` groups. Every second evaluation then records the group's offsets, within the minute that
-/// they may be old, and the groups do not all record in the same few seconds.
+/// The range of periods above `VERY_MANY_GROUPS` groups. Every second evaluation then records the group's offsets, so they are
+/// at most a minute old, and the groups do not all record in the same few seconds.
 const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
 /// With many groups, times are rounded down to this grid so that groups share wake-ups.
 const GRID_MS: u64 = 200;

@@ -64,7 +64,7 @@ pub(super) fn own_opinion(
             _ => facts.class,
         },
         class_age_ms: now.ms_since(facts.class_since),
-        // An early verdict with refusals needs the replicas' confirmation, also from a Raft leader of an earlier release.
+        // A nonzero count makes an early SDOWN depend on the replicas' confirmation, even under a Raft leader of an earlier release.
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
         promotable_replicas: open::promotable(group, observations, &view, now),

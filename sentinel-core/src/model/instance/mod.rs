@@ -281,7 +281,7 @@ impl InstanceFacts {
         self.report.as_ref().map(|r| r.role)
     }
 
-    /// Connected, not subjectively down, and nothing pending for longer than `patience_ms`.
+    /// Connected, not subjectively down, and nothing pending for longer than `timeout_ms`.
     #[must_use]
     pub fn is_reachable(&self, now: MonoTime, patience_ms: u64) -> bool {
         self.sdown_since.is_none() && self.answers(now, patience_ms)
@@ -301,7 +301,7 @@ impl InstanceFacts {
         self.sdown_since.is_none() && self.may_answer(now, down_after_ms)
     }
 
-    /// Whether it is connected and no reply is overdue by more than `patience_ms`. This ignores SDOWN, because a master that
+    /// Whether it is connected and no reply is overdue by more than `timeout_ms`. This ignores SDOWN, because a master that
     /// reports the replica role is SDOWN but still accepts commands.
     #[must_use]
     pub fn answers(&self, now: MonoTime, patience_ms: u64) -> bool {

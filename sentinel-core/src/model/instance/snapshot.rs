@@ -273,7 +273,7 @@ impl ServerSnapshot {
         (!id.is_empty()).then_some(Position { id, offset })
     }
 
-    /// Its ID as a new branch of `line`, if it forked from there.
+    /// Its ID as a new branch of `chain`, if it forked from an ID in that chain.
     pub(crate) fn branch(&self, line: &IdChain) -> Option<Branch> {
         let is_new = !self.id.is_empty() && !self.is_loading && !line.knows(&self.id);
         let parent = self

@@ -132,7 +132,7 @@ impl Addresses {
         replicas
             .iter()
             .for_each(|replica| self.report_host(server, replica));
-        // The group's addresses and the lookups are unchanged too, because `take_names` forces a new listing.
+        // The group's addresses and the lookups are unchanged too, because `take_hostnames` forces a new listing.
         if replicas == self.listed_raw && self.listed.is_some() {
             return;
         }

@@ -1,5 +1,5 @@
 //! Checks a survey of a group's servers against the assumptions of `durability sync`, and creates the first ledger of a suitable
-//! group. `model::durability` defines the terms ledger and stray.
+//! group. A *survey* queries each server's settings and state over a new connection. `model::durability` defines ledger and stray.
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
