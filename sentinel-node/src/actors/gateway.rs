@@ -59,7 +59,7 @@ pub struct GatewayPorts {
 }
 
 /// A batch of applied entries, each with this node's Raft ID. `None` keeps the previous ID: the entry comes from the log of a
-/// generation that the node has since left.
+/// cluster that the node has since left. Each cluster joined has its own log, called a generation.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Entries(Vec<(Applied, Option<NodeId>)>);

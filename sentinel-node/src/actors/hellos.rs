@@ -21,7 +21,7 @@ pub(super) struct HelloServer {
 }
 
 /// Chooses the server for a dedicated subscription, if no probe connection receives hellos. Prefers a reachable replica, and
-/// keeps the `present` server on a tie.
+/// keeps the `current` server on a tie.
 pub(super) fn listens_on<'p>(
     places: &'p [HelloServer],
     present: Option<&HostPort>,

@@ -60,7 +60,7 @@ pub struct Monitor {
     flag: Option<Reconf>,
     listed: Option<Box<Listing>>,
     unsent: bool,
-    /// A hello that waits until the server confirms its role. On a manually promoted one it would count as a write.
+    /// A hello that waits until the server confirms its role. On a manually promoted replica, PUBLISH would count as a write.
     hello: Option<Arc<str>>,
     /// The published snapshot is out of date.
     unshown: bool,
@@ -68,7 +68,7 @@ pub struct Monitor {
 }
 
 impl Monitor {
-    /// A monitor over these links, publishing in `cell`.
+    /// Creates a monitor that uses this link and probe, and publishes its view of the server in `snapshot`.
     #[must_use]
     pub(super) fn new(
         core: MonitorCore,

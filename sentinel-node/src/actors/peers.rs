@@ -127,7 +127,7 @@ impl PeerPorts for PeerBridge {
 pub struct PeersActor {
     view: Arc<NodeView>,
     ports: PeersPorts,
-    /// What the quorum actor was last told.
+    /// The connected peers and the measurements that were last sent to the quorum actor.
     told: (BTreeSet<NodeId>, Infrastructure),
 }
 

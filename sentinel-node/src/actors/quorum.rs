@@ -256,6 +256,7 @@ impl Quorum {
         guard: Guard,
         ctx: &mut Context<Self>,
     ) {
+        // Before writes are paused, CONFIG REWRITE on the replica tests its disk.
         let disk_test = match &what {
             Operation::PauseWrites { disk_test, .. } => disk_test.as_ref(),
             _ => None,

@@ -69,6 +69,7 @@ struct Child {
     link: LinkHandle,
     assignment: Assignment,
     settings: Arc<LinkSettings>,
+    /// Distinguishes the group from an earlier one with the same name that was removed.
     incarnation: u64,
     /// Where the monitor publishes its snapshot.
     cell: Arc<ArcSwap<InstanceView>>,
@@ -282,8 +283,8 @@ impl Supervisor {
     ) {
         let everywhere = everywhere && self.conditions.says_hellos_everywhere();
         let mut places = self.places(group);
-        // The sentinels of another deployment would take the hello for a claim to their servers.
-        // But a new sentinel's own file may be wrong, and they tell it so only once they have heard it.
+        // Skip the servers of another deployment, whose sentinels would take the hello for a claim to them. A new sentinel is
+        // exempt: its file may be wrong, and those sentinels can report that only after receiving its hello.
         let is_new = group.lineage.line.is_empty() && self.parts.view.state.load().is_unjoined();
         places.retain(|place| is_new || !self.parts.view.is_foreign(&group.name, &place.address));
         let is_added = |place: &&HelloServer| place.is_isolated || on_master && place.is_master;

@@ -28,9 +28,9 @@ thread_local! {
 struct Alarms {
     due: BTreeMap<(MonoTime, u64), Rc<Bell>>,
     bells: u64,
-    /// Whether a `Ringer` is running. It ends with its runtime.
+    /// Whether a `Driver` is running. It ends with its runtime.
     is_served: bool,
-    /// The `Ringer`'s waker, and the deadline that it is waiting for.
+    /// The `Driver`'s waker, and the deadline that it is waiting for.
     ringer: Option<(Waker, Option<MonoTime>)>,
 }
 
@@ -64,7 +64,7 @@ struct Bell {
 }
 
 impl Bell {
-    /// Whether it has rung since the last call. Registers `task` to be woken the next time.
+    /// Whether the signal has fired since the last call. Registers `task` to be woken the next time.
     fn has_rung(&self, task: &TaskContext<'_>) -> bool {
         let mut actor = self.actor.borrow_mut();
         if !actor.as_ref().is_some_and(|known| known.will_wake(task.waker())) {
@@ -194,7 +194,7 @@ impl Timer {
         self.bell.get_or_insert_with(|| new_bell(&self.clock))
     }
 
-    /// Like `arm`, but without a callback: see [`Self::has_rung`].
+    /// Like `arm`, but without a callback: see `poll_fired`.
     pub(super) fn set(&mut self, now: MonoTime, at: Option<MonoTime>) {
         // Keep an overdue deadline. If each message reset it, the timer of a busy actor would never fire.
         let is_due = |time: Option<MonoTime>| time.is_some_and(|time| time <= now);
@@ -230,7 +230,7 @@ impl Drop for Timer {
     }
 }
 
-/// The first call on a runtime also starts the `Ringer`.
+/// The first call on a runtime also starts the `Driver`.
 fn new_bell(clock: &SharedClock) -> Rc<Bell> {
     let (number, is_served) = ALARMS.with_borrow_mut(|alarms| {
         alarms.bells += 1;
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn each_deadline_fires_once_and_never_early() {
-        // Run twice on one thread, because the `Ringer` ends with its runtime.
+        // Run twice on one thread, because the `Driver` ends with its runtime.
         for _ in 0..2 {
             System::new().block_on(async {
                 let (told, mut heard) = mpsc::unbounded_channel();

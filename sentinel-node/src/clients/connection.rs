@@ -632,7 +632,7 @@ async fn next(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Opt
     }
 }
 
-/// Sleeps for `patience`, or forever if it is `None`.
+/// Sleeps for `timeout`, or forever if it is `None`.
 async fn idle(patience: Option<Duration>) {
     match patience {
         Some(patience) => tokio::time::sleep(patience).await,

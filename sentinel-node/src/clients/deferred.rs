@@ -209,7 +209,7 @@ pub(crate) fn refusal(error: ControlError) -> ErrorReply {
     }
 }
 
-/// `SENTINEL HOLD`.
+/// Answers a proxy's `SENTINEL HOLD` poll. `drained` is the last hold for which that proxy has drained its requests.
 pub(super) async fn hold(context: &Context, client: u64, master: &MasterName, drained: u64) -> Frame {
     let hold = context.view.holds.poll(client, master, drained).await;
     Frame::Array(vec![integer(hold.number), integer(hold.config_epoch)])

@@ -169,7 +169,7 @@ impl Resolver {
         !ips.is_empty() && !ips.contains(&ip.to_canonical())
     }
 
-    /// As [`Self::want`], for a name that a server reported: only where such names are accepted.
+    /// Like `prefetch`, for a name that a server reported. Under `resolve-hostnames no`, the name is recorded as unresolved.
     pub fn reported(&self, host: &str) {
         if self.accepts() {
             self.want(host);

@@ -33,7 +33,7 @@ pub(super) enum Notice {
     Local(IpAddr),
     /// A hello in this implementation's format, with the server that delivered it.
     Heard(sentinel_proto::MasterName, HostPort, Box<ClusterHello>),
-    /// A message of a merge, not yet decoded.
+    /// A message with which a node hands its former cluster's state to the cluster that it joins. Not yet decoded.
     Merge(PublicKey, MergeMessage),
     /// An operator's request.
     Ask(super::handle::Ask),

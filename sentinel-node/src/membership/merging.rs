@@ -8,7 +8,7 @@ use sentinel_core::membership::{Input, Offer};
 use sentinel_proto::PublicKey;
 use sentinel_proto::peer::MergeMessage;
 
-/// `None` if the state cannot be encoded. The core then gives up after its deadline, and says so.
+/// `None` if the state cannot be encoded. The core then gives up after its deadline, and reports that.
 pub(super) fn encode(offer: &Offer) -> Option<MergeMessage> {
     Some(MergeMessage::Offer {
         part: offer.part,

@@ -127,7 +127,7 @@ struct Task {
     allowlist: Arc<Allowlist>,
     /// Raft status changes are not processed before this time.
     rests_until: MonoTime,
-    /// For each master: the current reason, when it began or was last logged, and whether it has been logged.
+    /// For each master: why failover is disabled, when that began or was last logged, and whether it has been logged.
     said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
 }
 
@@ -473,7 +473,7 @@ impl Task {
 
     fn rebuild(&self, member: Member, others: Vec<HostPort>, cause: RebuildCause) {
         let (old, view) = (self.core.raft().cluster_id, &self.parts.view);
-        // At equal rank, the smaller ID has precedence.
+        // Of two clusters with equal rank, the smaller ID has precedence, so the new ID is below the old one.
         let cluster_id = old.saturating_sub(u64::from(rand::random::<u32>()) + 1).max(1);
         let (roles, reports, at) = (facts::roles(view), facts::reports(view), self.parts.clock.wall());
         let lost: Vec<String> = others.iter().map(ToString::to_string).collect();

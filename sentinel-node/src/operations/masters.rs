@@ -23,7 +23,7 @@ impl Operations {
         Ok(())
     }
 
-    /// Ends a pause, but not a suspension for another cluster.
+    /// Ends an operator's pause. Failover stays suspended if another sentinel cluster is the cause.
     pub(crate) async fn resume(&self, by: Attribution, master: MasterName) -> Result {
         match requests::is_paused(&self.view.state.load_full(), &master)? {
             true => self.change(by, Command::Resume { master }).await,
@@ -62,7 +62,7 @@ impl Operations {
         self.change(by, write).await
     }
 
-    /// Introduces a fenced server, which no master would list.
+    /// Adds a server to the ledger. A fenced server replicates from no master, so it cannot be discovered.
     pub(crate) async fn add_replica(&self, by: Attribution, master: MasterName, server: HostPort) -> Result {
         let change = LedgerChange::Add(self.as_known(&master, server), self.clock.wall());
         self.change(by, Command::Ledger(master, Box::new(change))).await

@@ -119,7 +119,7 @@ fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
     let names = &reader.view.names;
     let master = reader.instance(group, &group.address);
     let written = master.as_ref().map_or(0, |view| view.offset());
-    // A link that drops packets looks up for a minute. Under `sync`, such a replica confirms nothing.
+    // A replication link that drops packets is still reported as up for a minute. Under `sync`, that replica confirms nothing.
     let report = master
         .as_ref()
         .filter(|_| group.ledger.is_some())

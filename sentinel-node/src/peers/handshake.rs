@@ -50,9 +50,9 @@ pub(super) enum Ended {
 /// The result of a successful handshake.
 #[derive(Debug)]
 pub(super) struct Greeted {
-    /// Its hello; the key in it is proved.
+    /// The peer's hello. Its key has been proved.
     pub(super) hello: PeerHello,
-    /// Its first statement.
+    /// The peer's first statement.
     pub(super) statement: Arc<Statement>,
     /// Updates to this node's statement since the one that was sent.
     pub(super) said: watch::Receiver<Option<Arc<Said>>>,

@@ -57,7 +57,7 @@ const MAX_SERVING: usize = 128;
 const STATEMENT_EVERY: Duration = Duration::from_millis(50);
 /// The burst size for a peer's updates and membership messages. A well-behaved sender stays below it.
 const UPDATE_BURST: u64 = 20;
-/// The refill interval. Over the limit, the latest update is held, and requests are dropped because peers repeat them.
+/// The refill interval. Over the limit, the latest update is delayed, and requests are dropped because peers repeat them.
 const UPDATES_EVERY_MS: u64 = 100;
 /// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
 const ROUND_TRIPS_TO_REPAIR: u64 = 8;
@@ -210,8 +210,8 @@ impl Link {
     }
 }
 
-/// Runs a connection from the first `Hello` to its end. `secret` says whether the peer presented a password or certificate.
-/// `pass` is its slot among the incoming handshakes, which is released after the handshake.
+/// Runs a connection from the first `Hello` to its end. `has_secret` says whether the peer presented a password or certificate.
+/// `slot` counts it among the incoming handshakes until that ends. `login` resolves if the peer's ACL login is revoked.
 pub(super) async fn run(
     shared: Arc<Shared>,
     stream: Stream,
@@ -221,7 +221,7 @@ pub(super) async fn run(
     pass: Option<Pass>,
     login: Option<oneshot::Receiver<()>>,
 ) -> Ended {
-    // Without it heartbeats would wait for acknowledgements of earlier ones.
+    // Without `TCP_NODELAY`, heartbeats would wait for acknowledgements of earlier ones.
     stream.set_nodelay();
     let local = stream.local_addr();
     let (read, mut write) = split(stream);
@@ -476,7 +476,7 @@ impl Core {
         *last_tick = now;
         let lost_after = lost_after
             .saturating_add((self.round_trip.get() / 1_000).min(lost_after) * ROUND_TRIPS_TO_REPAIR);
-        // After a stall of ours the peer's bytes are still waiting to be read: judge at the next tick.
+        // If this process was stalled, the peer's bytes are still unread, so decide at the next tick.
         if !stalled && now.ms_since(self.link.last_heard()) >= lost_after {
             return Err(format!("silent for {} ms", now.ms_since(self.link.last_heard())));
         }

@@ -45,7 +45,8 @@ fn preferred(own: &OwnAddress) -> Option<IpAddr> {
         .copied()
 }
 
-/// Whether this sentinel listens, or else connects, only from other IPs. A connection over loopback says nothing about those.
+/// Whether `ip` is no longer this sentinel's, judging by `bind` or else by its connections' local IPs. Loopback connections are
+/// no evidence against an external IP.
 fn has_left(own: &OwnAddress, ip: IpAddr) -> bool {
     if !own.bound.is_empty() {
         return !own.bound.contains(&ip);

@@ -57,9 +57,10 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     fn asked_join(&self, key: PublicKey, cluster_id: u64);
     /// The peer answers a join request.
     fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer);
-    /// It backs this node as the survivor of a cluster, or objects. Only membership listens to this.
+    /// The peer supports or opposes this node as the survivor, which rebuilds a cluster that has lost its majority.
+    /// Only the membership task handles this.
     fn supported(&self, _key: PublicKey, _support: sentinel_proto::peer::Support) {}
-    /// It hands over the state of a cluster that it has left, or has taken ours. Only membership listens to this.
+    /// The peer offers the state of a cluster that it has left, or acknowledges our offer. Only the membership task handles this.
     fn merge(&self, _key: PublicKey, _message: sentinel_proto::peer::MergeMessage) {}
     /// Another process has this node's key, so one data directory is a copy of the other. Reported on every handshake.
     fn copied(&self, address: HostPort);

@@ -64,7 +64,7 @@ pub(super) enum Note {
         connection: u64,
         message: sentinel_proto::peer::MergeMessage,
     },
-    /// The peer backs this node as the survivor of a cluster, or objects.
+    /// The peer supports or opposes this node as the survivor, which rebuilds a cluster that has lost its majority.
     Supported {
         connection: u64,
         support: sentinel_proto::peer::Support,
@@ -280,7 +280,7 @@ impl Registry {
             Some(dialed) => {
                 self.line(dialed.clone(), DialResult::Key(key));
             }
-            // It is alive: dial it now instead of at the end of the present wait.
+            // The peer is alive, so dial it now instead of after the backoff.
             None => {
                 if let Some(dialer) = self.dialers.get(&address) {
                     dialer.kick();

@@ -121,7 +121,7 @@ pub struct Peers {
 
 impl Peers {
     /// Starts the peer layer on the current tokio runtime. No peer is dialed before [`Peers::dial`], and connections wait for
-    /// the first [`Peers::say`].
+    /// the first `set_statement`.
     #[must_use]
     pub fn start(
         settings: PeerSettings,
@@ -222,12 +222,12 @@ impl Peers {
         self.tell(&key, PeerBody::JoinAnswer { cluster_id, answer });
     }
 
-    /// Backs a survivor, if it is connected.
+    /// Sends support or an objection to a connected survivor: a peer that wants to rebuild a cluster that has lost its majority.
     pub fn back(&self, key: PublicKey, support: sentinel_proto::peer::Support) {
         self.tell(&key, PeerBody::Back(support));
     }
 
-    /// Sends a message of a merge, if the peer is connected.
+    /// Offers a former cluster's state or acknowledges such an offer, if the peer is connected.
     pub fn merge(&self, key: PublicKey, message: sentinel_proto::peer::MergeMessage) {
         self.tell(&key, PeerBody::Merge(message));
     }

@@ -18,7 +18,7 @@ pub struct PeerSettings {
     pub announce_host: Option<String>,
     /// `announce-port`, else [`PeerSettings::port`].
     pub announce_port: u16,
-    /// The port announced without `announce-port`: `port`, with `tls-replication` `tls-port`.
+    /// The port to announce if `announce-port` is not set: `tls-port` under `tls-replication`, and otherwise `port`.
     pub port: u16,
     /// The credentials with which sentinels authenticate to each other.
     pub secret: PeerSecret,

@@ -18,7 +18,7 @@ pub(super) struct Warnings {
 }
 
 impl Warnings {
-    /// Returns the text to log about the address `place`, unless it is suppressed.
+    /// Returns the text to log about `address`, unless it is suppressed.
     pub(super) fn say(&mut self, now: MonoTime, place: &str, text: &str) -> Option<String> {
         if now.ms_since(self.since) >= FORGET_AFTER_MS {
             *self = Self {

@@ -231,7 +231,8 @@ impl Front {
             obstacle.map_or(Ok(()), Err)?;
         }
         let server = self.connect(client, target).await;
-        // A promotion closes only the connections that precede it, and a later one would write without barriers.
+        // Check that a replica has not just been promoted. That closes only earlier connections, so this one could write
+        // without barriers (the `WAIT` that confirms replication under `durability sync`).
         let has_role = !session.is_replica || session.check().await.is_some();
         Ok(server.filter(|_| has_role))
     }

@@ -254,7 +254,7 @@ pub(super) fn is_busy(error: &str) -> bool {
     error.starts_with("BUSY")
 }
 
-/// A client may have left meanwhile.
+/// Wakes all waiting clients, ignoring those that have disconnected.
 fn answer(waiting: &mut Vec<oneshot::Sender<()>>) {
     waiting.drain(..).for_each(|done| done.send(()).unwrap_or(()));
 }

@@ -1,7 +1,7 @@
 //! Implements holds: during a planned failover, the failover leader asks the proxies to pause clients between commands.
 //!
 //! The proxy polls each sentinel with `SENTINEL HOLD`, naming the last hold that it has drained. A hold ends when its sentinel
-//! resumes, when any sentinel names a later master, or by itself.
+//! releases it, when any sentinel names a later master, or when it times out.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -170,7 +170,7 @@ impl Holder {
                 hold.iter_mut().for_each(|hold| hold.heard = Moment::now());
                 continue;
             }
-            // Nothing more may go to an older master.
+            // Keep the current hold until the route has caught up, so that no request goes to the old master.
             if hold.is_some() {
                 let _ = timeout(LEASE, self.reached(config_epoch)).await;
             }

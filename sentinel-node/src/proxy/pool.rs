@@ -126,8 +126,8 @@ impl Pool {
         }
     }
 
-    /// Whether a client should leave its replica, or the master if it has no lease. `can_move` learns whether the next server is
-    /// expected to have the scripts.
+    /// Whether a client should leave its replica, or the master if it has no lease. The argument of `can_move` says whether the
+    /// next server is expected to have the clients' Lua scripts.
     pub(super) fn should_move(&self, from: Option<&Lease>, can_move: impl FnOnce(bool) -> bool) -> bool {
         let is_spreading = || self.grown_at.get().is_some_and(|at| at.elapsed() < SPREADING);
         match (from, self.least_loaded()) {

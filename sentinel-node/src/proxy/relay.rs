@@ -38,7 +38,7 @@ thread_local! {
 pub(super) struct Client {
     pub(super) stream: Stream,
     pub(super) connection: Connection,
-    /// It has connected to the replica address.
+    /// The client connected to `--replica-listen`.
     pub(super) is_reader: bool,
     /// Requests that are held.
     unread: Vec<u8>,

@@ -57,7 +57,7 @@ impl Backlog {
         self.judge(&self.limit, now)
     }
 
-    /// Whether the pending output exceeds `limit`. If it does, [`Backlog::was_cut`] is true from then on.
+    /// Whether the pending output exceeds `limit`. If it does, `has_overflowed` is true from then on.
     pub fn judge(&self, limit: &OutputLimit, now: MonoTime) -> bool {
         let waiting = self.reply_bytes().saturating_add(self.queued_bytes());
         let waiting = u64::try_from(waiting).unwrap_or(u64::MAX);

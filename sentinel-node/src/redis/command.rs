@@ -30,7 +30,8 @@ use crate::deadlines::{CONNECT, PROBE_REPLY, PUBLISH_REPLY};
 
 /// The idle timeout, which is longer than most failovers.
 const IDLE: Duration = Duration::from_secs(30);
-/// The same after hellos only. It exceeds their interval: most masters get one or two before their replicas are discovered.
+/// The idle timeout of a task that has only published hellos. It exceeds the hello interval, because most masters get one or two
+/// before their replicas are discovered.
 const IDLE_AFTER_HELLO: Duration = Duration::from_secs(3);
 
 type Link = (Arc<LinkSettings>, Connection);
@@ -103,7 +104,7 @@ impl Commands {
         }
     }
 
-    /// Forgets a connection that is closed, or was made with other settings.
+    /// Returns the current settings. Drops the connection if it is closed, used other settings, or leads to an outdated IP.
     fn current(&mut self) -> Arc<LinkSettings> {
         let current = self.settings.load_full();
         let usable = |(with, connection): &Link| {

@@ -35,7 +35,7 @@ pub(super) struct Connection {
 enum Owner {
     /// The task that drives a connection of our own.
     Driver(JoinHandle<()>),
-    /// The probe lends its connection until then. Each attempt to connect may take seconds, which is too long for a promotion.
+    /// The probe's connection is borrowed until this time. Trying to connect before each command could delay a promotion by seconds.
     Probe(Moment),
 }
 
@@ -80,7 +80,7 @@ impl Drop for Connection {
     }
 }
 
-/// Connects within `limit`, and then authenticates and names the connection within the server's own limit.
+/// Connects within `limit`, then authenticates and names the connection within `reply_timeout`. `purpose` ends the name.
 pub(super) async fn connect(
     settings: &LinkSettings,
     role: &str,
@@ -185,7 +185,7 @@ fn has_no_users(error: &str) -> bool {
     error.contains("wrong number of arguments for 'auth' command")
 }
 
-/// Authenticates as in [`introduce`]. Returns the server's error, which is harmless if the server needs no password.
+/// Authenticates as in `handshake_pipelined`. Returns the server's error, which is harmless if the server needs no password.
 async fn log_in(
     settings: &LinkSettings,
     commands: &mut MultiplexedConnection,

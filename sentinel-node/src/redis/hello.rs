@@ -88,7 +88,7 @@ pub struct HelloPort {
     pub master: MasterName,
     /// Receives the events.
     pub sink: HelloSink,
-    /// Called when the link's [`Hearing`] changes.
+    /// Called when the link's `Reception` changes.
     pub hearing_changed: Arc<dyn Fn() + Send + Sync>,
 }
 

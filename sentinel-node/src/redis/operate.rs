@@ -77,6 +77,7 @@ fn report_in<'a>(
 
 /// Like `sentinelSendSlaveOf` in sentinel.c, but with every reply checked.
 async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -> Answer {
+    // Under `durability sync` a role change is strict: every command must succeed, and `INFO` must show the new role.
     let strict_role = what.strict_role();
     let executed = transaction::execute(channel, settings, what.commands(), strict_role.is_some()).await?;
     let Executed { results, role } = match executed {
@@ -101,7 +102,7 @@ async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, what: &Oper
             },
         );
     }
-    // Only `INFO` shows the progress of a hand-over.
+    // Only `INFO` shows the progress of a hand-over, which is Redis's own `FAILOVER` command.
     let role = role.filter(|_| !matches!(what, Operation::HandOver { .. }));
     if let Some(RoleAnswer::Role(role)) = role.as_ref().map(reply::role) {
         return Ok(OperationResult::Done {

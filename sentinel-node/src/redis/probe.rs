@@ -72,6 +72,7 @@ enum Asked {
     Resp2,
 }
 
+/// An open connection and the commands in flight on it.
 struct Present {
     generation: u64,
     settings: Arc<LinkSettings>,

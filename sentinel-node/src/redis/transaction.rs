@@ -16,7 +16,7 @@ pub(super) struct Executed<'a> {
 
 /// Runs the transaction, or returns the server's reason for refusing it.
 ///
-/// A refused command aborts a transaction. Unless it is required or `is_strict` is set, the rest is sent again without it.
+/// A refused command aborts a transaction. The others are then sent again, unless that command is required or `is_strict` is set.
 pub(super) async fn execute<'a>(
     channel: &mut Channel,
     settings: &LinkSettings,
@@ -62,7 +62,7 @@ pub(super) async fn execute<'a>(
 /// Returns the replies to `MULTI`, each command, `EXEC` and `ROLE`.
 ///
 /// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The commands are then sent bare, and their replies are returned
-/// in the same shape. A hand-over is refused instead.
+/// in the same shape. A transaction that ends in `FAILOVER` is not sent again, and fails.
 async fn send_once(
     channel: &mut Channel,
     settings: &LinkSettings,

@@ -29,7 +29,7 @@ impl Tls {
     }
 }
 
-/// Like [`super::asking`], but also reloads the file until `stop` is cancelled.
+/// Like `anonymous_client`, but also reloads the file until `stop` is cancelled.
 ///
 /// # Errors
 /// Fails if the file is unreadable or invalid, or if the SIGHUP handler cannot be installed.

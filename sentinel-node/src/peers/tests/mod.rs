@@ -158,6 +158,7 @@ impl RaftService for Echo {
     }
 }
 
+/// One node's peer layer and its recorded events. `n` determines its key, `myid` and Raft ID.
 struct Stack {
     n: u8,
     peers: Peers,
