@@ -76,10 +76,10 @@ const LAYERS: [(&str, &str); 8] = [
 const PURE: [&str; 2] = ["sentinel-proto", "sentinel-core"];
 
 /// The most exemptions allowed from the bans in `clippy.toml`. Lower it when one is removed.
-const EXEMPTIONS: usize = 10;
+const MAX_EXEMPTIONS: usize = 10;
 
 /// The only file that may map names with a catch-all: Redis defines those names, and a later version may add more.
-const NAMED_BY_SERVERS: &str = "sentinel-proto/src/role.rs";
+const CATCH_ALL_EXEMPT_FILE: &str = "sentinel-proto/src/role.rs";
 
 const FILE_LINES: usize = 800;
 const FUNCTION_LINES: usize = 70;
@@ -268,7 +268,7 @@ fn has_word(code: &str, word: &str) -> bool {
         .any(|part| part == word)
 }
 
-fn complain(names: &[&str], mut wrong_in: impl FnMut(&str, &str) -> Option<String>) {
+fn check_lines(names: &[&str], mut wrong_in: impl FnMut(&str, &str) -> Option<String>) {
     let mut wrong = Vec::new();
     for name in names {
         for (path, text) in sources(name) {
@@ -284,7 +284,7 @@ fn complain(names: &[&str], mut wrong_in: impl FnMut(&str, &str) -> Option<Strin
 
 #[test]
 fn pure_crates_are_not_async() {
-    complain(&PURE, |_, line| {
+    check_lines(&PURE, |_, line| {
         let code = code_of(line);
         ["async", "await", "spawn"]
             .into_iter()
@@ -295,7 +295,7 @@ fn pure_crates_are_not_async() {
 
 #[test]
 fn openraft_and_actix_are_named_in_one_crate_each() {
-    complain(
+    check_lines(
         &["sentinel-proto", "sentinel-core", "sentinel-node"],
         |path, line| {
             let code = code_of(line);
@@ -308,17 +308,17 @@ fn openraft_and_actix_are_named_in_one_crate_each() {
                 .then(|| String::from("actix is named outside sentinel-node"))
         },
     );
-    complain(&["raft-store"], |_, line| {
+    check_lines(&["raft-store"], |_, line| {
         let code = code_of(line);
         (code.contains("actix::") || code.contains("use actix")).then(|| String::from("actix in raft-store"))
     });
 }
 
 /// Checks that each module in `folder` imports, through `prefix`, only modules listed before it.
-fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
-    let place = |room: &str| rooms.iter().position(|known| *known == room);
+fn check_import_order(folder: &str, prefix: &str, modules: &[&str]) {
+    let layer_of = |module: &str| modules.iter().position(|known| *known == module);
     let mut wrong = BTreeSet::new();
-    for (path, text) in product() {
+    for (path, text) in product_sources() {
         let Some(inside) = path.strip_prefix(folder) else {
             continue;
         };
@@ -326,15 +326,15 @@ fn import_downward(folder: &str, prefix: &str, rooms: &[&str]) {
         let code: Vec<String> = text.lines().map(code_of).collect();
         for name in code.iter().flat_map(|line| line.split(prefix).skip(1)) {
             let to = name.split(|c: char| !c.is_alphanumeric() && c != '_').next();
-            let places = place(from).zip(to.and_then(place));
-            if places.is_none_or(|(from, to)| to > from) {
+            let positions = layer_of(from).zip(to.and_then(layer_of));
+            if positions.is_none_or(|(from, to)| to > from) {
                 wrong.insert(format!("{path}: {prefix}{name}"));
             }
         }
     }
     assert!(
         wrong.is_empty(),
-        "upward, or without a place in {rooms:?}: {wrong:#?}"
+        "upward, or without a place in {modules:?}: {wrong:#?}"
     );
 }
 
@@ -345,14 +345,14 @@ fn imports_run_one_way() {
             "crate::{}",
             folder.split_once("src/").unwrap().1.replace('/', "::")
         );
-        import_downward(folder, &prefix, &Vec::from_iter(layers.split(' ')));
+        check_import_order(folder, &prefix, &Vec::from_iter(layers.split(' ')));
     }
 }
 
 #[test]
 fn only_the_gate_constructs_role_changes() {
     let builds = |text: &str| text.contains("Box::new(Recheck") || text.contains("recheck: Box::default");
-    let files: Vec<String> = product()
+    let files: Vec<String> = product_sources()
         .into_iter()
         .filter(|(_, text)| builds(text))
         .map(|(path, _)| path)
@@ -361,13 +361,13 @@ fn only_the_gate_constructs_role_changes() {
 }
 
 /// The source files of the product crates, without their tests.
-fn product() -> Vec<(String, String)> {
+fn product_sources() -> Vec<(String, String)> {
     let crates = ["sentinel-proto", "sentinel-core", "raft-store", "sentinel-node"];
     let files = crates.into_iter().flat_map(sources);
-    let own = |text: &str| text.split("\nmod tests {").next().unwrap_or_default().to_owned();
+    let without_tests = |text: &str| text.split("\nmod tests {").next().unwrap_or_default().to_owned();
     files
         .filter(|(path, _)| !path.contains("tests"))
-        .map(|(path, text)| (path, own(&text)))
+        .map(|(path, text)| (path, without_tests(&text)))
         .collect()
 }
 
@@ -375,7 +375,7 @@ fn product() -> Vec<(String, String)> {
 #[test]
 fn no_name_is_a_bare_leader_quorum_or_epoch() {
     let mut wrong = Vec::new();
-    for (path, text) in product() {
+    for (path, text) in product_sources() {
         for line in text.replace("\\\n", "").lines() {
             let code = code_of(line).replace("quorum::", "").replace("mod quorum", "");
             if ["leader", "quorum", "epoch"]
@@ -423,9 +423,9 @@ fn catch_alls(text: &str) -> Vec<usize> {
 fn no_catch_all_maps_between_names_and_variants() {
     assert_eq!(catch_alls("match a {\n A::B => \"b\",\n _ => \"c\",\n}"), [3]);
     assert_eq!(catch_alls("match a {\n \"b\" => A::B,\n _ => A::C(1),\n}"), [3]);
-    let files = product()
+    let files = product_sources()
         .into_iter()
-        .filter(|(path, _)| path != NAMED_BY_SERVERS)
+        .filter(|(path, _)| path != CATCH_ALL_EXEMPT_FILE)
         .map(|(path, text)| (path, catch_alls(&text)));
     let wrong: Vec<_> = files.filter(|(_, lines)| !lines.is_empty()).collect();
     assert!(wrong.is_empty(), "a forgotten one would become that: {wrong:?}");
@@ -433,7 +433,7 @@ fn no_catch_all_maps_between_names_and_variants() {
 
 #[test]
 fn actors_hold_recipients_not_addresses() {
-    complain(&["sentinel-node"], |path, line| {
+    check_lines(&["sentinel-node"], |path, line| {
         let code = code_of(line);
         let holds = code.contains("Addr<") && !code.contains("SocketAddr<");
         let exempt = path.ends_with("supervisor.rs") || path.contains("supervisor/");
@@ -445,7 +445,7 @@ fn actors_hold_recipients_not_addresses() {
 fn nothing_is_left_undone_in_code() {
     const MARKS: [&str; 5] = ["todo", "unimplemented", "dbg", "FIXME", "XXX"];
     let crates: Vec<&str> = DIRECTION.iter().map(|(name, _)| *name).collect();
-    complain(&crates, |path, line| {
+    check_lines(&crates, |path, line| {
         if path.ends_with("architecture.rs") {
             return None;
         }
@@ -476,7 +476,7 @@ fn exemptions_from_the_bans_have_a_reason() {
         }
     }
     assert!(
-        count <= EXEMPTIONS,
+        count <= MAX_EXEMPTIONS,
         "{count} exemptions: their number only goes down"
     );
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

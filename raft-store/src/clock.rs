@@ -13,6 +13,6 @@ pub(crate) fn now() -> Instant {
 }
 
 /// Time left until `until`; zero when it has passed.
-pub(crate) fn left(until: Instant) -> Duration {
+pub(crate) fn time_left(until: Instant) -> Duration {
     until.saturating_duration_since(now())
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::deadlines::COMMIT_INDEX;
+use crate::deadlines::COMMIT_INDEX_TIMEOUT;
 use crate::error::OpenError;
 use crate::types::LogId;
 
@@ -60,7 +60,7 @@ impl CommittedFile {
             let (file, writing) = (Arc::clone(&self.file), Arc::clone(&self.writing));
             tokio::task::spawn_blocking(move || write_pending(&file, &writing));
         }
-        let _ = tokio::time::timeout(COMMIT_INDEX, self.written()).await;
+        let _ = tokio::time::timeout(COMMIT_INDEX_TIMEOUT, self.written()).await;
     }
 
     /// Waits until no write is under way.

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
-use crate::deadlines::{DISK_PROBE, DISK_STALLED, RESTART};
+use crate::deadlines::{DISK_PROBE_INTERVAL, DISK_STALLED, RESTART_INTERVAL};
 
 #[derive(Debug, Default)]
 struct Times {
@@ -58,19 +58,19 @@ impl Disk {
         result
     }
 
-    fn waiting(&self) -> Duration {
+    fn oldest_write_age(&self) -> Duration {
         let oldest = self.0.borrow().pending.first().copied();
         oldest.map_or(Duration::ZERO, |began| now().saturating_duration_since(began))
     }
 
     /// The time of the last sync, or of an unfinished one that has already taken longer.
     pub(crate) fn fsync_time(&self) -> Duration {
-        self.waiting().max(self.0.borrow().last)
+        self.oldest_write_age().max(self.0.borrow().last)
     }
 
     /// Whether a write is long overdue, or would fail.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.waiting() >= DISK_STALLED || self.0.borrow().is_failing
+        self.oldest_write_age() >= DISK_STALLED || self.0.borrow().is_failing
     }
 
     /// Syncs `file` at the start, and whenever nothing else was written for a while. Never returns.
@@ -83,10 +83,13 @@ impl Disk {
             let is_failing = matches!(touched, Ok(Err(error)) if matches!(Errno::from_io_error(&error), Some(Errno::ROFS | Errno::IO)));
             self.0.send_modify(|times| times.is_failing = is_failing);
             if is_failing {
-                tokio::time::sleep(RESTART).await;
+                tokio::time::sleep(RESTART_INTERVAL).await;
                 continue;
             }
-            while tokio::time::timeout(DISK_PROBE, writes.changed()).await.is_ok() {}
+            while tokio::time::timeout(DISK_PROBE_INTERVAL, writes.changed())
+                .await
+                .is_ok()
+            {}
         }
     }
 }

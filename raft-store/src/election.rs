@@ -18,11 +18,11 @@ pub(crate) async fn campaign(
     observer: Observer,
     mut saving_vote: tokio::sync::watch::Receiver<bool>,
 ) {
-    let (lease, spread_ms) = (observer.settings.lease(), observer.settings.spread_ms());
+    let (lease, max_jitter_ms) = (observer.settings.lease(), observer.settings.max_jitter_ms());
     let mut heard = observer.heard_leader.clone();
     let (mut timeout, mut doublings) = (lease, 0);
     loop {
-        let jitter = Duration::from_millis(rand::random_range(0..=spread_ms));
+        let jitter = Duration::from_millis(rand::random_range(0..=max_jitter_ms));
         let is_saving = *saving_vote.borrow();
         tokio::select! {
             biased;

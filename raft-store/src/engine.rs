@@ -15,8 +15,8 @@ use sentinel_proto::types::NodeId;
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::clock::{Instant, left, now};
-use crate::deadlines::{DRAIN_DEADLINE, REQUEST_TIMEOUT, UNACKNOWLEDGED};
+use crate::clock::{Instant, now, time_left};
+use crate::deadlines::{DRAIN_DEADLINE, QUORUM_ACK_TIMEOUT, REQUEST_TIMEOUT};
 use crate::election;
 use crate::error::OpenError;
 use crate::generation::{self, Generation};
@@ -131,7 +131,7 @@ impl ClusterEngine {
         announce: Announce,
     ) -> Result<Self, OpenError> {
         let me = generation.raft_id;
-        let may_vote = !stores.found.has_voted;
+        let may_vote = !stores.recovered.has_voted;
         let config = context.settings.config()?;
         let peers = Arc::new(Peers::new(
             me.0,
@@ -197,10 +197,10 @@ impl ClusterEngine {
         announce: Announce,
         status: watch::Sender<RaftStatus>,
     ) -> Result<(), OpenError> {
-        let begin = self.view.borrow().clone();
-        if let (Some(index), true) = (begin.index, announce != Announce::Nothing) {
+        let initial = self.view.borrow().clone();
+        if let (Some(index), true) = (initial.index, announce != Announce::Nothing) {
             let replayed = announce == Announce::Replayed;
-            self.outlet.send(index, begin.state, Vec::new(), replayed).await;
+            self.outlet.send(index, initial.state, Vec::new(), replayed).await;
         }
         self.raft.run();
         if let Err(e) = engine_started(&self.raft).await {
@@ -233,7 +233,7 @@ impl ClusterEngine {
     }
 
     /// Elects this node in a single-node cluster. Returns whether its first entry was applied in time.
-    pub(crate) async fn lead_alone(&self) -> bool {
+    pub(crate) async fn elect_sole_voter(&self) -> bool {
         if let Err(e) = self.raft.trigger().elect(false).await {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
             return false;
@@ -265,10 +265,10 @@ impl ClusterEngine {
             .transfer_leader(to.0)
             .await
             .map_err(|e| e.to_string())?;
-        let until = now() + UNACKNOWLEDGED;
+        let until = now() + QUORUM_ACK_TIMEOUT;
         let mut statuses = self.status.clone();
         let moved = statuses.wait_for(|s| s.raft_leader == Some(to));
-        match tokio::time::timeout(left(until), moved).await {
+        match tokio::time::timeout(time_left(until), moved).await {
             Ok(Ok(_)) => Ok(()),
             _ => {
                 // A Raft leader accepts nothing after a transfer, and only openraft's own timer can make it campaign again.
@@ -311,7 +311,7 @@ impl ClusterEngine {
 /// The open log and snapshot files of a cluster member.
 pub(crate) struct Stores {
     pub(crate) log: LogStore,
-    pub(crate) found: Recovered,
+    pub(crate) recovered: Recovered,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) replay_until: Option<u64>,
 }
@@ -321,26 +321,26 @@ impl Stores {
     pub(crate) fn open(dir: &std::path::Path, generation: &Generation) -> Result<Self, OpenError> {
         let path = generation::path(dir, generation.number);
         let (snapshots, snapshot) = SnapshotStore::open(path.join(identity::SNAPSHOT))?;
-        let (log, found) = LogStore::open(
+        let (log, recovered) = LogStore::open(
             &path.join(identity::LOG),
             &path.join(identity::COMMITTED),
             generation.raft_id.0,
         )?;
         let in_snapshot = snapshot.and_then(|s| s.meta.last_log_id);
-        if found.purged > in_snapshot {
+        if recovered.purged > in_snapshot {
             return Err(OpenError::Corrupt {
                 path: path.join(identity::SNAPSHOT),
                 reason: format!(
                     "reaches entry {}, but the log starts after entry {}",
                     index_of(in_snapshot.as_ref()),
-                    index_of(found.purged.as_ref())
+                    index_of(recovered.purged.as_ref())
                 ),
             });
         }
-        let replay_until = found.replay_until.max(in_snapshot.map(|id| id.index));
+        let replay_until = recovered.replay_until.max(in_snapshot.map(|id| id.index));
         Ok(Self {
             log,
-            found,
+            recovered,
             snapshots,
             replay_until,
         })

@@ -22,8 +22,8 @@ use std::io;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use sentinel_core::commit::{Command, State, apply, configured};
-use sentinel_proto::peer::{Left, LeftBecause};
+use sentinel_core::commit::{Command, State, apply, apply_raft_config};
+use sentinel_proto::peer::{FormerMembership, LeaveReason};
 use sentinel_proto::types::{HostPort, NodeId};
 
 use crate::engine::{Announce, ClusterEngine, Engine, Running, Stores};
@@ -39,7 +39,7 @@ use sentinel_core::commit::bootstrap::{carried_over, departed};
 
 /// Everything that a node has stored of its cluster's state, committed or not.
 #[derive(Debug, Clone)]
-pub struct Held {
+pub struct LogContents {
     /// The state that results from applying every entry in the log.
     pub state: State,
     /// The last applied index. Entries up to it are known to be committed.
@@ -50,7 +50,7 @@ pub struct Held {
     pub config: Config,
 }
 
-impl Held {
+impl LogContents {
     pub(crate) fn without_log(state: State) -> Self {
         Self {
             applied: state.last_applied,
@@ -94,7 +94,7 @@ impl RaftHandle {
         base: F,
     ) -> Result<Generation, ExchangeError>
     where
-        F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
+        F: FnOnce(NodeId, LogContents) -> Result<State, String> + Send + 'static,
     {
         self.perform(move |shared| async move { shared.rebuild(cluster_id, false, others, base).await })
             .await
@@ -105,14 +105,14 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`].
-    pub async fn succeed<F>(
+    pub async fn start_successor<F>(
         &self,
         cluster_id: u64,
         others: Vec<HostPort>,
         base: F,
     ) -> Result<Generation, ExchangeError>
     where
-        F: FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static,
+        F: FnOnce(NodeId, LogContents) -> Result<State, String> + Send + 'static,
     {
         self.perform(move |shared| async move { shared.rebuild(cluster_id, true, others, base).await })
             .await
@@ -123,8 +123,8 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`]. A member of another cluster must leave it first.
-    pub async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
-        self.perform(move |shared| async move { shared.enter(cluster_id, rank).await })
+    pub async fn join(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
+        self.perform(move |shared| async move { shared.join(cluster_id, rank).await })
             .await
     }
 
@@ -133,7 +133,7 @@ impl RaftHandle {
     ///
     /// # Errors
     /// [`ExchangeError`].
-    pub async fn leave(&self, why: LeftBecause, others: Vec<HostPort>) -> Result<Generation, ExchangeError> {
+    pub async fn leave(&self, why: LeaveReason, others: Vec<HostPort>) -> Result<Generation, ExchangeError> {
         self.leave_if(why, others, |_| Ok(())).await
     }
 
@@ -144,12 +144,12 @@ impl RaftHandle {
     /// [`ExchangeError`].
     pub async fn leave_if<F>(
         &self,
-        why: LeftBecause,
+        why: LeaveReason,
         others: Vec<HostPort>,
         guard: F,
     ) -> Result<Generation, ExchangeError>
     where
-        F: FnOnce(&Held) -> Result<(), String> + Send + 'static,
+        F: FnOnce(&LogContents) -> Result<(), String> + Send + 'static,
     {
         self.perform(move |shared| async move { shared.leave(why, others, guard).await })
             .await
@@ -174,14 +174,14 @@ impl Shared {
         F: FnOnce(NodeId, State) -> State,
     {
         let mut slot = self.dir.lock().await;
-        let unjoined = self.unjoined(&slot, cluster_id)?;
+        let unjoined = self.require_unjoined(&slot, cluster_id)?;
         let Engine::Unjoined(engine) = &unjoined.engine else {
             return Err(ExchangeError::InCluster(unjoined.generation.cluster_id));
         };
         let next = unjoined.generation.joined(cluster_id, rank);
         let settings = engine.stop().await;
         let state = base(next.raft_id, State::clone(&settings));
-        let prepared = match bootstrapping(&next, state) {
+        let prepared = match initial_snapshot(&next, state) {
             Ok(content) => with_dir(&mut slot, move |dir| dir.prepare(&next, &content).map(|()| next)).await,
             Err(e) => Err(e),
         };
@@ -192,19 +192,19 @@ impl Shared {
         let cluster = self
             .switch_to_cluster(&mut slot, next, settings, Announce::Changes)
             .await?;
-        self.first_entry(&cluster).await
+        self.await_first_entry(&cluster).await
     }
 
-    async fn enter(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
+    async fn join(&self, cluster_id: u64, rank: u64) -> Result<Generation, ExchangeError> {
         let mut slot = self.dir.lock().await;
-        let present = self.running.load_full();
+        let current = self.running.load_full();
         if cluster_id != 0
-            && present.generation.cluster_id == cluster_id
-            && matches!(present.engine, Engine::Cluster(_))
+            && current.generation.cluster_id == cluster_id
+            && matches!(current.engine, Engine::Cluster(_))
         {
-            return Ok(present.generation.clone());
+            return Ok(current.generation.clone());
         }
-        let unjoined = self.unjoined(&slot, cluster_id)?;
+        let unjoined = self.require_unjoined(&slot, cluster_id)?;
         let Engine::Unjoined(engine) = &unjoined.engine else {
             return Err(ExchangeError::InCluster(unjoined.generation.cluster_id));
         };
@@ -217,51 +217,51 @@ impl Shared {
             Ok(next) => next,
             Err(e) => return Err(self.resume_unjoined(&slot, settings, e).await),
         };
-        let entered = self
+        let joined = self
             .switch_to_cluster(&mut slot, next, settings, Announce::Nothing)
             .await?;
-        Ok(entered.generation.clone())
+        Ok(joined.generation.clone())
     }
 
     async fn leave<F>(
         &self,
-        why: LeftBecause,
+        why: LeaveReason,
         others: Vec<HostPort>,
         guard: F,
     ) -> Result<Generation, ExchangeError>
     where
-        F: FnOnce(&Held) -> Result<(), String>,
+        F: FnOnce(&LogContents) -> Result<(), String>,
     {
         let mut slot = self.dir.lock().await;
-        let member = self.member(&slot)?;
+        let member = self.require_member(&slot)?;
         let Engine::Cluster(engine) = &member.engine else {
             return Err(ExchangeError::NotInCluster);
         };
-        let left = left(&member.generation, why, others);
-        let next = member.generation.followed(0, 0, left);
+        let left = former_membership(&member.generation, why, others);
+        let next = member.generation.successor(0, 0, left);
         // Prepare while the engine still runs, so that a disk error here changes nothing.
         let next = with_dir(&mut slot, move |dir| {
             dir.prepare(&next, &Content::Nothing).map(|()| next)
         })
         .await?;
         engine.stop().await;
-        let held = held(engine).await.map_err(|e| e.to_string());
-        let held = match held.and_then(|held| guard(&held).map(|()| held)) {
-            Ok(held) => held,
+        let contents = log_contents(engine).await.map_err(|e| e.to_string());
+        let contents = match contents.and_then(|contents| guard(&contents).map(|()| contents)) {
+            Ok(contents) => contents,
             Err(refusal) => return Err(self.resume_cluster(&mut slot, &member, refusal).await),
         };
         let base = Arc::clone(&self.unjoined_base);
         let switched = with_dir(&mut slot, move |dir| {
             let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.unjoined_file(), &e))?;
             let settings = match why {
-                LeftBecause::Dissolved | LeftBecause::HalfFormed => {
-                    Some(carried_over(dir.unjoined_settings(&base)?, &held.state))
+                LeaveReason::Dissolved | LeaveReason::HalfFormed => {
+                    Some(carried_over(dir.unjoined_settings(&base)?, &contents.state))
                 }
-                LeftBecause::SuccessorSeen => Some(departed(
+                LeaveReason::SuccessorSeen => Some(departed(
                     dir.unjoined_settings(&base)?,
-                    (&held.state, held.applied),
+                    (&contents.state, contents.applied),
                 )),
-                LeftBecause::Rebuilt | LeftBecause::Removed | LeftBecause::Upgraded => None,
+                LeaveReason::Rebuilt | LeaveReason::Removed | LeaveReason::Upgraded => None,
             };
             if let Some(settings) = settings {
                 layout::write(&dir.unjoined_file(), crate::sealed::Kind::Unjoined, &settings)?;
@@ -271,7 +271,7 @@ impl Shared {
         });
         let settings = match switched.await {
             Ok(settings) => Arc::new(settings),
-            Err(e) => return Err(self.stopped(&slot, &member, &e)),
+            Err(e) => return Err(self.mark_stopped(&slot, &member, &e)),
         };
         let Some(dir) = slot.as_ref() else {
             return Err(ExchangeError::ShutDown);
@@ -289,10 +289,10 @@ impl Shared {
         base: F,
     ) -> Result<Generation, ExchangeError>
     where
-        F: FnOnce(NodeId, Held) -> Result<State, String>,
+        F: FnOnce(NodeId, LogContents) -> Result<State, String>,
     {
         let mut slot = self.dir.lock().await;
-        let member = self.member(&slot)?;
+        let member = self.require_member(&slot)?;
         let Engine::Cluster(engine) = &member.engine else {
             return Err(ExchangeError::NotInCluster);
         };
@@ -304,21 +304,23 @@ impl Shared {
         let (rank, why) = match is_automatic {
             true => (
                 member.generation.rank.saturating_add(1),
-                LeftBecause::SuccessorSeen,
+                LeaveReason::SuccessorSeen,
             ),
-            false => (member.generation.rank, LeftBecause::Rebuilt),
+            false => (member.generation.rank, LeaveReason::Rebuilt),
         };
-        let next = member
-            .generation
-            .followed(cluster_id, rank, left(&member.generation, why, others));
+        let next = member.generation.successor(
+            cluster_id,
+            rank,
+            former_membership(&member.generation, why, others),
+        );
         engine.stop().await;
-        let content = match held(engine).await {
+        let content = match log_contents(engine).await {
             Err(e) => Err(e.to_string()),
-            Ok(held) if held.state.membership.dissolved.is_some() => {
+            Ok(contents) if contents.state.membership.dissolved.is_some() => {
                 Err("the cluster was dissolved".to_owned())
             }
-            Ok(held) => base(next.raft_id, held)
-                .and_then(|state| bootstrapping(&next, state).map_err(|e| e.to_string())),
+            Ok(contents) => base(next.raft_id, contents)
+                .and_then(|state| initial_snapshot(&next, state).map_err(|e| e.to_string())),
         };
         let content = match content {
             Ok(content) => content,
@@ -327,45 +329,49 @@ impl Shared {
         let prepared = with_dir(&mut slot, move |dir| dir.prepare(&next, &content).map(|()| next));
         let next = match prepared.await {
             Ok(next) => next,
-            Err(e) => return Err(self.stopped(&slot, &member, &e)),
+            Err(e) => return Err(self.mark_stopped(&slot, &member, &e)),
         };
         let published = engine.state();
         let cluster = self
             .switch_to_cluster(&mut slot, next, published, Announce::Changes)
             .await?;
-        self.first_entry(&cluster).await
+        self.await_first_entry(&cluster).await
     }
 
     /// Returns the active generation, if it is unjoined and `cluster_id` is valid.
-    fn unjoined(&self, slot: &Option<DataDir>, cluster_id: u64) -> Result<Arc<Running>, ExchangeError> {
-        let present = self.present(slot)?;
+    fn require_unjoined(
+        &self,
+        slot: &Option<DataDir>,
+        cluster_id: u64,
+    ) -> Result<Arc<Running>, ExchangeError> {
+        let current = self.require_running(slot)?;
         if cluster_id == 0 {
             return Err(ExchangeError::Refused("0 is not a cluster ID".to_owned()));
         }
-        if present.generation.is_unjoined() {
-            Ok(present)
+        if current.generation.is_unjoined() {
+            Ok(current)
         } else {
-            Err(ExchangeError::InCluster(present.generation.cluster_id))
+            Err(ExchangeError::InCluster(current.generation.cluster_id))
         }
     }
 
-    fn member(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
-        let present = self.present(slot)?;
-        if present.generation.is_unjoined() {
+    fn require_member(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
+        let current = self.require_running(slot)?;
+        if current.generation.is_unjoined() {
             Err(ExchangeError::NotInCluster)
         } else {
-            Ok(present)
+            Ok(current)
         }
     }
 
-    fn present(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
+    fn require_running(&self, slot: &Option<DataDir>) -> Result<Arc<Running>, ExchangeError> {
         if slot.is_none() {
             return Err(ExchangeError::ShutDown);
         }
-        let present = self.running.load_full();
-        match &present.engine {
+        let current = self.running.load_full();
+        match &current.engine {
             Engine::Stopped(_, why) => Err(ExchangeError::Stopped(why.clone())),
-            Engine::Unjoined(_) | Engine::Cluster(_) => Ok(present),
+            Engine::Unjoined(_) | Engine::Cluster(_) => Ok(current),
         }
     }
 
@@ -385,18 +391,18 @@ impl Shared {
         });
         let stores = match switched.await {
             Ok(stores) => stores,
-            Err(e) => return Err(self.stopped(slot, &before, &e)),
+            Err(e) => return Err(self.mark_stopped(slot, &before, &e)),
         };
         match ClusterEngine::start(&self.context, &generation, stores, published, announce).await {
             Ok(engine) => Ok(self.put_running(generation, Engine::Cluster(engine))),
-            Err(e) => Err(self.stopped(slot, &before, &e.into())),
+            Err(e) => Err(self.mark_stopped(slot, &before, &e.into())),
         }
     }
 
     /// Waits for the first entry of a single-node cluster.
-    async fn first_entry(&self, cluster: &Running) -> Result<Generation, ExchangeError> {
+    async fn await_first_entry(&self, cluster: &Running) -> Result<Generation, ExchangeError> {
         match &cluster.engine {
-            Engine::Cluster(engine) if engine.lead_alone().await => Ok(cluster.generation.clone()),
+            Engine::Cluster(engine) if engine.elect_sole_voter().await => Ok(cluster.generation.clone()),
             _ => Err(ExchangeError::NotCommitted),
         }
     }
@@ -409,7 +415,7 @@ impl Shared {
         error: ExchangeError,
     ) -> ExchangeError {
         let Some(dir) = slot.as_ref() else {
-            return self.stopped(slot, &self.running.load_full(), &error);
+            return self.mark_stopped(slot, &self.running.load_full(), &error);
         };
         let unjoined = start_unjoined(&self.context, dir, settings, false).await;
         self.put_running(dir.generation().clone(), Engine::Unjoined(unjoined));
@@ -427,7 +433,7 @@ impl Shared {
         let opened = with_dir(slot, move |dir| Stores::open(dir.path(), dir.generation()));
         let stores = match opened.await {
             Ok(stores) => stores,
-            Err(e) => return self.stopped(slot, before, &e),
+            Err(e) => return self.mark_stopped(slot, before, &e),
         };
         let (context, published) = (&self.context, before.state());
         match ClusterEngine::start(context, &generation, stores, published, Announce::Replayed).await {
@@ -435,12 +441,17 @@ impl Shared {
                 self.put_running(generation, Engine::Cluster(engine));
                 ExchangeError::Refused(refusal)
             }
-            Err(e) => self.stopped(slot, before, &e.into()),
+            Err(e) => self.mark_stopped(slot, before, &e.into()),
         }
     }
 
     /// Leaves the node without an engine until its disk works again.
-    fn stopped(&self, slot: &Option<DataDir>, before: &Arc<Running>, error: &ExchangeError) -> ExchangeError {
+    fn mark_stopped(
+        &self,
+        slot: &Option<DataDir>,
+        before: &Arc<Running>,
+        error: &ExchangeError,
+    ) -> ExchangeError {
         let why = error.to_string();
         tracing::error!(error = %why, "raft: the engine has stopped");
         // The directory may already have switched to the new generation.
@@ -462,7 +473,7 @@ impl Shared {
 }
 
 /// Collects an engine's applied state and unapplied entries. Also works after it has stopped.
-pub(crate) async fn held(engine: &ClusterEngine) -> io::Result<Held> {
+pub(crate) async fn log_contents(engine: &ClusterEngine) -> io::Result<LogContents> {
     let view = engine.view.borrow().clone();
     let mut state = match view.index {
         Some(_) => State::clone(&view.state),
@@ -471,7 +482,7 @@ pub(crate) async fn held(engine: &ClusterEngine) -> io::Result<Held> {
     };
     let entries = engine.log.entries_after(view.index).await?;
     entries.iter().for_each(|entry| replay(&mut state, entry));
-    Ok(Held {
+    Ok(LogContents {
         state,
         applied: view.index.unwrap_or(0),
         unapplied: commands(entries),
@@ -498,8 +509,8 @@ fn commands(entries: Vec<Entry>) -> Vec<(u64, Command)> {
     entries.into_iter().filter_map(command).collect()
 }
 
-fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Left {
-    Left {
+fn former_membership(generation: &Generation, why: LeaveReason, others: Vec<HostPort>) -> FormerMembership {
+    FormerMembership {
         raft_id: generation.raft_id,
         cluster_id: generation.cluster_id,
         why,
@@ -509,7 +520,7 @@ fn left(generation: &Generation, why: LeftBecause, others: Vec<HostPort>) -> Lef
 
 /// Builds the initial snapshot of a single-node cluster, with this node as the only voter. Its term is 0, because no Raft
 /// leader wrote it. Starting from a snapshot lets one rename create the whole cluster atomically.
-fn bootstrapping(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
+fn initial_snapshot(next: &Generation, mut state: State) -> Result<Content, ExchangeError> {
     let me = next.raft_id;
     if !state.members.contains_key(&me) {
         return Err(ExchangeError::Refused(
@@ -519,7 +530,7 @@ fn bootstrapping(next: &Generation, mut state: State) -> Result<Content, Exchang
     Arc::make_mut(&mut state.membership).cluster_id = next.cluster_id;
     // 0 means "none" elsewhere.
     state.last_applied = state.last_applied.max(1);
-    configured(&mut state, &[me].into(), &[].into());
+    apply_raft_config(&mut state, &[me].into(), &[].into());
     let id = LogId {
         leader_id: openraft::impls::leader_id_adv::LeaderId {
             term: 0,

@@ -57,17 +57,17 @@ fn birth_ns(file: &File) -> Option<u128> {
 }
 
 /// Describes how the current fingerprint differs from the stored one. Returns `None` if they match or cannot be compared.
-pub(crate) fn moved(made: &DirFingerprint, here: &DirFingerprint) -> Option<String> {
-    if made.dir_inode == 0 || here.dir_inode == 0 {
+pub(crate) fn mismatch(stored: &DirFingerprint, current: &DirFingerprint) -> Option<String> {
+    if stored.dir_inode == 0 || current.dir_inode == 0 {
         return None;
     }
-    if made.dir_inode != here.dir_inode || made.lock_inode != here.lock_inode {
+    if stored.dir_inode != current.dir_inode || stored.lock_inode != current.lock_inode {
         return Some(format!(
             "made as inode {}/{}, found as {}/{}",
-            made.dir_inode, made.lock_inode, here.dir_inode, here.lock_inode
+            stored.dir_inode, stored.lock_inode, current.dir_inode, current.lock_inode
         ));
     }
-    match (made.lock_birth_ns, here.lock_birth_ns) {
+    match (stored.lock_birth_ns, current.lock_birth_ns) {
         (Some(a), Some(b)) if a != b => Some("its lock file was created at another time".to_owned()),
         _ => None,
     }

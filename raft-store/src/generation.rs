@@ -22,7 +22,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use sentinel_proto::peer::Left;
+use sentinel_proto::peer::FormerMembership;
 use sentinel_proto::types::NodeId;
 use serde::{Deserialize, Serialize};
 
@@ -32,9 +32,9 @@ use crate::sealed::{self, Kind};
 const CURRENT: &str = "CURRENT";
 const PREFIX: &str = "gen-";
 /// The length limit of `Generation::former_memberships`.
-const LEFT_KEPT: usize = 64;
+const MAX_FORMER_MEMBERSHIPS: usize = 64;
 /// How many former generations keep their files on disk.
-const OLD_KEPT: usize = 3;
+const OLD_DIRS_KEPT: usize = 3;
 
 /// A node's Raft ID and the cluster in which it uses that ID.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,18 +48,18 @@ pub struct Generation {
     /// The cluster's precedence when two clusters meet: the smaller rank wins. 0 if not joined.
     pub rank: u64,
     /// The last 64 generations that were in a cluster and left it, oldest first.
-    pub left: Vec<Left>,
+    pub former_memberships: Vec<FormerMembership>,
 }
 
 impl Generation {
     /// The first generation of a directory.
-    pub(crate) fn first(left: Vec<Left>) -> Self {
+    pub(crate) fn first(former_memberships: Vec<FormerMembership>) -> Self {
         Self {
             number: 1,
-            raft_id: new_raft_id(&left),
+            raft_id: new_raft_id(&former_memberships),
             cluster_id: 0,
             rank: 0,
-            left,
+            former_memberships,
         }
     }
 
@@ -79,17 +79,17 @@ impl Generation {
     }
 
     /// The generation after this one.
-    pub(crate) fn followed(&self, cluster_id: u64, rank: u64, leaving: Left) -> Self {
-        let mut left = self.left.clone();
-        left.push(leaving);
-        let surplus = left.len().saturating_sub(LEFT_KEPT);
-        left.drain(..surplus);
+    pub(crate) fn successor(&self, cluster_id: u64, rank: u64, leaving: FormerMembership) -> Self {
+        let mut former_memberships = self.former_memberships.clone();
+        former_memberships.push(leaving);
+        let surplus = former_memberships.len().saturating_sub(MAX_FORMER_MEMBERSHIPS);
+        former_memberships.drain(..surplus);
         Self {
             number: self.number.saturating_add(1),
-            raft_id: new_raft_id(&left),
+            raft_id: new_raft_id(&former_memberships),
             cluster_id,
             rank,
-            left,
+            former_memberships,
         }
     }
 
@@ -99,10 +99,10 @@ impl Generation {
 }
 
 /// Never returns 0, which means "no node".
-fn new_raft_id(left: &[Left]) -> NodeId {
+fn new_raft_id(former_memberships: &[FormerMembership]) -> NodeId {
     loop {
         let id = NodeId(rand::random());
-        if id.0 != 0 && !left.iter().any(|l| l.raft_id == id) {
+        if id.0 != 0 && !former_memberships.iter().any(|l| l.raft_id == id) {
             return id;
         }
     }
@@ -138,7 +138,7 @@ pub(crate) fn write(dir: &Path, generation: &Generation) -> Result<(), OpenError
 }
 
 /// The numbers of the existing generation directories, in ascending order.
-pub(crate) fn listed(dir: &Path) -> Result<Vec<u64>, OpenError> {
+pub(crate) fn list_numbers(dir: &Path) -> Result<Vec<u64>, OpenError> {
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -160,7 +160,7 @@ pub(crate) fn make_empty(dir: &Path, number: u64) -> Result<PathBuf, OpenError> 
 
 /// Removes the directories of generations that were prepared but never activated.
 pub(crate) fn remove_unfinished(dir: &Path, current: &Generation) -> Result<(), OpenError> {
-    for number in listed(dir)?.into_iter().filter(|n| *n > current.number) {
+    for number in list_numbers(dir)?.into_iter().filter(|n| *n > current.number) {
         remove(&path(dir, number))?;
     }
     Ok(())
@@ -168,9 +168,9 @@ pub(crate) fn remove_unfinished(dir: &Path, current: &Generation) -> Result<(), 
 
 /// Removes all but the newest former generations. `gen-0` holds the files of a converted release, and is never removed.
 pub(crate) fn remove_old(dir: &Path, current: &Generation) -> Result<(), OpenError> {
-    let mut old = listed(dir)?;
+    let mut old = list_numbers(dir)?;
     old.retain(|number| *number > 0 && *number < current.number);
-    let surplus = old.len().saturating_sub(OLD_KEPT);
+    let surplus = old.len().saturating_sub(OLD_DIRS_KEPT);
     for number in &old[..surplus] {
         remove(&path(dir, *number))?;
     }
@@ -188,13 +188,13 @@ fn remove(path: &Path) -> Result<(), OpenError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use sentinel_proto::peer::LeftBecause;
+    use sentinel_proto::peer::LeaveReason;
 
-    fn leaving(generation: &Generation) -> Left {
-        Left {
+    fn leaving(generation: &Generation) -> FormerMembership {
+        FormerMembership {
             raft_id: generation.raft_id,
             cluster_id: generation.cluster_id,
-            why: LeftBecause::HalfFormed,
+            why: LeaveReason::HalfFormed,
             others: Vec::new(),
         }
     }
@@ -205,12 +205,15 @@ mod tests {
         let mut ids = vec![generation.raft_id];
         for cluster_id in 1..=70 {
             generation = generation.joined(cluster_id, cluster_id);
-            generation = generation.followed(0, 0, leaving(&generation));
+            generation = generation.successor(0, 0, leaving(&generation));
             assert!(!ids.contains(&generation.raft_id), "a raft id came back");
             ids.push(generation.raft_id);
         }
-        assert_eq!((generation.number, generation.left.len()), (71, LEFT_KEPT));
-        assert_eq!(generation.left.last().unwrap().cluster_id, 70);
+        assert_eq!(
+            (generation.number, generation.former_memberships.len()),
+            (71, MAX_FORMER_MEMBERSHIPS)
+        );
+        assert_eq!(generation.former_memberships.last().unwrap().cluster_id, 70);
     }
 
     #[test]
@@ -225,6 +228,6 @@ mod tests {
         };
         remove_unfinished(dir.path(), &current).unwrap();
         remove_old(dir.path(), &current).unwrap();
-        assert_eq!(listed(dir.path()).unwrap(), [0, 3, 4, 5, 6]);
+        assert_eq!(list_numbers(dir.path()).unwrap(), [0, 3, 4, 5, 6]);
     }
 }

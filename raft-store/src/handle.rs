@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 
 use crate::engine::{Announce, ClusterEngine, Context, Engine, Running, Stores};
 use crate::error::OpenError;
-use crate::exchange::{self, Held};
+use crate::exchange::{self, LogContents};
 use crate::generation::Generation;
 use crate::identity::DataDir;
 use crate::layout;
@@ -37,12 +37,12 @@ use crate::unjoined::{self, NOT_IN_A_CLUSTER, UnjoinedEngine};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Proposal {
     /// Committed and applied with `Outcome::Done`, or stored locally on an unjoined node.
-    Yes {
+    Applied {
         /// Index of the entry.
         index: u64,
     },
     /// Committed, and refused by `apply`: nothing changed.
-    No(Rejection),
+    Rejected(Rejection),
     /// Certainly not accepted, for the given reason. A retry is safe.
     NoMajority(String),
     /// It may have been committed, or may still be.
@@ -229,7 +229,7 @@ impl RaftHandle {
         let running = self.shared.running.load_full();
         match &running.engine {
             Engine::Unjoined(_) => Err(NOT_IN_A_CLUSTER.to_owned()),
-            Engine::Cluster(cluster) => cluster.confirmed(Confirm::Soon, deadline).await,
+            Engine::Cluster(cluster) => cluster.confirm_index(Confirm::NextHeartbeat, deadline).await,
             Engine::Stopped(_, why) => Err(format!("this node has stopped: {why}")),
         }
     }
@@ -243,9 +243,9 @@ impl RaftHandle {
     /// Whether this node is the Raft leader, has a majority, and has applied all that was committed before its election. Another
     /// node may have been elected a moment ago: [`Self::confirm_authority`] gives certainty.
     #[must_use]
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         match &self.shared.running.load().engine {
-            Engine::Cluster(cluster) => cluster.leads(),
+            Engine::Cluster(cluster) => cluster.is_leader(),
             Engine::Unjoined(_) | Engine::Stopped(..) => false,
         }
     }
@@ -260,12 +260,12 @@ impl RaftHandle {
     ///
     /// # Errors
     /// When an entry cannot be decoded.
-    pub async fn held_state(&self) -> std::io::Result<Held> {
+    pub async fn log_contents(&self) -> std::io::Result<LogContents> {
         let running = self.shared.running.load_full();
         match &running.engine {
-            Engine::Cluster(cluster) => exchange::held(cluster).await,
+            Engine::Cluster(cluster) => exchange::log_contents(cluster).await,
             Engine::Unjoined(_) | Engine::Stopped(..) => {
-                Ok(Held::without_log(State::clone(&running.state())))
+                Ok(LogContents::without_log(State::clone(&running.state())))
             }
         }
     }

@@ -130,7 +130,7 @@ impl DataDir {
         let fingerprint = fingerprint::of(path, &path.join(LOCK), &lock)?;
         let identity_file = path.join(IDENTITY);
         if sealed::is_of_kind(&identity_file, Kind::OldIdentity)? {
-            legacy::take_over(path, &fingerprint, options)?;
+            legacy::convert(path, &fingerprint, options)?;
         }
         let stored = sealed::read_value::<Identity>(&identity_file, Kind::Identity)?;
         let first_start = stored.is_none();
@@ -141,7 +141,7 @@ impl DataDir {
         legacy::set_aside(path)?;
         let generation = open_generation(path)?;
         let boot_file = path.join(BOOT);
-        let boot = match legacy::boot(&boot_file)? {
+        let boot = match legacy::read_boot_count(&boot_file)? {
             Some(boot) => boot,
             None => sealed::read_value::<u64>(&boot_file, Kind::Boot)?.unwrap_or(0),
         };
@@ -202,7 +202,7 @@ impl DataDir {
 
     /// How many times this directory was opened, this time included.
     #[must_use]
-    pub fn boot(&self) -> u64 {
+    pub fn boot_count(&self) -> u64 {
         self.boot
     }
 
@@ -381,8 +381,8 @@ fn remove_leftovers(dirs: &[PathBuf]) -> Result<(), OpenError> {
 pub(crate) fn check_fingerprint(
     path: &Path,
     myid: &SentinelId,
-    made: &DirFingerprint,
-    here: &DirFingerprint,
+    stored: &DirFingerprint,
+    current: &DirFingerprint,
     options: &DirOptions,
 ) -> Result<bool, OpenError> {
     if let Some(configured) = options.myid.as_ref().filter(|configured| *configured != myid) {
@@ -392,7 +392,7 @@ pub(crate) fn check_fingerprint(
             path.display()
         );
     }
-    match fingerprint::moved(made, here) {
+    match fingerprint::mismatch(stored, current) {
         None => Ok(false),
         Some(_) if options.accept_moved => Ok(true),
         Some(reason) => Err(OpenError::Copied {
@@ -405,14 +405,14 @@ pub(crate) fn check_fingerprint(
 fn check_identity(
     path: &Path,
     stored: Identity,
-    here: DirFingerprint,
+    current: DirFingerprint,
     options: &DirOptions,
 ) -> Result<Identity, OpenError> {
-    if !check_fingerprint(path, &stored.myid, &stored.fingerprint, &here, options)? {
+    if !check_fingerprint(path, &stored.myid, &stored.fingerprint, &current, options)? {
         return Ok(stored);
     }
     let identity = Identity {
-        fingerprint: here,
+        fingerprint: current,
         ..stored
     };
     sealed::write_value(&path.join(IDENTITY), Kind::Identity, &identity)?;
@@ -425,7 +425,7 @@ pub(crate) fn new_identity(
     options: &DirOptions,
 ) -> Result<Identity, OpenError> {
     let identity_file = path.join(IDENTITY);
-    let found = [LOG, legacy::GROUP, SNAPSHOT]
+    let found = [LOG, legacy::CLUSTER_ID_FILE, SNAPSHOT]
         .iter()
         .map(|name| path.join(name))
         .chain([generation::current_file(path), unjoined_file(path)])
@@ -461,7 +461,7 @@ fn open_generation(path: &Path) -> Result<Generation, OpenError> {
 }
 
 fn first_generation(path: &Path) -> Result<Generation, OpenError> {
-    for number in generation::listed(path)? {
+    for number in generation::list_numbers(path)? {
         let dir = generation::path(path, number);
         let used = number > 0 && dir.join(LOG).exists();
         if used {

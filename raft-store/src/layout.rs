@@ -27,7 +27,7 @@ use crate::error::OpenError;
 use crate::sealed::{self, Kind};
 
 /// The log version that all members support.
-const UNDERSTOOD: u32 = 1;
+const COMMON_LOG_VERSION: u32 = 1;
 /// [`State::audit`].
 const AUDIT: u32 = 2;
 /// [`Group::downtimes`] of all groups.
@@ -56,7 +56,7 @@ const NUMBER_BYTES: usize = 4;
 
 /// The base fields. None may be added, moved or removed.
 #[derive(Serialize, Deserialize)]
-struct First {
+struct BaseFields {
     last_applied: u64,
     current_epoch: u64,
     members: BTreeMap<NodeId, Member>,
@@ -76,13 +76,13 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         members,
         groups,
         membership,
-        understood,
+        log_version,
         audit,
         recovery,
         provenance,
         unknown,
     } = state;
-    let mut bytes = codec::encode(&First {
+    let mut bytes = codec::encode(&BaseFields {
         last_applied: *last_applied,
         current_epoch: *current_epoch,
         members: members.clone(),
@@ -93,8 +93,8 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         membership: Arc::clone(membership),
     })?;
     let mut parts: BTreeMap<u32, Vec<u8>> = BTreeMap::clone(unknown);
-    if *understood > 0 {
-        parts.insert(UNDERSTOOD, codec::encode(understood)?);
+    if *log_version > 0 {
+        parts.insert(COMMON_LOG_VERSION, codec::encode(log_version)?);
     }
     if audit.entries().next().is_some() {
         parts.insert(AUDIT, codec::encode(&**audit)?);
@@ -121,17 +121,19 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
 
 /// Encodes the fields of `Group` that are not in the base layout.
 fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
-    fn filled<K, V>(map: &BTreeMap<K, V>) -> Option<&BTreeMap<K, V>> {
+    fn non_empty<K, V>(map: &BTreeMap<K, V>) -> Option<&BTreeMap<K, V>> {
         (!map.is_empty()).then_some(map)
     }
-    put_each(parts, DOWNTIMES, groups, |group| filled(&group.downtimes))?;
-    put_each(parts, PROTECTED, groups, |group| filled(&group.lineage.protected))?;
+    put_each(parts, DOWNTIMES, groups, |group| non_empty(&group.downtimes))?;
+    put_each(parts, PROTECTED, groups, |group| {
+        non_empty(&group.lineage.protected)
+    })?;
     put_each(parts, LEDGERS, groups, |group| group.ledger.as_ref())?;
     put_each(parts, STRAYS, groups, |group| {
         group.ledger.as_ref()?.strays.as_ref()
     })?;
     put_each(parts, DRAINING, groups, |group| group.draining.as_ref())?;
-    put_each(parts, STAMPS, groups, |group| filled(&group.stamps))
+    put_each(parts, STAMPS, groups, |group| non_empty(&group.stamps))
 }
 
 fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecError> {
@@ -187,7 +189,7 @@ fn take_each<T: DeserializeOwned>(
 /// # Errors
 /// As [`codec::decode`].
 pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
-    let (first, mut rest) = codec::decode_first::<First>(CODEC_VERSION, bytes)?;
+    let (base, mut rest) = codec::decode_first::<BaseFields>(CODEC_VERSION, bytes)?;
     let mut unknown = BTreeMap::new();
     while !rest.is_empty() {
         let (number, part, after) = next_part(rest).ok_or(CodecError::Trailing { left: rest.len() })?;
@@ -198,17 +200,17 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
         unknown.insert(number, part.to_vec());
         rest = after;
     }
-    let understood = take(&mut unknown, UNDERSTOOD)?;
+    let log_version = take(&mut unknown, COMMON_LOG_VERSION)?;
     let audit = take(&mut unknown, AUDIT)?;
-    let mut groups = MasterMap::from_iter(first.groups);
+    let mut groups = MasterMap::from_iter(base.groups);
     decode_groups(&mut groups, &mut unknown)?;
     Ok(State {
-        last_applied: first.last_applied,
-        current_epoch: first.current_epoch,
-        members: first.members,
+        last_applied: base.last_applied,
+        current_epoch: base.current_epoch,
+        members: base.members,
         groups,
-        membership: first.membership,
-        understood,
+        membership: base.membership,
+        log_version,
         audit: Arc::new(audit),
         recovery: take(&mut unknown, RECOVERY)?,
         provenance: Arc::new(take(&mut unknown, PROVENANCE)?),
@@ -288,8 +290,8 @@ mod tests {
     fn a_state_without_newer_features_has_only_the_base_fields() {
         let state = with(&monitor());
         let bytes = encode(&state).unwrap();
-        let first: First = codec::decode(&bytes).expect("nothing follows the first fields");
-        assert_eq!(MasterMap::from_iter(first.groups), state.groups);
+        let base: BaseFields = codec::decode(&bytes).expect("nothing follows the first fields");
+        assert_eq!(MasterMap::from_iter(base.groups), state.groups);
         assert_eq!(decode(&bytes).unwrap(), state);
     }
 
@@ -306,7 +308,7 @@ mod tests {
     #[test]
     fn change_stamps_and_drain_marks_are_stored() {
         let mut state = State {
-            understood: sentinel_proto::peer::LOG_VERSION,
+            log_version: sentinel_proto::peer::LOG_VERSION,
             ..State::default()
         };
         Arc::make_mut(&mut state.membership).cluster_id = 7;
@@ -333,7 +335,7 @@ mod tests {
     #[test]
     fn parts_survive_and_unknown_ones_are_kept() {
         let mut state = with(&attributed(monitor()));
-        state.understood = 3;
+        state.log_version = 3;
         state.unknown = Arc::new([(70, vec![1, 2, 3]), (77, Vec::new())].into());
         let command = Command::SetDowntime {
             master: MasterName::new("m").unwrap(),
@@ -348,7 +350,7 @@ mod tests {
         apply(&mut state, 2, &command);
         let bytes = encode(&state).unwrap();
         assert!(
-            codec::decode::<First>(&bytes).is_err(),
+            codec::decode::<BaseFields>(&bytes).is_err(),
             "an earlier build says so"
         );
         assert_eq!(decode(&bytes).unwrap(), state);
@@ -361,8 +363,8 @@ mod tests {
         let mut state = with(&attributed(monitor()));
         state.unknown = Arc::new([(70, vec![1, 2, 3])].into());
         let whole = encode(&state).unwrap();
-        let first = encode(&with(&monitor())).unwrap().len();
-        for end in first + 1..whole.len() {
+        let base = encode(&with(&monitor())).unwrap().len();
+        for end in base + 1..whole.len() {
             let cut = decode(&whole[..end]);
             // Truncation between two parts leaves a valid state. Only the file's checksum detects that.
             assert!(cut.is_err() || cut.unwrap().unknown.is_empty(), "cut at {end}");

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 use sentinel_core::commit::{Command, State, apply};
-use sentinel_proto::peer::{Left, LeftBecause};
+use sentinel_proto::peer::{FormerMembership, LeaveReason};
 use sentinel_proto::types::{NodeId, SentinelId};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +44,7 @@ pub(crate) use layout::OldEntry;
 use layout::OldState;
 
 /// The file that held the cluster ID.
-pub(crate) const GROUP: &str = "group";
+pub(crate) const CLUSTER_ID_FILE: &str = "group";
 /// The generation directory that keeps the old files.
 const OLD_GENERATION: u64 = 0;
 
@@ -56,7 +56,7 @@ struct OldIdentity {
 }
 
 /// Reads the start counter, if it is in the old layout.
-pub(crate) fn boot(file: &Path) -> Result<Option<u64>, OpenError> {
+pub(crate) fn read_boot_count(file: &Path) -> Result<Option<u64>, OpenError> {
     let Some(bytes) = sealed::read(file, Kind::Boot)? else {
         return Ok(None);
     };
@@ -68,15 +68,19 @@ pub(crate) fn boot(file: &Path) -> Result<Option<u64>, OpenError> {
 }
 
 /// Converts an old directory into that of an unjoined node. An error leaves the old files intact.
-pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions) -> Result<(), OpenError> {
+pub(crate) fn convert(
+    dir: &Path,
+    fingerprint: &DirFingerprint,
+    options: &DirOptions,
+) -> Result<(), OpenError> {
     let file = dir.join(IDENTITY);
     let Some(old) = read_old_value::<OldIdentity>(&file, Kind::OldIdentity)? else {
         return Ok(());
     };
-    check_fingerprint(dir, &old.myid, &old.fingerprint, here, options)?;
-    let group = read_old_value::<u64>(&dir.join(GROUP), Kind::OldGroup)?;
-    let state = state(dir, old.node, group)?;
-    let left = left(&old, group, state.as_ref());
+    check_fingerprint(dir, &old.myid, &old.fingerprint, fingerprint, options)?;
+    let cluster_id = read_old_value::<u64>(&dir.join(CLUSTER_ID_FILE), Kind::OldClusterId)?;
+    let state = state(dir, old.node, cluster_id)?;
+    let left = former_memberships(&old, cluster_id, state.as_ref());
     // Writing starts here. Only the last write replaces an old file.
     let aside = generation::path(dir, OLD_GENERATION);
     sealed::create_dir(&aside)?;
@@ -89,7 +93,7 @@ pub(crate) fn take_over(dir: &Path, here: &DirFingerprint, options: &DirOptions)
     let first = Generation::first(left);
     generation::make_empty(dir, first.number)?;
     generation::write(dir, &first)?;
-    let identity = Identity::new(old.myid, here.clone());
+    let identity = Identity::new(old.myid, fingerprint.clone());
     sealed::write_value(&file, Kind::Identity, &identity)?;
     tracing::info!(dir = %dir.display(), "raft: converted the data directory of an earlier release; this node will rejoin its cluster");
     Ok(())
@@ -107,8 +111,12 @@ pub fn read_unconverted(dir: &Path) -> Result<Option<State>, OpenError> {
     let Some(old) = read_old_value::<OldIdentity>(&file, Kind::OldIdentity)? else {
         return Ok(None);
     };
-    let mut state =
-        state(dir, old.node, read_old_value(&dir.join(GROUP), Kind::OldGroup)?)?.unwrap_or_default();
+    let mut state = state(
+        dir,
+        old.node,
+        read_old_value(&dir.join(CLUSTER_ID_FILE), Kind::OldClusterId)?,
+    )?
+    .unwrap_or_default();
     state.members.remove(&old.node);
     Ok(Some(state))
 }
@@ -122,7 +130,7 @@ pub fn was_converted(dir: &Path) -> bool {
 /// Moves the old files into `gen-0` after the conversion.
 pub(crate) fn set_aside(dir: &Path) -> Result<(), OpenError> {
     let aside = generation::path(dir, OLD_GENERATION);
-    for name in [GROUP, LOG, COMMITTED, SNAPSHOT] {
+    for name in [CLUSTER_ID_FILE, LOG, COMMITTED, SNAPSHOT] {
         let (from, to) = (dir.join(name), aside.join(name));
         if !from.exists() {
             continue;
@@ -142,12 +150,12 @@ pub(crate) fn set_aside(dir: &Path) -> Result<(), OpenError> {
 }
 
 /// Recovers the state from the old files. Returns `None` if there is no log, because the node was in no cluster.
-fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, OpenError> {
+fn state(dir: &Path, node: NodeId, cluster_id: Option<u64>) -> Result<Option<State>, OpenError> {
     let snapshot_file = dir.join(SNAPSHOT);
     let snapshot = snapshot::load_old(&snapshot_file)?;
     let log_file = dir.join(LOG);
     if !log_file.exists() {
-        if group.is_some() || snapshot.is_some() {
+        if cluster_id.is_some() || snapshot.is_some() {
             return Err(OpenError::Corrupt {
                 path: log_file,
                 reason: "missing, although this node belongs to a cluster".to_owned(),
@@ -159,7 +167,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
     if snapshot.is_none() && entries.is_empty() && purged.is_none() {
         return Ok(None);
     }
-    let (reached, mut state) = match snapshot {
+    let (snapshot_index, mut state) = match snapshot {
         None => (None, State::default()),
         Some((meta, bytes)) => {
             let old: OldState = codec::decode_version(OLD_VERSION, &bytes)
@@ -167,7 +175,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
             (Some(index_of(meta.last_log_id.as_ref())), old.into())
         }
     };
-    let expected = reached.map_or(0, |index| index.saturating_add(1));
+    let expected = snapshot_index.map_or(0, |index| index.saturating_add(1));
     let after_purged = purged.map_or(expected, |id| id.index.saturating_add(1));
     let first = entries.first().map_or(after_purged, |e| e.log_id.index);
     if first > expected {
@@ -177,7 +185,7 @@ fn state(dir: &Path, node: NodeId, group: Option<u64>) -> Result<Option<State>, 
         });
     }
     // Unlike the old release, `apply` opens a failover only in a cluster that has enabled failover for the master.
-    Arc::make_mut(&mut state.membership).cluster_id = group.unwrap_or(1);
+    Arc::make_mut(&mut state.membership).cluster_id = cluster_id.unwrap_or(1);
     for entry in entries.into_iter().filter(|e| e.log_id.index >= expected) {
         apply_old(&mut state, entry);
     }
@@ -212,16 +220,20 @@ fn settings(mut state: State) -> State {
 }
 
 /// Records the former membership, if the node was in a cluster.
-fn left(old: &OldIdentity, group: Option<u64>, state: Option<&State>) -> Vec<Left> {
-    if group.is_none() && state.is_none() {
+fn former_memberships(
+    old: &OldIdentity,
+    cluster_id: Option<u64>,
+    state: Option<&State>,
+) -> Vec<FormerMembership> {
+    if cluster_id.is_none() && state.is_none() {
         return Vec::new();
     }
     let members = state.into_iter().flat_map(|s| &s.members);
     let others = members.filter(|(node, _)| **node != old.node);
-    vec![Left {
+    vec![FormerMembership {
         raft_id: old.node,
-        cluster_id: group.unwrap_or(0),
-        why: LeftBecause::Upgraded,
+        cluster_id: cluster_id.unwrap_or(0),
+        why: LeaveReason::Upgraded,
         others: others.map(|(_, member)| member.address.clone()).collect(),
     }]
 }

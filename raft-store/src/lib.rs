@@ -59,7 +59,7 @@ mod wire;
 mod writer;
 
 pub use error::{ExchangeError, OpenError};
-pub use exchange::Held;
+pub use exchange::LogContents;
 pub use facts::LocalFacts;
 pub use generation::Generation;
 pub use handle::{Authority, Proposal, RaftHandle};

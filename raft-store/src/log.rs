@@ -220,9 +220,9 @@ pub(crate) fn read<E: DeserializeOwned + Into<Entry>>(
 
 /// Creates an empty log under a temporary name and renames it, so that a crash never leaves a partial log file.
 pub(crate) fn create(path: &Path, owner: u64) -> Result<(), OpenError> {
-    let aside = sealed::aside(path);
-    let made = || -> Result<(), redb::Error> {
-        let db = builder().create(&aside)?;
+    let temp_path = sealed::temp_path(path);
+    let initialise = || -> Result<(), redb::Error> {
+        let db = builder().create(&temp_path)?;
         let transaction = db.begin_write()?;
         {
             transaction.open_table(LOG)?;
@@ -232,14 +232,14 @@ pub(crate) fn create(path: &Path, owner: u64) -> Result<(), OpenError> {
         transaction.commit()?;
         Ok(())
     };
-    made().map_err(|e| redb_error(path, e))?;
-    restrict(&aside)
-        .and_then(|()| fs::rename(&aside, path))
+    initialise().map_err(|e| redb_error(path, e))?;
+    make_private(&temp_path)
+        .and_then(|()| fs::rename(&temp_path, path))
         .map_err(|e| OpenError::from_io(path, e))?;
     sealed::sync_parent(path).map_err(|e| OpenError::from_io(path, e))
 }
 
-fn restrict(path: &Path) -> io::Result<()> {
+fn make_private(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     fs::set_permissions(path, fs::Permissions::from_mode(0o600))
 }
@@ -255,8 +255,8 @@ fn load<E: DeserializeOwned + Into<Entry>>(
     let transaction = db.begin_read().map_err(|e| error(e.into()))?;
     let meta = transaction.open_table(META).map_err(|e| error(e.into()))?;
     let log = transaction.open_table(LOG).map_err(|e| error(e.into()))?;
-    let fact = |name: &str| meta.get(name).map_err(|e| error(e.into()));
-    let found: Option<u64> = match fact(OWNER)? {
+    let meta_record = |name: &str| meta.get(name).map_err(|e| error(e.into()));
+    let found: Option<u64> = match meta_record(OWNER)? {
         Some(record) => Some(open_record(path, OWNER.as_bytes(), record.value(), version)?),
         None => None,
     };
@@ -267,14 +267,14 @@ fn load<E: DeserializeOwned + Into<Entry>>(
         ));
     }
     let mut mirror = Mirror::default();
-    if let Some(record) = fact(VOTE)? {
+    if let Some(record) = meta_record(VOTE)? {
         mirror.vote = Some(open_record::<wire::Vote>(path, VOTE.as_bytes(), record.value(), version)?.into());
     }
-    if let Some(record) = fact(PURGED)? {
+    if let Some(record) = meta_record(PURGED)? {
         mirror.purged =
             Some(open_record::<wire::LogId>(path, PURGED.as_bytes(), record.value(), version)?.into());
     }
-    let mut tail = Tail::behind(mirror.purged);
+    let mut tail = Tail::empty_after(mirror.purged);
     let mut expected = mirror.purged.map(|id| id.index + 1);
     for item in log.iter().map_err(|e| error(e.into()))? {
         let (key, record) = item.map_err(|e| error(e.into()))?;
@@ -394,14 +394,14 @@ impl RaftLogReader<TypeConfig> for LogReader {
     /// Returns as many entries as fit into one batch, and at least one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mirror = self.mirror.read().await;
-        let mut room = MAX_APPEND_BYTES;
+        let mut bytes_left = MAX_APPEND_BYTES;
         let mut fitting = Vec::new();
         for (_, packed) in mirror.entries.range(start..end.max(start)) {
             let bytes = packed.encoded().len();
-            if bytes > room && !fitting.is_empty() {
+            if bytes > bytes_left && !fitting.is_empty() {
                 break;
             }
-            room = room.saturating_sub(bytes);
+            bytes_left = bytes_left.saturating_sub(bytes);
             fitting.push(packed.entry()?);
         }
         Ok(fitting)

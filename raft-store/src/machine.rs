@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::{Stream, StreamExt as _};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use sentinel_core::commit::{Change, Outcome, State, apply, configured};
+use sentinel_core::commit::{Change, Outcome, State, apply, apply_raft_config};
 use tokio::sync::watch;
 
 use crate::layout;
@@ -31,7 +31,7 @@ pub(crate) struct View {
 
 /// Applies a Raft membership entry to the state.
 pub(crate) fn apply_membership(state: &mut State, membership: &Membership) -> Vec<Change> {
-    configured(
+    apply_raft_config(
         state,
         &nodes(membership.voter_ids()),
         &nodes(membership.non_write_voter_ids()),
@@ -76,7 +76,7 @@ impl Machine {
         if self.recovering.load(Ordering::Acquire) {
             return;
         }
-        self.show();
+        self.update_view();
         let replayed = from_snapshot || self.replay_until.is_some_and(|until| index <= until);
         self.out
             .send(index, Arc::clone(&self.state), changes, replayed)
@@ -84,7 +84,7 @@ impl Machine {
     }
 
     /// Publishes the current state to `RaftHandle`.
-    fn show(&self) {
+    fn update_view(&self) {
         let index = self.last_applied.map(|id| id.index);
         self.view.send_replace(View {
             index,
@@ -133,7 +133,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
         }
         // During recovery, publish only once per batch: sharing the `Arc` makes the next entry clone the state.
-        self.show();
+        self.update_view();
         Ok(())
     }
 
@@ -158,7 +158,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
         if let Some(id) = meta.last_log_id {
             self.publish(id.index, Vec::new(), true).await;
         }
-        self.show();
+        self.update_view();
         Ok(())
     }
 

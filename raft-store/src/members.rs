@@ -19,7 +19,7 @@ use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::raft::Precondition;
 use sentinel_proto::types::NodeId;
 
-use crate::deadlines::COMMIT_VISIBLE;
+use crate::deadlines::METRICS_TIMEOUT;
 use crate::engine::{ClusterEngine, Engine};
 use crate::handle::RaftHandle;
 use crate::network::CallError;
@@ -43,7 +43,7 @@ pub enum ChangeError {
     },
     /// The membership has changed since the caller read it. The request had no effect.
     #[error("the membership has changed: it is entry {found}, not {expected}")]
-    Moved {
+    Stale {
         /// The membership index that the caller expected.
         expected: u64,
         /// The current membership index.
@@ -94,7 +94,7 @@ impl RaftHandle {
     pub async fn promote(
         &self,
         add: NodeId,
-        out: BTreeSet<NodeId>,
+        replaced: BTreeSet<NodeId>,
         expected_config_index: u64,
         deadline: Duration,
     ) -> Result<Config, ChangeError> {
@@ -102,7 +102,7 @@ impl RaftHandle {
             if !config.learners.contains(&add) {
                 return Err(ChangeError::Impossible(format!("{add} is not a learner")));
             }
-            let mut voters = &config.new - &out;
+            let mut voters = &config.new - &replaced;
             voters.insert(add);
             Ok((voters, config.learners.clone()))
         })
@@ -124,11 +124,11 @@ impl RaftHandle {
         match cluster.observer.status().raft_leader {
             Some(raft_leader) if raft_leader != cluster.me => {
                 cluster
-                    .remove_there(raft_leader, nodes, expected_config_index, deadline)
+                    .forward_removal(raft_leader, nodes, expected_config_index, deadline)
                     .await
             }
             _ => cluster
-                .remove_here(&nodes, expected_config_index, deadline)
+                .remove_as_leader(&nodes, expected_config_index, deadline)
                 .await
                 .map(|_| ()),
         }
@@ -150,9 +150,12 @@ impl RaftHandle {
         let Some(raft_leader) = raft_leader.filter(|raft_leader| *raft_leader != cluster.me) else {
             return Ok(BTreeSet::new());
         };
-        match cluster.ask(raft_leader, Request::Hears(nodes), deadline).await? {
-            Reply::Hears(heard) => Ok(heard),
-            _ => Err(another_answer()),
+        match cluster
+            .ask(raft_leader, Request::RecentlyHeard(nodes), deadline)
+            .await?
+        {
+            Reply::RecentlyHeard(heard) => Ok(heard),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -201,11 +204,11 @@ impl RaftHandle {
         &self,
         expected: u64,
         deadline: Duration,
-        plan: impl FnOnce(&Config) -> Result<Target, ChangeError>,
+        target_of: impl FnOnce(&Config) -> Result<Target, ChangeError>,
     ) -> Result<Config, ChangeError> {
         let running = self.shared.running.load_full();
         let cluster = cluster(&running.engine)?;
-        cluster.change_as(expected, deadline, plan).await
+        cluster.change_with(expected, deadline, target_of).await
     }
 }
 
@@ -217,7 +220,7 @@ fn cluster(engine: &Engine) -> Result<&ClusterEngine, ChangeError> {
     }
 }
 
-fn another_answer() -> ChangeError {
+fn unexpected_reply() -> ChangeError {
     ChangeError::Unknown("the answer is to another request".to_owned())
 }
 
@@ -225,9 +228,9 @@ fn another_answer() -> ChangeError {
 fn steps(config: &Config, (voters, learners): &Target) -> Vec<Membership> {
     let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.0).collect::<BTreeSet<u64>>();
     let joint = (config.new != *voters).then(|| vec![ids(&config.new), ids(voters)]);
-    let halves = joint.into_iter().chain([vec![ids(voters)]]);
-    halves
-        .map(|halves| Membership::new_with_defaults(halves, ids(learners)))
+    let voter_sets = joint.into_iter().chain([vec![ids(voters)]]);
+    voter_sets
+        .map(|voter_sets| Membership::new_with_defaults(voter_sets, ids(learners)))
         .collect()
 }
 
@@ -250,21 +253,21 @@ async fn commit(
 }
 
 impl ClusterEngine {
-    async fn change_as(
+    async fn change_with(
         &self,
         expected: u64,
         deadline: Duration,
-        plan: impl FnOnce(&Config) -> Result<Target, ChangeError>,
+        target_of: impl FnOnce(&Config) -> Result<Target, ChangeError>,
     ) -> Result<Config, ChangeError> {
         let config = self.observer.config();
         if config.index != expected {
             let found = config.index;
-            return Err(ChangeError::Moved { expected, found });
+            return Err(ChangeError::Stale { expected, found });
         }
         if config.is_joint() {
             return Err(ChangeError::InProgress("its second step is missing".to_owned()));
         }
-        let target = plan(&config)?;
+        let target = target_of(&config)?;
         if target.0.is_empty() {
             return Err(ChangeError::Impossible("no voter would be left".to_owned()));
         }
@@ -272,13 +275,13 @@ impl ClusterEngine {
     }
 
     /// Removes members. This node must be the Raft leader.
-    pub(crate) async fn remove_here(
+    pub(crate) async fn remove_as_leader(
         &self,
         nodes: &BTreeSet<NodeId>,
         expected: u64,
         deadline: Duration,
     ) -> Result<Config, ChangeError> {
-        let removed = self.change_as(expected, deadline, |config| {
+        let removed = self.change_with(expected, deadline, |config| {
             if config.new.is_disjoint(nodes) && config.learners.is_disjoint(nodes) {
                 return Err(ChangeError::Impossible("none of them is a member".to_owned()));
             }
@@ -286,14 +289,14 @@ impl ClusterEngine {
         });
         match removed.await {
             // Another caller completed the second step.
-            Err(ChangeError::Moved { .. } | ChangeError::Unknown(_)) if self.is_without(nodes) => {
+            Err(ChangeError::Stale { .. } | ChangeError::Unknown(_)) if self.has_removed(nodes) => {
                 Ok(self.observer.config())
             }
             removed => removed,
         }
     }
 
-    async fn remove_there(
+    async fn forward_removal(
         &self,
         raft_leader: NodeId,
         nodes: BTreeSet<NodeId>,
@@ -309,7 +312,7 @@ impl ClusterEngine {
         };
         match self.ask(raft_leader, request, deadline).await? {
             Reply::Removed(removed) => removed.map_err(ChangeError::Refused),
-            _ => Err(another_answer()),
+            _ => Err(unexpected_reply()),
         }
     }
 
@@ -331,7 +334,7 @@ impl ClusterEngine {
     }
 
     /// Whether the current configuration is committed and contains none of `nodes`.
-    fn is_without(&self, nodes: &BTreeSet<NodeId>) -> bool {
+    fn has_removed(&self, nodes: &BTreeSet<NodeId>) -> bool {
         let config = self.observer.config();
         let is_out = |node: &NodeId| !config.new.contains(node) && !config.learners.contains(node);
         config.committed && !config.is_joint() && nodes.iter().all(is_out)
@@ -345,12 +348,12 @@ impl ClusterEngine {
             });
         }
         if !self.observer.may_commit() {
-            return Err(ChangeError::NoMajority(self.what_is_missing()));
+            return Err(ChangeError::NoMajority(self.no_majority_reason()));
         }
         let last_membership_log_id = self.observer.config_id();
         let found = index_of(last_membership_log_id.as_ref());
         if found != expected || status.config.index != expected {
-            return Err(ChangeError::Moved { expected, found });
+            return Err(ChangeError::Stale { expected, found });
         }
         // Spawned so that the deadline cannot cancel it between the two steps.
         let changing = tokio::spawn(commit(
@@ -360,9 +363,9 @@ impl ClusterEngine {
         ));
         match tokio::time::timeout(deadline, changing).await {
             Ok(Ok(Ok(index))) => Ok(self.config_from(index).await),
-            Ok(Ok(Err(e))) => Err(self.refused(e, expected)),
+            Ok(Ok(Err(e))) => Err(self.change_error(e, expected)),
             Ok(Err(e)) => Err(ChangeError::Unknown(e.to_string())),
-            Err(_) => Err(ChangeError::Unknown(self.what_is_missing())),
+            Err(_) => Err(ChangeError::Unknown(self.no_majority_reason())),
         }
     }
 
@@ -372,13 +375,13 @@ impl ClusterEngine {
             index_of(m.membership_config.log_id().as_ref()) >= index
                 && index_of(m.committed_membership_config.log_id().as_ref()) >= index
         };
-        let wait = self.raft.wait(Some(COMMIT_VISIBLE));
+        let wait = self.raft.wait(Some(METRICS_TIMEOUT));
         // On a timeout, the older configuration is good enough.
         let _ = wait.metrics(published, "the membership").await;
         self.observer.config()
     }
 
-    fn refused(&self, error: WriteError, expected: u64) -> ChangeError {
+    fn change_error(&self, error: WriteError, expected: u64) -> ChangeError {
         let RaftError::APIError(error) = error else {
             return ChangeError::Unknown(error.to_string());
         };
@@ -389,7 +392,7 @@ impl ClusterEngine {
             ClientWriteError::ForwardToLeader(to) if untouched => ChangeError::NotLeader {
                 raft_leader: to.leader_id.map(NodeId),
             },
-            ClientWriteError::PreconditionFailed(_) if !untouched => ChangeError::Moved { expected, found },
+            ClientWriteError::PreconditionFailed(_) if !untouched => ChangeError::Stale { expected, found },
             ClientWriteError::ChangeMembershipError(error) if untouched => match error {
                 ChangeMembershipError::InProgress(e) => ChangeError::InProgress(e.to_string()),
                 ChangeMembershipError::UncommittedLeaderLog(e) => ChangeError::InProgress(e.to_string()),

@@ -45,7 +45,7 @@ pub(crate) struct Peers {
     /// When a peer was last heard, in either direction.
     contacts: watch::Sender<BTreeMap<u64, Instant>>,
     /// Set while a Raft leader without a majority withholds its appends, so that followers can elect another.
-    quiet: AtomicBool,
+    appends_paused: AtomicBool,
     /// The last entry that each peer acknowledged, as term of the request and index.
     acknowledged: watch::Sender<BTreeMap<u64, (u64, u64)>>,
     /// The Raft leader reported that this node's log lacks entries which this node had acknowledged.
@@ -59,14 +59,14 @@ impl Peers {
             transport,
             cluster_id,
             contacts: watch::Sender::default(),
-            quiet: AtomicBool::new(false),
+            appends_paused: AtomicBool::new(false),
             acknowledged: watch::Sender::default(),
             is_reverted: AtomicBool::new(false),
         }
     }
 
     /// Notes that `peer` is alive.
-    pub(crate) fn heard(&self, peer: u64) {
+    pub(crate) fn record_contact(&self, peer: u64) {
         let at = now();
         self.contacts.send_modify(|contacts| {
             contacts.insert(peer, at);
@@ -84,8 +84,8 @@ impl Peers {
     }
 
     /// Withholds appends, or lets them pass again.
-    pub(crate) fn set_quiet(&self, quiet: bool) {
-        self.quiet.store(quiet, Ordering::Release);
+    pub(crate) fn set_appends_paused(&self, paused: bool) {
+        self.appends_paused.store(paused, Ordering::Release);
     }
 
     /// Sends a request and waits for the reply.
@@ -107,7 +107,7 @@ impl Peers {
             Ok(Err(e)) => return Err(CallError::Transport(e)),
             Err(_) => return Err(CallError::Transport(TransportError::Timeout)),
         };
-        self.heard(to);
+        self.record_contact(to);
         match codec::decode(&bytes) {
             Ok(Reply::Refused(why)) => Err(CallError::Refused(why)),
             Ok(reply) => Ok(reply),
@@ -174,13 +174,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
-        if self.peers.quiet.load(Ordering::Acquire) {
+        if self.peers.appends_paused.load(Ordering::Acquire) {
             return Err(unreachable_peer("no majority answers".to_owned()));
         }
         let (term, previous, last) = (rpc.vote.leader_id.term, rpc.prev_log_id, rpc.last_log_id());
         let acknowledged = self.peers.acknowledged.borrow().get(&self.target).copied();
-        let had_previous =
-            acknowledged.is_some_and(|(then, index)| then == term && index >= index_of(previous.as_ref()));
+        let had_previous = acknowledged
+            .is_some_and(|(ack_term, index)| ack_term == term && index >= index_of(previous.as_ref()));
         let Reply::Append(answer) = self
             .ask(Request::Append(rpc.into()), RPCTypes::AppendEntries)
             .await?

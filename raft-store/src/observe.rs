@@ -20,7 +20,7 @@ use sentinel_proto::types::NodeId;
 use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
-use crate::deadlines::UNACKNOWLEDGED;
+use crate::deadlines::QUORUM_ACK_TIMEOUT;
 use crate::disk::Disk;
 use crate::generation::Generation;
 use crate::machine::View;
@@ -76,7 +76,7 @@ impl Observer {
             let view = self.view.borrow();
             (view.index, Arc::clone(&view.state.membership))
         };
-        let ours = applied.is_some();
+        let has_applied = applied.is_some();
         RaftStatus {
             generation: self.generation.number,
             cluster_id: self.generation.cluster_id,
@@ -109,9 +109,9 @@ impl Observer {
             } else {
                 self.heard_age_ms()
             },
-            enable_in_log: (ours && !membership.enabled.is_empty())
+            enable_in_log: (has_applied && !membership.enabled.is_empty())
                 || tail.after(applied).any(|n| *n == Notable::EnableFailover),
-            dissolve_in_log: (ours && membership.dissolved.is_some())
+            dissolve_in_log: (has_applied && membership.dissolved.is_some())
                 || tail.after(applied).any(|n| *n == Notable::Dissolve),
             has_unapplied_sync: tail.after(applied).any(|n| *n == Notable::Sync),
             unapplied_voters: tail.after(applied).filter_map(Notable::voters).collect(),
@@ -168,21 +168,21 @@ impl Observer {
     /// Whether waiting may still succeed: this node has a majority, or hears enough voters to elect a Raft leader.
     pub(crate) fn hears_a_majority(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
-        let is_heard = |node: u64| self.hears(NodeId(node), self.settings.contact());
+        let is_heard = |node: u64| self.hears(NodeId(node), self.settings.contact_timeout());
         self.is_running(&metrics)
-            && (self.follows(&metrics).is_some() || self.is_majority(&metrics, is_heard))
+            && (self.recent_leader(&metrics).is_some() || self.is_majority(&metrics, is_heard))
     }
 
     /// Whether this node and the others that pass the test are a majority.
     fn is_majority(&self, metrics: &Metrics, counts: impl Fn(u64) -> bool) -> bool {
-        let halves = metrics.membership_config.membership().get_joint_config();
+        let voter_sets = metrics.membership_config.membership().get_joint_config();
         let counted = |voters: &BTreeSet<u64>| {
             voters
                 .iter()
                 .filter(|node| **node == self.me() || counts(**node))
                 .count()
         };
-        !halves.is_empty() && halves.iter().all(|voters| counted(voters) > voters.len() / 2)
+        !voter_sets.is_empty() && voter_sets.iter().all(|voters| counted(voters) > voters.len() / 2)
     }
 
     fn is_running(&self, metrics: &Metrics) -> bool {
@@ -220,23 +220,23 @@ impl Observer {
     fn has_majority(&self, metrics: &Metrics, leading: bool, ack_age_ms: Option<u64>) -> bool {
         if leading {
             return self.is_alone(metrics)
-                || ack_age_ms.is_some_and(|age| age < millis(self.settings.contact()));
+                || ack_age_ms.is_some_and(|age| age < millis(self.settings.contact_timeout()));
         }
-        self.follows(metrics).is_some()
+        self.recent_leader(metrics).is_some()
     }
 
     fn raft_leader(&self, metrics: &Metrics, leading: bool) -> Option<u64> {
         if leading {
             Some(self.me())
         } else {
-            self.follows(metrics)
+            self.recent_leader(metrics)
         }
     }
 
     /// The Raft leader, if this node heard from it recently.
-    fn follows(&self, metrics: &Metrics) -> Option<u64> {
+    fn recent_leader(&self, metrics: &Metrics) -> Option<u64> {
         let (raft_leader, at) = (*self.heard_leader.borrow())?;
-        let fresh = now() < at + self.settings.contact();
+        let fresh = now() < at + self.settings.contact_timeout();
         (fresh && metrics.current_leader == Some(raft_leader)).then_some(raft_leader)
     }
 
@@ -244,18 +244,18 @@ impl Observer {
         if !leading && has_majority {
             return BTreeSet::new();
         }
-        let patience = self.settings.contact();
-        let silent = |node: &&NodeId| node.0 != self.me() && !self.hears(**node, patience);
+        let max_age = self.settings.contact_timeout();
+        let silent = |node: &&NodeId| node.0 != self.me() && !self.hears(**node, max_age);
         voters.iter().filter(silent).copied().collect()
     }
 
-    fn hears(&self, node: NodeId, patience: Duration) -> bool {
+    fn hears(&self, node: NodeId, max_age: Duration) -> bool {
         let last = self.peers.last_heard(node.0);
-        last.is_some_and(|at| at + patience >= now())
+        last.is_some_and(|at| at + max_age >= now())
     }
 
     /// Returns those of `nodes` that were heard within one lease. On the Raft leader, these are the running ones.
-    pub(crate) fn heard_of(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    pub(crate) fn recently_heard(&self, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let heard = nodes
             .iter()
             .filter(|node| self.hears(**node, self.settings.lease()));
@@ -269,18 +269,18 @@ impl Observer {
         if metrics.state != ServerState::Leader || self.is_alone(&metrics) || ack != acknowledged.0 {
             *acknowledged = (ack, now());
         }
-        let turn = millis(now() - acknowledged.1) / millis(UNACKNOWLEDGED);
-        self.peers.set_quiet(turn % 2 == 1);
+        let turn = millis(now() - acknowledged.1) / millis(QUORUM_ACK_TIMEOUT);
+        self.peers.set_appends_paused(turn % 2 == 1);
     }
 
     /// The part of the status whose changes are published immediately. The rest is throttled, because it changes several times
     /// per entry on every node, just when a failover is waiting for that entry.
-    fn pulse(&self) -> Pulse {
+    fn urgent_status(&self) -> UrgentStatus {
         let metrics = self.metrics.borrow_watched();
         let running = self.is_running(&metrics);
         let leading = running && metrics.state == ServerState::Leader;
         let ack_age = metrics.last_quorum_acked.map(|at| millis(at.elapsed()));
-        Pulse {
+        UrgentStatus {
             running,
             failed: self.log_failed.borrow().is_some(),
             role: metrics.state,
@@ -303,28 +303,29 @@ impl Observer {
         let mut acknowledged = (None, now());
         own.send_replace(self.status());
         node.send_replace(self.status());
-        let mut told = self.pulse();
-        let (mut published, mut looked) = (self.progress(), now());
-        let next_look = |looked, has_moved| looked + if has_moved { PROGRESS_EVERY } else { POLL_EVERY };
+        let mut last_urgent = self.urgent_status();
+        let (mut published, mut checked_at) = (self.progress(), now());
+        let next_check =
+            |checked_at, has_moved| checked_at + if has_moved { PROGRESS_EVERY } else { POLL_EVERY };
         loop {
-            let look_at = next_look(looked, self.progress() != published);
+            let check_at = next_check(checked_at, self.progress() != published);
             let has_ended = tokio::select! {
                 biased;
                 changed = self.metrics.changed() => changed.is_err(),
                 Ok(()) = self.heard_leader.changed() => false,
-                () = tokio::time::sleep_until(look_at) => false,
+                () = tokio::time::sleep_until(check_at) => false,
             };
             self.pace_sending(&mut acknowledged);
             let ended = has_ended || own.is_closed();
-            let (pulse, progress) = (self.pulse(), self.progress());
-            if now() < next_look(looked, progress != published) && !has_ended && pulse == told {
+            let (urgent, progress) = (self.urgent_status(), self.progress());
+            if now() < next_check(checked_at, progress != published) && !has_ended && urgent == last_urgent {
                 continue;
             }
-            if pulse.role != ServerState::Leader {
+            if urgent.role != ServerState::Leader {
                 // openraft's election timer is on only after a failed transfer: see `ClusterEngine::transfer_leadership`.
                 raft.runtime_config().elect(false);
             }
-            (told, published, looked) = (pulse, progress, now());
+            (last_urgent, published, checked_at) = (urgent, progress, now());
             let next = self.status();
             // Report a failure to the node, but not a requested stop.
             if (ended || self.is_stopped()) && next.failed.is_none() {
@@ -336,9 +337,9 @@ impl Observer {
             }
             for status in [&own, &*node] {
                 status.send_if_modified(|last| {
-                    let news = next.differs_from(last);
+                    let has_changed = next.differs_from(last);
                     last.clone_from(&next);
-                    news
+                    has_changed
                 });
             }
             if ended {
@@ -365,7 +366,7 @@ impl Observer {
 }
 
 /// The part of the status whose changes are published immediately.
-struct Pulse {
+struct UrgentStatus {
     running: bool,
     failed: bool,
     role: ServerState,
@@ -378,7 +379,7 @@ struct Pulse {
     membership: Arc<Membership>,
 }
 
-impl PartialEq for Pulse {
+impl PartialEq for UrgentStatus {
     fn eq(&self, other: &Self) -> bool {
         let of_raft = |p: &Self| (p.running, p.failed, p.role, p.term, p.raft_leader, p.has_majority);
         let configs = |p: &Self| (p.config, p.committed_config);
@@ -391,12 +392,16 @@ impl PartialEq for Pulse {
 /// The membership that openraft uses.
 fn config(metrics: &Metrics) -> Config {
     let stored = &metrics.membership_config;
-    let halves = stored.membership().get_joint_config();
-    let half = |at: usize| halves.get(at).map(|half| nodes(half.iter().copied()));
-    let (old, new) = match halves.len() {
+    let voter_sets = stored.membership().get_joint_config();
+    let voter_set = |at: usize| {
+        voter_sets
+            .get(at)
+            .map(|voter_set| nodes(voter_set.iter().copied()))
+    };
+    let (old, new) = match voter_sets.len() {
         0 => (None, BTreeSet::new()),
-        1 => (None, half(0).unwrap_or_default()),
-        count => (half(0), half(count - 1).unwrap_or_default()),
+        1 => (None, voter_set(0).unwrap_or_default()),
+        count => (voter_set(0), voter_set(count - 1).unwrap_or_default()),
     };
     Config {
         old,

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use sentinel_core::commit::State;
 use sentinel_proto::NodeId;
-use sentinel_proto::peer::{Left, LeftBecause};
+use sentinel_proto::peer::{FormerMembership, LeaveReason};
 
 use crate::codec::CODEC_VERSION;
 use crate::generation::{self, Generation};
@@ -37,7 +37,7 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
         current.raft_id.0,
         CODEC_VERSION,
     )?;
-    let (reached, mut state) = match SnapshotStore::open(file.clone())?.1 {
+    let (snapshot_index, mut state) = match SnapshotStore::open(file.clone())?.1 {
         Some(snapshot) => (
             index_of(snapshot.meta.last_log_id.as_ref()),
             layout::decode(&snapshot.snapshot).map_err(|e| OpenError::undecodable(&file, &e))?,
@@ -45,7 +45,7 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
         None => (0, State::default()),
     };
     let first = log.entries.first().map_or(0, |entry| entry.log_id.index);
-    if index_of(log.purged.as_ref()).max(first.saturating_sub(1)) > reached {
+    if index_of(log.purged.as_ref()).max(first.saturating_sub(1)) > snapshot_index {
         return Err(OpenError::Corrupt {
             path: file,
             reason: "missing, or older than the start of the log".to_owned(),
@@ -53,7 +53,7 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
     }
     log.entries
         .iter()
-        .filter(|entry| entry.log_id.index > reached)
+        .filter(|entry| entry.log_id.index > snapshot_index)
         .for_each(|entry| exchange::replay(&mut state, entry));
     Ok(if state.is_unjoined() {
         unjoined
@@ -94,19 +94,19 @@ fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
     sealed::create_dir(&aside)?;
     let old = generation::read(dir).ok().flatten();
     let (raft_id, cluster_id, mut left) = old.map_or((NodeId(0), 0, Vec::new()), |old| {
-        (old.raft_id, old.cluster_id, old.left)
+        (old.raft_id, old.cluster_id, old.former_memberships)
     });
-    left.push(Left {
+    left.push(FormerMembership {
         raft_id,
         cluster_id,
-        why: LeftBecause::Removed,
+        why: LeaveReason::Removed,
         others: Vec::new(),
     });
     let has_identity = matches!(
         sealed::read_value::<Identity>(&dir.join(IDENTITY), Kind::Identity),
         Ok(Some(_))
     );
-    let mut files: Vec<PathBuf> = generation::listed(dir)?
+    let mut files: Vec<PathBuf> = generation::list_numbers(dir)?
         .into_iter()
         .filter(|n| *n > 0)
         .map(|n| generation::path(dir, n))

@@ -30,37 +30,37 @@ use crate::transport::TransportError;
 use crate::types::Logged;
 
 /// The delay before retrying a proposal that was not accepted.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// How long one request waits: until `soft` in any case, and until `hard` while a majority is heard.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RequestDeadline {
-    least: Instant,
-    most: Instant,
+    soft: Instant,
+    hard: Instant,
     /// The caller's deadline, which is passed on to the Raft leader.
     deadline_ms: u64,
 }
 
 impl ClusterEngine {
-    pub(crate) fn patience(&self, deadline: Duration) -> RequestDeadline {
+    pub(crate) fn request_deadline(&self, deadline: Duration) -> RequestDeadline {
         RequestDeadline {
-            least: now() + deadline,
-            most: now() + deadline.max(REQUEST_TIMEOUT),
+            soft: now() + deadline,
+            hard: now() + deadline.max(REQUEST_TIMEOUT),
             deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),
         }
     }
 
-    fn is_over(&self, patience: RequestDeadline) -> bool {
-        now() >= patience.most || now() >= patience.least && !self.observer.hears_a_majority()
+    fn has_expired(&self, until: RequestDeadline) -> bool {
+        now() >= until.hard || now() >= until.soft && !self.observer.hears_a_majority()
     }
 
     /// Awaits `work`, or returns `None` on a timeout.
-    async fn within<T>(&self, patience: RequestDeadline, work: impl Future<Output = T>) -> Option<T> {
+    async fn within<T>(&self, until: RequestDeadline, work: impl Future<Output = T>) -> Option<T> {
         let over = async {
             // A last attempt gets time to be refused, so that its outcome is known.
-            tokio::time::sleep_until(patience.least.max(now() + PAUSE * 10)).await;
-            while !self.is_over(patience) {
-                tokio::time::sleep(PAUSE * 5).await;
+            tokio::time::sleep_until(until.soft.max(now() + RETRY_DELAY * 10)).await;
+            while !self.has_expired(until) {
+                tokio::time::sleep(RETRY_DELAY * 5).await;
             }
         };
         tokio::select! {
@@ -75,7 +75,7 @@ impl ClusterEngine {
         &self,
         raft_leader: u64,
         request: Request,
-        patience: RequestDeadline,
+        until: RequestDeadline,
     ) -> Result<Reply, CallError> {
         let mut statuses = self.status.clone();
         let known = statuses.borrow().raft_leader;
@@ -83,47 +83,47 @@ impl ClusterEngine {
             .wait_for(|s| s.raft_leader != known && s.raft_leader.is_some_and(|node| node.0 != raft_leader));
         tokio::select! {
             biased;
-            Some(answer) = self.within(patience, self.peers.call(raft_leader, request, REQUEST_TIMEOUT)) => answer,
-            _ = self.within(patience, replaced) => Err(CallError::Transport(TransportError::Timeout)),
+            Some(answer) = self.within(until, self.peers.call(raft_leader, request, REQUEST_TIMEOUT)) => answer,
+            _ = self.within(until, replaced) => Err(CallError::Transport(TransportError::Timeout)),
         }
     }
 
     pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
         if let Err(why) = limits::check(&command) {
-            return Proposal::No(why);
+            return Proposal::Rejected(why);
         }
         let began = now();
-        let until = self.patience(deadline);
+        let until = self.request_deadline(deadline);
         let mut hint = None;
         loop {
             if let Some(failed) = self.observer.status().failed {
                 return Proposal::NoMajority(format!("this node has stopped: {failed}"));
             }
             let Some(raft_leader) = self.find_leader(hint.take(), until).await else {
-                return Proposal::NoMajority(self.what_is_missing());
+                return Proposal::NoMajority(self.no_majority_reason());
             };
             let proposed = if raft_leader == self.me.0 {
-                self.propose_here(command.clone(), until).await
+                self.propose_as_leader(command.clone(), until).await
             } else {
-                self.propose_there(raft_leader, command.clone(), until).await
+                self.forward_proposal(raft_leader, command.clone(), until).await
             };
             match proposed {
                 Proposed::Applied { index, outcome } => {
                     self.wait_applied(index, until).await;
                     metrics::histogram!("sentinel_raft_commit_seconds").record(now() - began);
                     return match outcome {
-                        Outcome::Done => Proposal::Yes { index },
-                        Outcome::Rejected(why) => Proposal::No(why),
+                        Outcome::Done => Proposal::Applied { index },
+                        Outcome::Rejected(why) => Proposal::Rejected(why),
                     };
                 }
                 Proposed::Unknown(why) => return Proposal::Unknown(why),
                 Proposed::NotAccepted { raft_leader: named } => {
-                    if self.is_over(until) {
-                        return Proposal::NoMajority(self.what_is_missing());
+                    if self.has_expired(until) {
+                        return Proposal::NoMajority(self.no_majority_reason());
                     }
                     hint = named.filter(|node| *node != raft_leader);
                     if hint.is_none() {
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(RETRY_DELAY).await;
                     }
                 }
             }
@@ -131,7 +131,7 @@ impl ClusterEngine {
     }
 
     /// Proposes on this node, if it is the Raft leader.
-    pub(crate) async fn propose_here(&self, command: Command, until: RequestDeadline) -> Proposed {
+    pub(crate) async fn propose_as_leader(&self, command: Command, until: RequestDeadline) -> Proposed {
         if !self.observer.may_commit() {
             return Proposed::NotAccepted { raft_leader: None };
         }
@@ -144,11 +144,11 @@ impl ClusterEngine {
                 raft_leader: to.leader_id.filter(|node| *node != self.me.0),
             },
             Some(Err(e)) => Proposed::Unknown(e.to_string()),
-            None => Proposed::Unknown(format!("not confirmed in time; {}", self.what_is_missing())),
+            None => Proposed::Unknown(format!("not confirmed in time; {}", self.no_majority_reason())),
         }
     }
 
-    async fn propose_there(&self, raft_leader: u64, command: Command, until: RequestDeadline) -> Proposed {
+    async fn forward_proposal(&self, raft_leader: u64, command: Command, until: RequestDeadline) -> Proposed {
         let deadline_ms = until.deadline_ms;
         match self
             .ask_leader(raft_leader, Request::Propose { command, deadline_ms }, until)
@@ -185,7 +185,7 @@ impl ClusterEngine {
     }
 
     /// What keeps this node from committing, as text for an error reply.
-    pub(crate) fn what_is_missing(&self) -> String {
+    pub(crate) fn no_majority_reason(&self) -> String {
         let status = self.observer.status();
         if status.voters.is_empty() {
             return "no log entry has arrived from the cluster yet".to_owned();
@@ -204,7 +204,7 @@ impl ClusterEngine {
     }
 
     /// False once a leadership transfer has begun in this term, because its target may already have been elected.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         let transferred = self.transferred_term.load(Ordering::SeqCst);
         self.observer
             .established_term()
@@ -213,7 +213,7 @@ impl ClusterEngine {
 
     /// Confirms that this node's state is current, using only acknowledgements requested after this call.
     pub(crate) async fn confirm_authority(&self, deadline: Duration) -> Authority {
-        match self.confirmed(Confirm::AtOnce, deadline).await {
+        match self.confirm_index(Confirm::AtOnce, deadline).await {
             Ok(index) => Authority::Granted {
                 applied_index: self.view.borrow().index.unwrap_or(index),
             },
@@ -222,10 +222,10 @@ impl ClusterEngine {
     }
 
     /// Obtains a read index, which covers everything committed before this call, and waits until it is applied here.
-    pub(crate) async fn confirmed(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
-        let until = self.patience(deadline);
+    pub(crate) async fn confirm_index(&self, how: Confirm, deadline: Duration) -> Result<u64, String> {
+        let until = self.request_deadline(deadline);
         let Some(raft_leader) = self.find_leader(None, until).await else {
-            return Err(self.what_is_missing());
+            return Err(self.no_majority_reason());
         };
         let index = if raft_leader == self.me.0 {
             self.read_index(how, until).await
@@ -248,13 +248,13 @@ impl ClusterEngine {
         let deadline_ms = until.deadline_ms;
         let request = match how {
             Confirm::AtOnce => Request::ReadIndex { deadline_ms },
-            Confirm::Soon => Request::ReadIndexSoon { deadline_ms },
+            Confirm::NextHeartbeat => Request::ReadIndexSoon { deadline_ms },
         };
         match self.ask_leader(raft_leader, request, until).await {
             Ok(Reply::ReadIndex(index)) => index,
             Ok(_) => Err("the answer is to another request".to_owned()),
             // Earlier releases cannot decode `ReadIndexSoon`.
-            Err(CallError::Refused(why)) if how == Confirm::Soon && why.starts_with("request: ") => {
+            Err(CallError::Refused(why)) if how == Confirm::NextHeartbeat && why.starts_with("request: ") => {
                 Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, until)).await
             }
             Err(CallError::Transport(e)) => Err(format!("the Raft leader {raft_leader}: {e}")),
@@ -274,7 +274,7 @@ impl ClusterEngine {
         match self.within(until, read).await {
             Some(Ok(linearizer)) => Ok(linearizer.read_log_id().index()),
             Some(Err(e)) => Err(e.to_string()),
-            None => Err(self.what_is_missing()),
+            None => Err(self.no_majority_reason()),
         }
     }
 }
@@ -285,5 +285,5 @@ pub(crate) enum Confirm {
     /// It sends extra heartbeats immediately, because an action is waiting.
     AtOnce,
     /// It waits for the next regular heartbeats.
-    Soon,
+    NextHeartbeat,
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use tokio::sync::watch;
 
-use crate::deadlines::RESTART;
+use crate::deadlines::RESTART_INTERVAL;
 use crate::engine::{Announce, ClusterEngine, Engine, Running, Stores};
 use crate::error::ExchangeError;
 use crate::exchange::with_dir;
@@ -19,7 +19,7 @@ use crate::status::RaftStatus;
 /// Runs until the store is shut down.
 pub(crate) async fn after_failures(shared: Weak<Shared>, mut status: watch::Receiver<RaftStatus>) {
     while status.wait_for(|status| status.failed.is_some()).await.is_ok() {
-        tokio::time::sleep(RESTART).await;
+        tokio::time::sleep(RESTART_INTERVAL).await;
         let Some(shared) = shared.upgrade() else { return };
         let mut slot = shared.dir.lock().await;
         match restart(&shared, &mut slot).await {

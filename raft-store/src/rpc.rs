@@ -75,7 +75,7 @@ pub(crate) enum Request {
         deadline_ms: u64,
     },
     /// Asks which of these nodes the receiver has heard recently.
-    Hears(BTreeSet<NodeId>),
+    RecentlyHeard(BTreeSet<NodeId>),
     /// The receiver lacks entries that it had acknowledged. The answer is always [`Reply::Refused`].
     Reverted,
 }
@@ -100,7 +100,7 @@ pub(crate) enum Reply {
     /// To [`Request::Remove`]. An error means that the removal failed or that its outcome is unknown.
     Removed(Result<(), String>),
     /// To `Request::RecentlyHeard`.
-    Hears(BTreeSet<NodeId>),
+    RecentlyHeard(BTreeSet<NodeId>),
 }
 
 /// The result of a proposal on the node that handled it.

@@ -36,7 +36,7 @@ pub(crate) enum Kind {
     /// The node's identity in layout 2: `myid` and Raft ID.
     OldIdentity,
     /// The cluster ID in layout 2.
-    OldGroup,
+    OldClusterId,
     /// The start counter.
     Boot,
     /// A local fact of the node.
@@ -52,7 +52,7 @@ impl Kind {
             Self::Current => *b"curr",
             Self::Unjoined => *b"lone",
             Self::OldIdentity => *b"iden",
-            Self::OldGroup => *b"grou",
+            Self::OldClusterId => *b"grou",
             Self::Boot => *b"boot",
             Self::Fact => *b"fact",
             Self::Snapshot => *b"snap",
@@ -158,29 +158,29 @@ pub(crate) fn write(path: &Path, kind: Kind, payload: &[u8]) -> Result<(), OpenE
 /// Writes raw bytes durably and atomically, without adding a header.
 pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), OpenError> {
     let io_error = |e| OpenError::from_io(path, e);
-    let aside = aside(path);
-    let written = write_aside(&aside, bytes).and_then(|()| fs::rename(&aside, path));
+    let temp = temp_path(path);
+    let written = write_and_sync(&temp, bytes).and_then(|()| fs::rename(&temp, path));
     if let Err(e) = written {
         // Best effort: the next start removes what is left.
-        let _ = fs::remove_file(&aside);
+        let _ = fs::remove_file(&temp);
         return Err(io_error(e));
     }
     sync_parent(path).map_err(io_error)
 }
 
-fn write_aside(aside: &Path, bytes: &[u8]) -> io::Result<()> {
+fn write_and_sync(temp: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(aside)?;
+        .open(temp)?;
     file.write_all(bytes)?;
     file.sync_all()
 }
 
 /// Where a file is written before it is renamed.
-pub(crate) fn aside(path: &Path) -> PathBuf {
+pub(crate) fn temp_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");
     PathBuf::from(name)
@@ -222,7 +222,7 @@ mod tests {
         write(&path, Kind::Fact, b"one").unwrap();
         write(&path, Kind::Fact, b"two").unwrap();
         assert_eq!(read(&path, Kind::Fact).unwrap().unwrap(), b"two");
-        assert!(!aside(&path).exists());
+        assert!(!temp_path(&path).exists());
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
             Reply::Refused("the request's sender does not match the connection".to_owned())
         }
         Ok(envelope) => match engine {
-            Engine::Cluster(cluster) => cluster.admit(envelope).await,
+            Engine::Cluster(cluster) => cluster.check_and_answer(envelope).await,
             Engine::Unjoined(_) => Reply::Refused("this node has not joined a cluster yet".to_owned()),
             Engine::Stopped(_, why) => Reply::Refused(format!("this node has stopped: {why}")),
         },
@@ -38,10 +38,10 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
 }
 
 impl ClusterEngine {
-    async fn admit(&self, envelope: Envelope) -> Reply {
+    async fn check_and_answer(&self, envelope: Envelope) -> Reply {
         let has_rejoined = || {
-            self.observer.generation.left.iter().any(|left| {
-                left.cluster_id == self.cluster_id && left.why == sentinel_proto::peer::LeftBecause::Removed
+            self.observer.generation.former_memberships.iter().any(|left| {
+                left.cluster_id == self.cluster_id && left.why == sentinel_proto::peer::LeaveReason::Removed
             })
         };
         // A request carries the cluster ID XOR the receiver's Raft ID. Release c481cb4 sends the plain cluster ID, which a node
@@ -59,7 +59,7 @@ impl ClusterEngine {
                 "the sender has the same node id: its data directory is a copy".to_owned(),
             );
         }
-        self.peers.heard(envelope.from);
+        self.peers.record_contact(envelope.from);
         // The sender has given up by then. Closing the request keeps a hung disk from using up the connection's slots.
         let answer = tokio::time::timeout(REQUEST_TIMEOUT * 2, self.answer(envelope.from, envelope.body));
         answer
@@ -123,24 +123,34 @@ impl ClusterEngine {
                 Ok(answer) => Reply::Transfer(answer.map_err(Into::into)),
                 Err(e) => Reply::Refused(e.to_string()),
             },
-            Request::Propose { command, deadline_ms } => {
-                Reply::Proposed(self.propose_here(command, self.patience(ms(deadline_ms))).await)
-            }
-            Request::ReadIndex { deadline_ms } => Reply::ReadIndex(
-                self.read_index(Confirm::AtOnce, self.patience(ms(deadline_ms)))
+            Request::Propose { command, deadline_ms } => Reply::Proposed(
+                self.propose_as_leader(command, self.request_deadline(capped_timeout(deadline_ms)))
                     .await,
             ),
+            Request::ReadIndex { deadline_ms } => Reply::ReadIndex(
+                self.read_index(
+                    Confirm::AtOnce,
+                    self.request_deadline(capped_timeout(deadline_ms)),
+                )
+                .await,
+            ),
             Request::ReadIndexSoon { deadline_ms } => Reply::ReadIndex(
-                self.read_index(Confirm::Soon, self.patience(ms(deadline_ms)))
-                    .await,
+                self.read_index(
+                    Confirm::NextHeartbeat,
+                    self.request_deadline(capped_timeout(deadline_ms)),
+                )
+                .await,
             ),
             Request::Remove {
                 nodes,
                 config_index,
                 deadline_ms,
-            } => self.remove_for(nodes, config_index, ms(deadline_ms)).await,
+            } => {
+                self.answer_remove(nodes, config_index, capped_timeout(deadline_ms))
+                    .await
+            }
             Request::Reverted => self.note_reverted(from),
-            Request::Hears(nodes) => Reply::Hears(self.observer.heard_of(&nodes)),
+            Request::RecentlyHeard(nodes) => Reply::RecentlyHeard(self.observer.recently_heard(&nodes)),
         }
     }
 
@@ -157,8 +167,8 @@ impl ClusterEngine {
         Reply::Refused("this node's log went backwards".to_owned())
     }
 
-    async fn remove_for(&self, nodes: BTreeSet<NodeId>, config_index: u64, limit: Duration) -> Reply {
-        let removed = self.remove_here(&nodes, config_index, limit).await;
+    async fn answer_remove(&self, nodes: BTreeSet<NodeId>, config_index: u64, limit: Duration) -> Reply {
+        let removed = self.remove_as_leader(&nodes, config_index, limit).await;
         Reply::Removed(removed.map(|_| ()).map_err(|why| why.to_string()))
     }
 
@@ -174,6 +184,6 @@ impl ClusterEngine {
     }
 }
 
-fn ms(ms: u64) -> Duration {
+fn capped_timeout(ms: u64) -> Duration {
     Duration::from_millis(ms).min(REQUEST_TIMEOUT)
 }

@@ -50,12 +50,12 @@ impl RaftSettings {
     }
 
     /// A node considers the majority lost after this long without contact. This outlasts an ordinary election.
-    pub(crate) fn contact(&self) -> Duration {
+    pub(crate) fn contact_timeout(&self) -> Duration {
         self.lease() * 2
     }
 
     /// The largest random addition to an election timeout.
-    pub(crate) fn spread_ms(&self) -> u64 {
+    pub(crate) fn max_jitter_ms(&self) -> u64 {
         self.lease_ms / 4
     }
 

@@ -139,14 +139,14 @@ pub struct RaftStatus {
 impl Default for RaftStatus {
     /// A placeholder status for tests.
     fn default() -> Self {
-        let nobody = Generation {
+        let placeholder = Generation {
             number: 0,
             raft_id: NodeId(0),
             cluster_id: 0,
             rank: 0,
-            left: Vec::new(),
+            former_memberships: Vec::new(),
         };
-        Self::without_engine(&nobody, None)
+        Self::without_engine(&placeholder, None)
     }
 }
 
@@ -199,21 +199,21 @@ impl RaftStatus {
     /// The votes needed for a majority (of the larger set in a joint configuration), or 0 without a cluster.
     #[must_use]
     pub fn raft_majority(&self) -> usize {
-        let halves = self.config.old.iter().chain([&self.config.new]);
-        let needed = halves
-            .filter(|half| !half.is_empty())
-            .map(|half| half.len() / 2 + 1);
+        let voter_sets = self.config.old.iter().chain([&self.config.new]);
+        let needed = voter_sets
+            .filter(|voters| !voters.is_empty())
+            .map(|voters| voters.len() / 2 + 1);
         needed.max().unwrap_or(0)
     }
 
     /// Whether the two differ in more than ages.
     pub(crate) fn differs_from(&self, last: &Self) -> bool {
-        let of_last_age = Self {
+        let with_same_ages = Self {
             quorum_ack_age_ms: last.quorum_ack_age_ms,
             leader_heard_ms: last.leader_heard_ms,
             fsync_us: last.fsync_us,
             ..self.clone()
         };
-        of_last_age != *last
+        with_same_ages != *last
     }
 }

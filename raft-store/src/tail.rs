@@ -41,7 +41,7 @@ pub(crate) struct Tail {
 
 impl Tail {
     /// The summary of a log that has no entries after `purged`.
-    pub(crate) fn behind(purged: Option<LogId>) -> Self {
+    pub(crate) fn empty_after(purged: Option<LogId>) -> Self {
         Self {
             last: purged,
             notable: BTreeMap::new(),

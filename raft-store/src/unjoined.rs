@@ -29,14 +29,14 @@ use crate::status::RaftStatus;
 /// The capacity of the proposal queue. Further proposals are refused.
 const QUEUE: usize = 1024;
 /// The maximum number of proposals in one write.
-const GROUP: usize = 256;
+const MAX_BATCH: usize = 256;
 
 /// The error for an operation that needs a cluster.
 pub(crate) const NOT_IN_A_CLUSTER: &str = "this sentinel has not joined a cluster yet";
 
 type Answer = oneshot::Sender<Proposal>;
 
-enum Ask {
+enum Request {
     Propose(Box<Command>, Answer),
     Stop(oneshot::Sender<()>),
 }
@@ -52,7 +52,7 @@ struct Published {
 /// A handle to the task that applies and stores an unjoined node's settings.
 pub(crate) struct UnjoinedEngine {
     generation: Arc<Generation>,
-    queue: mpsc::Sender<Ask>,
+    queue: mpsc::Sender<Request>,
     published: watch::Receiver<Published>,
     outlet: Outlet,
 }
@@ -73,7 +73,7 @@ impl UnjoinedEngine {
             outlet.send(state.last_applied, state, Vec::new(), false).await;
         }
         let (snapshot_sender, published) = watch::channel(Published { state, failed: None });
-        let (queue, asks) = mpsc::channel(QUEUE);
+        let (queue, requests) = mpsc::channel(QUEUE);
         let worker = Worker {
             generation: Arc::clone(&generation),
             file,
@@ -81,7 +81,7 @@ impl UnjoinedEngine {
             published: snapshot_sender,
             status,
         };
-        tokio::spawn(worker.run(asks));
+        tokio::spawn(worker.run(requests));
         Self {
             generation,
             queue,
@@ -103,17 +103,17 @@ impl UnjoinedEngine {
             return Proposal::NoMajority(NOT_IN_A_CLUSTER.to_owned());
         }
         let (answer, answered) = oneshot::channel();
-        match self.queue.try_send(Ask::Propose(Box::new(command), answer)) {
+        match self.queue.try_send(Request::Propose(Box::new(command), answer)) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
                 return Proposal::NoMajority("too many changes are waiting for the disk".to_owned());
             }
-            Err(mpsc::error::TrySendError::Closed(_)) => return not_taken(),
+            Err(mpsc::error::TrySendError::Closed(_)) => return not_accepted(),
         }
         match tokio::time::timeout(deadline, answered).await {
             Ok(Ok(proposal)) => proposal,
             // The worker stopped before it read the proposal.
-            Ok(Err(_)) => not_taken(),
+            Ok(Err(_)) => not_accepted(),
             Err(_) => Proposal::Unknown("not stored in time".to_owned()),
         }
     }
@@ -122,7 +122,7 @@ impl UnjoinedEngine {
     pub(crate) async fn stop(&self) -> Arc<State> {
         let ended = async {
             let (done, stopped) = oneshot::channel();
-            if self.queue.send(Ask::Stop(done)).await.is_ok() {
+            if self.queue.send(Request::Stop(done)).await.is_ok() {
                 // An error means that the worker has already ended.
                 let _ = stopped.await;
             }
@@ -137,7 +137,7 @@ impl UnjoinedEngine {
     }
 }
 
-fn not_taken() -> Proposal {
+fn not_accepted() -> Proposal {
     Proposal::NoMajority("this sentinel is joining a cluster or shutting down".to_owned())
 }
 
@@ -163,7 +163,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::ForgetAliases { .. }
         | Command::RecordLineage { .. }
         | Command::Import { .. }
-        | Command::Claim { .. }
+        | Command::CorrectAddress { .. }
         | Command::MonitorByAll { .. } => true,
         Command::Admit { node, .. } => *node == me,
         Command::Attributed { command, .. } => is_setting(command, me),
@@ -174,12 +174,12 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
 /// Loads the stored settings, or else `base`, without any cluster's membership. Blocks on the disk.
 pub(crate) fn settings(file: &Path, base: &State, me: NodeId, myid: &SentinelId) -> Result<State, OpenError> {
     let stored = layout::read(file, Kind::Unjoined)?;
-    Ok(own(stored.unwrap_or_else(|| base.clone()), me, myid))
+    Ok(as_sole_member(stored.unwrap_or_else(|| base.clone()), me, myid))
 }
 
 /// Makes this node the only member, under its current Raft ID. The stored list of expected sentinels is kept, because
 /// `SENTINEL RESET` may have removed some that the configuration file names.
-fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
+fn as_sole_member(mut state: State, me: NodeId, myid: &SentinelId) -> State {
     let known = state.members.get(&me).cloned();
     let known = known.or_else(|| state.members.values().find(|m| m.myid == *myid).cloned());
     state.members = known.into_iter().map(|member| (me, member)).collect();
@@ -192,7 +192,7 @@ fn own(mut state: State, me: NodeId, myid: &SentinelId) -> State {
 }
 
 /// A proposal that has been applied to the copy but is not stored yet.
-struct Tried {
+struct Staged {
     answer: Answer,
     result: Result<(Arc<State>, Vec<Change>), Rejection>,
 }
@@ -206,29 +206,29 @@ struct Worker {
 }
 
 impl Worker {
-    async fn run(self, mut asks: mpsc::Receiver<Ask>) {
+    async fn run(self, mut requests: mpsc::Receiver<Request>) {
         self.publish_status();
         let mut stopped = None;
         while stopped.is_none() {
-            let Some(first) = asks.recv().await else {
+            let Some(first) = requests.recv().await else {
                 return;
             };
-            let (mut group, mut next) = (Vec::new(), Some(first));
-            while let Some(ask) = next {
-                match ask {
-                    Ask::Propose(command, answer) => group.push((command, answer)),
-                    Ask::Stop(done) => {
+            let (mut batch, mut next) = (Vec::new(), Some(first));
+            while let Some(request) = next {
+                match request {
+                    Request::Propose(command, answer) => batch.push((command, answer)),
+                    Request::Stop(done) => {
                         stopped = Some(done);
                         break;
                     }
                 }
-                next = if group.len() < GROUP {
-                    asks.try_recv().ok()
+                next = if batch.len() < MAX_BATCH {
+                    requests.try_recv().ok()
                 } else {
                     None
                 };
             }
-            self.perform(group).await;
+            self.perform(batch).await;
         }
         if let Some(done) = stopped {
             // The caller may have stopped waiting.
@@ -236,11 +236,11 @@ impl Worker {
         }
     }
 
-    async fn perform(&self, group: Vec<(Box<Command>, Answer)>) {
+    async fn perform(&self, batch: Vec<(Box<Command>, Answer)>) {
         let before = Arc::clone(&self.published.borrow().state);
         let mut state = Arc::clone(&before);
-        let mut all_tried = Vec::with_capacity(group.len());
-        for (command, answer) in group {
+        let mut staged = Vec::with_capacity(batch.len());
+        for (command, answer) in batch {
             let mut next = State::clone(&state);
             let index = next.last_applied.saturating_add(1);
             let result = match apply(&mut next, index, &command) {
@@ -250,27 +250,27 @@ impl Worker {
                 }
                 (Outcome::Rejected(why), _) => Err(why),
             };
-            all_tried.push(Tried { answer, result });
+            staged.push(Staged { answer, result });
         }
         if !Arc::ptr_eq(&state, &before) {
             if let Err(why) = self.store(state).await {
-                self.not_stored(&why, all_tried);
+                self.fail_batch(&why, staged);
                 return;
             }
         }
-        for Tried { answer, result } in all_tried {
+        for Staged { answer, result } in staged {
             let proposal = match result {
-                Ok((state, changes)) => Proposal::Yes {
-                    index: self.show(state, changes).await,
+                Ok((state, changes)) => Proposal::Applied {
+                    index: self.publish(state, changes).await,
                 },
-                Err(why) => Proposal::No(why),
+                Err(why) => Proposal::Rejected(why),
             };
             // The proposer may have stopped waiting.
             drop(answer.send(proposal));
         }
     }
 
-    async fn show(&self, state: Arc<State>, changes: Vec<Change>) -> u64 {
+    async fn publish(&self, state: Arc<State>, changes: Vec<Change>) -> u64 {
         let index = state.last_applied;
         self.published.send_replace(Published {
             state: Arc::clone(&state),
@@ -281,15 +281,15 @@ impl Worker {
         index
     }
 
-    fn not_stored(&self, why: &str, all_tried: Vec<Tried>) {
+    fn fail_batch(&self, why: &str, staged: Vec<Staged>) {
         tracing::error!(error = %why, "raft: cannot store the settings");
         self.published
             .send_modify(|published| published.failed = Some(why.to_owned()));
         self.publish_status();
-        for tried in all_tried {
+        for entry in staged {
             // After a failed sync, the file may hold either the old or the new state.
             let proposal = Proposal::Unknown(format!("not stored: {why}"));
-            drop(tried.answer.send(proposal));
+            drop(entry.answer.send(proposal));
         }
     }
 

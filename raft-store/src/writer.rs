@@ -35,7 +35,7 @@ pub(crate) const OWNER: &str = "owner";
 /// The capacity of the request queue. `RaftCore` waits while it is full.
 const QUEUE: usize = 1024;
 /// The maximum number of requests in one transaction.
-const GROUP: usize = 256;
+const MAX_BATCH: usize = 256;
 
 type Done = oneshot::Sender<io::Result<()>>;
 
@@ -109,28 +109,28 @@ fn run(db: Database, disk: &Disk, mut requests: mpsc::Receiver<Op>, failure: &wa
         let Some(first) = requests.blocking_recv() else {
             break;
         };
-        let mut group = Vec::new();
+        let mut batch = Vec::new();
         let mut next = Some(first);
         while let Some(op) = next {
             if let Op::Stop(done) = op {
                 stopped = Some(done);
                 break;
             }
-            group.push(op);
-            next = if group.len() < GROUP {
+            batch.push(op);
+            next = if batch.len() < MAX_BATCH {
                 requests.try_recv().ok()
             } else {
                 None
             };
         }
-        if failure.borrow().is_none() && !group.is_empty() {
-            if let Err(e) = disk.timed(|| write(&db, &group)) {
+        if failure.borrow().is_none() && !batch.is_empty() {
+            if let Err(e) = disk.timed(|| write(&db, &batch)) {
                 tracing::error!(error = %e, "raft log: write failed");
                 failure.send_replace(Some(e.to_string()));
             }
         }
         let failed = failure.borrow().clone();
-        for op in group {
+        for op in batch {
             complete(op, failed.as_deref());
         }
     }
@@ -141,14 +141,14 @@ fn run(db: Database, disk: &Disk, mut requests: mpsc::Receiver<Op>, failure: &wa
     }
 }
 
-fn write(db: &Database, group: &[Op]) -> Result<(), redb::Error> {
+fn write(db: &Database, batch: &[Op]) -> Result<(), redb::Error> {
     let mut transaction = db.begin_write()?;
     transaction.set_durability(Durability::Immediate)?;
     {
         let mut log = transaction.open_table(LOG)?;
         // Opened lazily, because most transactions only append.
         let meta = || transaction.open_table(META);
-        for op in group {
+        for op in batch {
             match op {
                 Op::Append(records, _) => {
                     for (index, record) in records {

@@ -101,7 +101,7 @@ pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
 pub(crate) fn lineage(ids: &[&str]) -> Arc<Lineage> {
     let mut lineage = Lineage::default();
     for id in ids {
-        lineage.line.enter(Branch {
+        lineage.chain.insert(Branch {
             id: (*id).into(),
             fork: None,
         });

@@ -64,23 +64,23 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match background::enter(&mut config, &more) {
-        Ok(background::Process::Runs) => {}
-        Ok(background::Process::Ends) => return ExitCode::SUCCESS,
+    match background::daemonize(&mut config, &more) {
+        Ok(background::Process::Sentinel) => {}
+        Ok(background::Process::Parent) => return ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("cannot start the process in the background: {error}");
             return ExitCode::FAILURE;
         }
     }
     if !stdin {
-        title::take(&config);
+        title::reexec_with_title(&config);
     }
     if let Err(error) = log::init(&config, clock) {
         eprintln!("cannot start the log: {error}");
         return ExitCode::FAILURE;
     }
     abort_on_panic();
-    if !starting(&mut config) {
+    if !prepare_process(&mut config) {
         log::flush();
         return ExitCode::FAILURE;
     }
@@ -122,7 +122,7 @@ fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {
 }
 
 /// Logs the startup banner and raises the open-file limit. Returns false, after logging why, if the process cannot run.
-fn starting(config: &mut Config) -> bool {
+fn prepare_process(config: &mut Config) -> bool {
     tracing::info!("oO0OoO0OoO0Oo Sentinel on Raft is starting oO0OoO0OoO0Oo");
     tracing::info!(
         "Sentinel on Raft version={}, bits={}, pid={}, just started",
@@ -137,7 +137,7 @@ fn starting(config: &mut Config) -> bool {
     match raise_open_files(config.maxclients, config.masters.len()) {
         OpenFiles::Enough => {}
         OpenFiles::Raised(line) => tracing::info!("{line}"),
-        OpenFiles::Fewer(maxclients, lines) => {
+        OpenFiles::ClientsReduced(maxclients, lines) => {
             config.maxclients = maxclients;
             lines.iter().for_each(|line| tracing::warn!("{line}"));
         }

@@ -31,15 +31,18 @@ fn run(mut pattern: &[u8], mut text: &[u8], ignore_case: bool) -> bool {
         if pattern.is_empty() && text.is_empty() {
             return true;
         }
-        if let Some(rest) = text.first().and_then(|byte| one(pattern, *byte, ignore_case)) {
+        if let Some(rest) = text
+            .first()
+            .and_then(|byte| match_byte(pattern, *byte, ignore_case))
+        {
             pattern = rest;
             text = text.get(1..).unwrap_or_default();
             continue;
         }
         match retry {
-            Some((behind, [_, later @ ..])) => {
-                retry = Some((behind, later));
-                (pattern, text) = (behind, later);
+            Some((after_star, [_, later @ ..])) => {
+                retry = Some((after_star, later));
+                (pattern, text) = (after_star, later);
             }
             _ => return false,
         }
@@ -47,7 +50,7 @@ fn run(mut pattern: &[u8], mut text: &[u8], ignore_case: bool) -> bool {
 }
 
 /// Matches one byte against the pattern's first element, and returns the rest of the pattern on success.
-fn one(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<&[u8]> {
+fn match_byte(pattern: &[u8], byte: u8, ignore_case: bool) -> Option<&[u8]> {
     let same = |wanted: u8| {
         if ignore_case {
             wanted.eq_ignore_ascii_case(&byte)
@@ -171,7 +174,9 @@ mod tests {
             [] => text.is_empty(),
             [b'*', rest @ ..] => (0..=text.len()).any(|skip| reference(rest, &text[skip..])),
             _ => match text {
-                [byte, later @ ..] => one(pattern, *byte, false).is_some_and(|rest| reference(rest, later)),
+                [byte, later @ ..] => {
+                    match_byte(pattern, *byte, false).is_some_and(|rest| reference(rest, later))
+                }
                 [] => false,
             },
         }

@@ -147,18 +147,18 @@ impl InstanceReport {
     pub fn parse(text: impl AsRef<[u8]>) -> Self {
         let (text, mut report) = (text.as_ref(), Self::default());
         match std::str::from_utf8(text) {
-            Ok(text) => sections(text).for_each(|section| report.take_section(section)),
+            Ok(text) => sections(text).for_each(|section| report.parse_section(section)),
             // Skip only the lines that are not UTF-8.
             Err(_) => {
                 let lines = text.split(|byte| *byte == b'\n');
                 let lines = lines.filter_map(|line| std::str::from_utf8(line).ok());
-                lines.for_each(|line| report.take_line(line));
+                lines.for_each(|line| report.parse_line(line));
             }
         }
         report
     }
 
-    fn take_section(&mut self, section: &str) {
+    fn parse_section(&mut self, section: &str) {
         // The two longest sections each have only one useful line, so search for it directly.
         let wanted = [
             ("# Memory", "\nnumber_of_libraries:"),
@@ -167,7 +167,7 @@ impl InstanceReport {
         if let Some((_, key)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
             let at = memchr::memmem::find(section.as_bytes(), key.as_bytes());
             let line = at.and_then(|at| section.get(at..)?.lines().nth(1));
-            return line.into_iter().for_each(|line| self.take_line(line));
+            return line.into_iter().for_each(|line| self.parse_line(line));
         }
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
@@ -176,16 +176,16 @@ impl InstanceReport {
             if start == 0 && matches!(line.trim_end(), "# Clients" | "# CPU") {
                 return;
             }
-            self.take_line(line);
+            self.parse_line(line);
             start = end.saturating_add(1);
         }
     }
 
-    fn take_line(&mut self, line: &str) {
+    fn parse_line(&mut self, line: &str) {
         // This is a hot path: a thousand masters produce 60,000 lines a second.
         let colon = memchr::memchr(b':', line.as_bytes());
         match colon.and_then(|at| line.get(..at).zip(line.get(at.saturating_add(1)..))) {
-            Some((key, value)) => self.take(key, value.trim_end()),
+            Some((key, value)) => self.parse_field(key, value.trim_end()),
             None if line.trim_end() == "# Keyspace" => self.keys = Some(self.keys.unwrap_or(0)),
             None => {}
         }
@@ -212,7 +212,7 @@ impl InstanceReport {
         }
     }
 
-    fn take(&mut self, key: &str, value: &str) {
+    fn parse_field(&mut self, key: &str, value: &str) {
         match key {
             "run_id" => self.run_id = text(value),
             "config_file" => self.config_file = Some(value.into()),
@@ -252,13 +252,13 @@ impl InstanceReport {
             "aof_last_write_status" => self.aof_write_ok = Some(value == "ok"),
             "unexpected_error_replies" => self.unexpected_error_replies = value.parse().ok(),
             "redis_mode" | "server_mode" => self.mode = text(value),
-            _ if key.starts_with("db") => self.take_database_line(key, value),
-            _ => self.take_replica_line(key, value),
+            _ if key.starts_with("db") => self.parse_database_line(key, value),
+            _ => self.parse_replica_line(key, value),
         }
     }
 
     /// `db0:keys=1,expires=0,avg_ttl=0`.
-    fn take_database_line(&mut self, key: &str, value: &str) {
+    fn parse_database_line(&mut self, key: &str, value: &str) {
         let number = key.strip_prefix("db").unwrap_or_default();
         let is_database = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
         let keys = value.split(',').find_map(|field| field.strip_prefix("keys="));
@@ -270,7 +270,7 @@ impl InstanceReport {
         }
     }
 
-    fn take_replica_line(&mut self, key: &str, value: &str) {
+    fn parse_replica_line(&mut self, key: &str, value: &str) {
         let number = key.strip_prefix("slave").unwrap_or_default();
         if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit()) {
             return;

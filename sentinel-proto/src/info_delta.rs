@@ -39,22 +39,22 @@ impl Pattern {
     pub fn delta(&self, mut text: &[u8]) -> Vec<u8> {
         let (mut delta, mut from) = (Vec::with_capacity(1_024), 0);
         while !text.is_empty() {
-            let same = common_length(text, after(&self.text, from));
-            let rest = after(text, same);
-            let own = line_length(rest).min(u16::MAX.into());
-            for number in [from, same, own] {
+            let copy_len = common_length(text, after(&self.text, from));
+            let rest = after(text, copy_len);
+            let literal_len = line_length(rest).min(u16::MAX.into());
+            for number in [from, copy_len, literal_len] {
                 delta.extend(u16::try_from(number).unwrap_or(u16::MAX).to_le_bytes());
             }
-            delta.extend_from_slice(rest.get(..own).unwrap_or_default());
-            text = after(rest, own);
-            from = self.place_of(key(text), from.saturating_add(same));
+            delta.extend_from_slice(rest.get(..literal_len).unwrap_or_default());
+            text = after(rest, literal_len);
+            from = self.find_line(key(text), from.saturating_add(copy_len));
         }
         delta
     }
 
     /// Finds the offset of the line with the key `wanted`. It is usually the next line after `position`.
-    fn place_of(&self, wanted: &[u8], left: usize) -> usize {
-        let next = left.saturating_add(line_length(after(&self.text, left)));
+    fn find_line(&self, wanted: &[u8], position: usize) -> usize {
+        let next = position.saturating_add(line_length(after(&self.text, position)));
         match after(&self.text, next).starts_with(wanted) {
             true => next,
             false => self.lines.get(wanted).copied().unwrap_or(next),
@@ -66,10 +66,11 @@ impl Pattern {
     pub fn text(&self, mut delta: &[u8]) -> Vec<u8> {
         let mut text = Vec::new();
         while let Some(([a, b, c, d, e, f], rest)) = delta.split_first_chunk() {
-            let [from, same, own] = [[*a, *b], [*c, *d], [*e, *f]].map(|two| u16::from_le_bytes(two).into());
-            text.extend_from_slice(after(&self.text, from).get(..same).unwrap_or_default());
-            text.extend_from_slice(rest.get(..own).unwrap_or_default());
-            delta = after(rest, own);
+            let [from, copy_len, literal_len] =
+                [[*a, *b], [*c, *d], [*e, *f]].map(|two| u16::from_le_bytes(two).into());
+            text.extend_from_slice(after(&self.text, from).get(..copy_len).unwrap_or_default());
+            text.extend_from_slice(rest.get(..literal_len).unwrap_or_default());
+            delta = after(rest, literal_len);
         }
         text
     }
@@ -92,9 +93,9 @@ fn key(text: &[u8]) -> &[u8] {
 
 fn common_length(one: &[u8], other: &[u8]) -> usize {
     let strides = one.chunks_exact(STRIDE).zip(other.chunks_exact(STRIDE));
-    let far = strides.take_while(|(a, b)| a == b).count().saturating_mul(STRIDE);
-    let bytes = after(one, far).iter().zip(after(other, far));
-    far.saturating_add(bytes.take_while(|(a, b)| a == b).count())
+    let matched = strides.take_while(|(a, b)| a == b).count().saturating_mul(STRIDE);
+    let bytes = after(one, matched).iter().zip(after(other, matched));
+    matched.saturating_add(bytes.take_while(|(a, b)| a == b).count())
 }
 
 #[cfg(test)]

@@ -255,7 +255,7 @@ pub struct HostPort {
 impl HostPort {
     /// A server is *parked* by making it a replica of this address. Nothing listens on port 0, so it stays read-only with its data.
     #[must_use]
-    pub fn nowhere() -> Self {
+    pub fn parking_address() -> Self {
         Self::new("127.0.0.1", 0)
     }
     /// Joins a host and a port. IP literals are stored in canonical form, v4-mapped IPv6 as IPv4.

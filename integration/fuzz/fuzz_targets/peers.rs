@@ -8,7 +8,7 @@ use raft_store::recode_rpc;
 use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
-    ClusterStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, Left, LeftBecause, KnownCluster, MasterStatement,
+    ClusterStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, FormerMembership, LeaveReason, KnownCluster, MasterStatement,
     Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
@@ -48,7 +48,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 refused_count: 2,
                 silent_ms: Some(900),
                 promotable_replicas: 2,
-                holds_candidate: false,
+                delays_promotion: false,
             }]),
         ),
         // Encoded Raft messages (version, cluster ID, sender, body): a pre-vote, a forwarded read, and its reply.
@@ -58,12 +58,12 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
         ("join", PeerBody::Join { cluster_id: 5 }),
         (
             "answer",
-            answer(JoinAnswer::See {
+            answer(JoinAnswer::Redirect {
                 address: address.clone(),
                 key: key.fingerprint(),
             }),
         ),
-        ("refusal", answer(JoinAnswer::No(other_data(master, address)))),
+        ("refusal", answer(JoinAnswer::Refused(other_data(master, address)))),
         ("goodbye", PeerBody::Goodbye("bye".into())),
     ];
     // The first byte of each input controls how it is split into chunks. See `split_seed`.
@@ -85,7 +85,7 @@ fn answer(answer: JoinAnswer) -> PeerBody {
 }
 
 fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {
-    JoinRefusal::OtherData {
+    JoinRefusal::UnrelatedMaster {
         name,
         theirs: ours.clone(),
         ours,
@@ -102,28 +102,28 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         config_epoch: 3,
         replicas: [HostPort::new("10.0.0.2", 6379)].into(),
         is_master: true,
-        hears_itself: true,
-        hears_cluster: false,
-        hears_anybody: true,
-        meets_unjoined: false,
-        redis_sentinel: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
+        hears_own_hellos: true,
+        hears_other_cluster: false,
+        hears_other_sentinels: true,
+        knows_unjoined: false,
+        redis_sentinels: [(SentinelId::from_bytes([8; 20]), address.clone())].into(),
     };
-    let group = ClusterStatement {
+    let cluster = ClusterStatement {
         term: 4,
-        last: (4, 17),
+        last_log_id: (4, 17),
         config_index: 9,
         members: [NodeId(7), NodeId(8)].into(),
-        leads: true,
+        is_leader: true,
         raft_leader: Some(address.clone()),
         raft_leader_key: Some(key),
         enable_in_log: true,
         dissolved: false,
         predecessors: vec![6],
-        met: vec![KnownCluster {
+        known_clusters: vec![KnownCluster {
             joinable: false,
             rank: 2,
             cluster_id: 6,
-            names: [(master.clone(), true)].into(),
+            masters: [(master.clone(), true)].into(),
         }],
     };
     Statement {
@@ -132,18 +132,18 @@ fn statement(master: &MasterName, address: &HostPort) -> Statement {
         raft_id: NodeId(7),
         cluster_id: 5,
         rank: 5,
-        left: vec![Left {
+        former_memberships: vec![FormerMembership {
             raft_id: NodeId(1),
             cluster_id: 2,
-            why: LeftBecause::HalfFormed,
+            why: LeaveReason::HalfFormed,
             others: vec![address.clone()],
         }],
         monitors_all: true,
-        names: [(master.clone(), name)].into(),
-        group: Some(group),
-        expects: Some([key].into()),
-        lines_applied: true,
-        vouches: [(key, [master.clone()].into())].into(),
+        masters: [(master.clone(), name)].into(),
+        cluster: Some(cluster),
+        expected_keys: Some([key].into()),
+        config_applied: true,
+        vouched_keys: [(key, [master.clone()].into())].into(),
     }
 }
 
@@ -155,8 +155,8 @@ fn in_pieces(body: &[u8], size: usize) -> BytesMut {
     let mut wire = BytesMut::new();
     let count = body.chunks(size).count();
     for (index, piece) in body.chunks(size).enumerate() {
-        let last = if index + 1 == count { LAST_PIECE_BIT } else { 0 };
-        wire.extend_from_slice(&(piece.len() as u32 | PIECE_BIT | last).to_be_bytes());
+        let last_log_id = if index + 1 == count { LAST_PIECE_BIT } else { 0 };
+        wire.extend_from_slice(&(piece.len() as u32 | PIECE_BIT | last_log_id).to_be_bytes());
         wire.extend_from_slice(piece);
     }
     wire

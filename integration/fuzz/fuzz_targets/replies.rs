@@ -23,7 +23,7 @@ fn depth(frame: &Frame) -> usize {
 }
 
 /// Encodes `frame` and decodes it again.
-fn again(frame: &Frame, protocol: Protocol) -> Frame {
+fn is_retry(frame: &Frame, protocol: Protocol) -> Frame {
     let mut wire = BytesMut::new();
     encode(frame, protocol, &mut wire);
     let read = FrameDecoder::new(Limits::REPLY).decode(&mut wire);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use sentinel_core::commit::{Command, GroupOptions, OptionChange, State};
 use sentinel_proto::types::WallTime;
 
-use crate::invariants::Actor;
+use crate::invariants::ActingLeader;
 use crate::invariants::merged::Claim;
 use crate::node::{Context, Node};
 use crate::raft_log::Payload;
@@ -21,7 +21,7 @@ const RECORD_MS: u64 = 5_000;
 
 /// What a Raft leader is made to propose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum ClusterCommand {
     EnableSync,
     SetDownAfter,
     SetFailoverTimeout,
@@ -34,7 +34,7 @@ pub(crate) enum Order {
 
 impl Node {
     /// Does nothing unless this node is a Raft leader.
-    pub(crate) fn obey(&mut self, order: Order, cx: &mut Context<'_>) {
+    pub(crate) fn propose_command(&mut self, request: ClusterCommand, cx: &mut Context<'_>) {
         let t = self.mono(cx.now).0;
         let leads = |memory: &&mut Box<crate::node::Memory>| {
             memory.exchange.is_none() && memory.raft.leads(&self.storage, t)
@@ -49,11 +49,11 @@ impl Node {
         };
         // Later changes have higher values, all above the defaults.
         let value = 1_000_000 + 16 * cx.now + self.number as u64;
-        let commands = match order {
-            Order::EnableSync => vec![set(OptionChange::Durability(true))],
-            Order::SetDownAfter => vec![set(OptionChange::DownAfterMs(value))],
-            Order::SetFailoverTimeout => vec![set(OptionChange::FailoverTimeoutMs(value))],
-            Order::Monitor => {
+        let commands = match request {
+            ClusterCommand::EnableSync => vec![set(OptionChange::Durability(true))],
+            ClusterCommand::SetDownAfter => vec![set(OptionChange::DownAfterMs(value))],
+            ClusterCommand::SetFailoverTimeout => vec![set(OptionChange::FailoverTimeoutMs(value))],
+            ClusterCommand::Monitor => {
                 let monitor = Command::Monitor {
                     master: name(1),
                     address: Directory::server(1, 0),
@@ -62,11 +62,11 @@ impl Node {
                 };
                 vec![monitor, Command::MonitorByAll { master: name(1) }]
             }
-            Order::Record => vec![Command::SetOptions {
+            ClusterCommand::Record => vec![Command::SetOptions {
                 master: name(0),
                 changes: Vec::new(),
             }],
-            Order::Remove => vec![Command::Remove { master: name(1) }],
+            ClusterCommand::Remove => vec![Command::Remove { master: name(1) }],
         };
         for command in commands {
             memory.raft.append(
@@ -81,7 +81,7 @@ impl Node {
     }
 
     /// The cluster ID and state that this running node holds, either as a member or from the cluster that it left.
-    fn held(&self) -> Option<(u64, &Arc<State>)> {
+    fn cluster_state(&self) -> Option<(u64, &Arc<State>)> {
         let (disk, memory) = (&self.storage.disk, self.memory.as_ref()?);
         match disk.cluster_id {
             0 => Some((
@@ -95,7 +95,7 @@ impl Node {
 
 impl World {
     /// Lets the clusters that act serve their masters, and checks what they and their members do.
-    pub(crate) fn check_branches(&mut self, actors: &[Actor]) -> Result<(), String> {
+    pub(crate) fn check_branches(&mut self, actors: &[ActingLeader]) -> Result<(), String> {
         let (succession, merged) = (&self.invariants.succession, &mut self.invariants.merged);
         for node in &self.nodes {
             let disk = &node.storage.disk;
@@ -103,12 +103,12 @@ impl World {
                 state.members.contains_key(&disk.raft_id) && !state.membership.enabled.is_empty()
             };
             let Some((cluster_id, state)) = node
-                .held()
+                .cluster_state()
                 .filter(|(_, state)| disk.cluster_id != 0 && is_member(state))
             else {
                 continue;
             };
-            let before = merged.shows(disk.key, state, |other| {
+            let before = merged.check_published(disk.key, state, |other| {
                 succession.origin(other) == succession.origin(cluster_id)
             })?;
             let left = disk
@@ -128,7 +128,7 @@ impl World {
                 let rival =
                     master(&before).filter(|rival| Some(rival) != master(state).as_ref() && is_known(rival));
                 merged
-                    .brought
+                    .joined_claims
                     .extend(rival.map(|rival| (cluster_id, other, rival)));
             }
         }
@@ -136,10 +136,12 @@ impl World {
         self.invariants.merged.reach(&claims, CHECK_MS);
         for actor in actors {
             if self.now.is_multiple_of(RECORD_MS) {
-                self.with(actor.node, |node, cx| node.obey(Order::Record, cx));
+                self.with_node(actor.node, |node, cx| {
+                    node.propose_command(ClusterCommand::Record, cx)
+                });
             }
             let node = &self.nodes[actor.node];
-            let Some((cluster_id, state)) = node.held() else {
+            let Some((cluster_id, state)) = node.cluster_state() else {
                 continue;
             };
             let Some(group) = state.groups.get(&self.directory.names[0]) else {
@@ -168,7 +170,7 @@ impl World {
                 .nodes
                 .iter()
                 .filter(|other| self.net.both_ways(node.slot, other.slot));
-            for (cluster_id, state) in reached.filter_map(Node::held) {
+            for (cluster_id, state) in reached.filter_map(Node::cluster_state) {
                 let group = state
                     .groups
                     .get(name)

@@ -35,7 +35,7 @@ impl World {
             raft_muted_until: 0,
             rng,
         });
-        self.at[slot] = Some(number);
+        self.node_at[slot] = Some(number);
         for node in &mut self.nodes {
             if let Some(memory) = &mut node.memory {
                 memory.links.resize(number + 1, None);
@@ -45,9 +45,9 @@ impl World {
 
     fn new_disk(&mut self, number: usize, slot: usize, file: &File, id: u64) -> Disk {
         let settings = self.directory.settings(file, slot, self.schedule.odown_quorum);
-        let again = self.mutant.and_then(super::mutants::AnyMutant::world)
+        let reuses_raft_id = self.mutant.and_then(super::mutants::AnyMutant::world)
             == Some(super::mutants::WorldMutant::RaftIdAgain);
-        let raft_id = if again {
+        let raft_id = if reuses_raft_id {
             number as u64 + 1
         } else {
             self.rng.next() | 1
@@ -60,7 +60,7 @@ impl World {
             rank: 0,
             left: Vec::new(),
             settings: Arc::new(settings),
-            lines_cluster_id: 0,
+            imported_by: 0,
             term: 0,
             vote: None,
             log: Vec::new(),
@@ -68,9 +68,9 @@ impl World {
         }
     }
 
-    pub(crate) fn alive(&self, number: u8) -> Option<usize> {
-        let there: Vec<usize> = self.nodes.iter().filter(|n| !n.dead).map(|n| n.number).collect();
-        there.get(usize::from(number) % there.len().max(1)).copied()
+    pub(crate) fn nth_alive(&self, number: u8) -> Option<usize> {
+        let alive: Vec<usize> = self.nodes.iter().filter(|n| !n.dead).map(|n| n.number).collect();
+        alive.get(usize::from(number) % alive.len().max(1)).copied()
     }
 
     pub(crate) fn chaos(&mut self, index: usize) {
@@ -109,14 +109,14 @@ impl World {
             | Chaos::Reset { node }
             | Chaos::Bootstrap { node }
             | Chaos::Failover { node } => {
-                if let Some(i) = self.alive(node) {
-                    self.happens_to(i, &event);
+                if let Some(i) = self.nth_alive(node) {
+                    self.inject_at_node(i, &event);
                 }
             }
         }
     }
 
-    fn happens_to(&mut self, i: usize, event: &Chaos) {
+    fn inject_at_node(&mut self, i: usize, event: &Chaos) {
         match *event {
             Chaos::Crash { down_ms, .. } => {
                 if self.nodes[i].is_up() {
@@ -129,7 +129,7 @@ impl World {
             Chaos::Die { .. } if self.nodes.iter().filter(|n| !n.dead).count() > 1 => {
                 self.kill(i);
                 self.nodes[i].dead = true;
-                self.at[self.nodes[i].slot] = None;
+                self.node_at[self.nodes[i].slot] = None;
                 self.coverage.note("death for ever");
             }
             Chaos::Wipe { same_id, down_ms, .. } => self.wipe(i, same_id, down_ms),
@@ -138,11 +138,11 @@ impl World {
             } => self.move_away(i, newcomer, down_ms),
             Chaos::Pause { ms, .. } => self.nodes[i].paused_until = self.now + ms,
             Chaos::DiskFull { ms, .. } => self.nodes[i].disk_full_until = self.now + ms,
-            Chaos::Reset { .. } => self.with(i, |node, cx| node.reset(cx)),
+            Chaos::Reset { .. } => self.with_node(i, |node, cx| node.reset(cx)),
             Chaos::Bootstrap { .. } if self.nodes[i].storage.disk.cluster_id == 0 => {
-                self.with(i, |node, cx| node.step([Input::Operator(Request::Bootstrap)], cx));
+                self.with_node(i, |node, cx| node.step([Input::Operator(Request::Bootstrap)], cx));
             }
-            Chaos::Failover { .. } => self.with(i, Node::fail_over),
+            Chaos::Failover { .. } => self.with_node(i, Node::fail_over),
             _ => {}
         }
     }
@@ -168,8 +168,8 @@ impl World {
         self.kill(i);
         let from = self.nodes[i].slot;
         self.nodes[i].slot = to;
-        self.at[to] = Some(i);
-        self.at[from] = None;
+        self.node_at[to] = Some(i);
+        self.node_at[from] = None;
         self.coverage.note("move");
         self.push(self.now + down_ms, Event::Start(i));
         if newcomer && self.nodes.len() < 9 {
@@ -229,8 +229,8 @@ impl World {
         )
     }
 
-    pub(crate) fn redis_sentinel_speak(&mut self) {
-        for name in 0..self.schedule.names {
+    pub(crate) fn publish_redis_sentinel_hellos(&mut self) {
+        for name in 0..self.schedule.masters {
             let numbers: Vec<u8> = self.redis_sentinels(name).collect();
             for number in numbers {
                 for node in self.listeners(name) {
@@ -249,11 +249,11 @@ impl World {
     }
 
     /// Publishes a forged hello, as any client with PUBLISH could. It names an unknown key, or the key of a real node.
-    pub(crate) fn forge(&mut self) {
+    pub(crate) fn forge_hello(&mut self) {
         if self.healed_at.is_some() {
             return;
         }
-        let name = self.rng.index(self.schedule.names);
+        let name = self.rng.index(self.schedule.masters);
         let key = if self.rng.chance(5_000) {
             KeyHash(self.rng.bytes())
         } else {
@@ -318,7 +318,7 @@ impl Node {
                 failover_leader: self.storage.disk.raft_id,
                 cause: PlanCause::Forced,
                 evidence: Vec::new(),
-                before: Vec::new(),
+                earlier_steps: Vec::new(),
                 choice: Some((replica.clone(), Vec::new())),
                 at,
             },

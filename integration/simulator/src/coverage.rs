@@ -7,27 +7,27 @@
 use std::collections::BTreeMap;
 
 use sentinel_core::membership::{BootstrapCause, ConfigChange, Effect, Reason, RebuildCause};
-use sentinel_proto::peer::{JoinAnswer, JoinRefusal, LeftBecause};
+use sentinel_proto::peer::{JoinAnswer, JoinRefusal, LeaveReason};
 
 /// Counts by kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Coverage(BTreeMap<&'static str, u64>);
 
 impl Coverage {
-    pub(crate) fn note(&mut self, what: &'static str) {
-        *self.0.entry(what).or_insert(0) += 1;
+    pub(crate) fn note(&mut self, label: &'static str) {
+        *self.0.entry(label).or_insert(0) += 1;
     }
 
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
-        for (what, count) in &other.0 {
-            *self.0.entry(what).or_insert(0) += count;
+        for (label, count) in &other.0 {
+            *self.0.entry(label).or_insert(0) += count;
         }
     }
 
     /// Everything that occurred, and how often.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.0.iter().map(|(what, count)| (*what, *count))
+        self.0.iter().map(|(label, count)| (*label, *count))
     }
 
     /// The required events that are missing from a long run of [`crate::evictions`].
@@ -35,23 +35,23 @@ impl Coverage {
     pub fn missing_in_evictions(&self, histories: u64) -> Vec<&'static str> {
         let missing = EVICTIONS
             .into_iter()
-            .filter(|what| histories >= 1_000 && !self.0.contains_key(what));
+            .filter(|label| histories >= 1_000 && !self.0.contains_key(label));
         missing.collect()
     }
 
     /// The required events that are missing from a run of this length.
     #[must_use]
     pub fn missing(&self, histories: u64) -> Vec<&'static str> {
-        let usual = MUST.iter().filter(|_| histories >= 1_000);
+        let usual = REQUIRED.iter().filter(|_| histories >= 1_000);
         let rare = RARE.iter().filter(|_| histories >= 20_000);
-        let missing = usual.chain(rare).filter(|what| !self.0.contains_key(*what));
+        let missing = usual.chain(rare).filter(|label| !self.0.contains_key(*label));
         missing.copied().collect()
     }
 
     pub(crate) fn effect(&mut self, effect: &Effect) {
         self.note(match effect {
             Effect::Publish { .. } => "effect publish",
-            Effect::Say(_) => "effect say",
+            Effect::SendStatement(_) => "effect say",
             Effect::Dial(_) => "effect dial",
             Effect::Close(..) => "effect close",
             Effect::AskJoin(..) => "effect ask-join",
@@ -63,17 +63,17 @@ impl Coverage {
                 BootstrapCause::Operator => "founded by word",
             },
             Effect::Enter { .. } => "effect enter",
-            Effect::Leave { why, .. } => left(*why),
+            Effect::Leave { why, .. } => leave_label(*why),
             Effect::Rebuild {
                 cause: RebuildCause::Automatic,
                 ..
             } => "automatic recovery",
             Effect::Rebuild { .. } => "effect refound",
             Effect::AnnounceSwitch(_) => "effect announce-switch",
-            Effect::Back(_, support) if support.objects => "effect object",
-            Effect::Back(..) => "effect back",
+            Effect::SendSupport(_, support) if support.is_veto => "effect object",
+            Effect::SendSupport(..) => "effect back",
             Effect::Offer(..) => "effect offer",
-            Effect::Take(..) => "effect take",
+            Effect::AckOffer(..) => "effect take",
             Effect::Propose(..) => "effect propose",
             Effect::Change(change, _) => match change {
                 ConfigChange::AddLearner(_) => "change add-learner",
@@ -90,13 +90,13 @@ impl Coverage {
 
     fn answer(&mut self, answer: &JoinAnswer) {
         self.note(match answer {
-            JoinAnswer::Yes { .. } => "answer yes",
-            JoinAnswer::See { .. } => "answer see",
-            JoinAnswer::No(refusal) => match refusal {
+            JoinAnswer::Accepted { .. } => "answer yes",
+            JoinAnswer::Redirect { .. } => "answer see",
+            JoinAnswer::Refused(refusal) => match refusal {
                 JoinRefusal::Untrusted => "refused untrusted",
                 JoinRefusal::SameId(_) => "refused same-id",
                 JoinRefusal::Removed => "refused removed",
-                JoinRefusal::OtherData { .. } => "refused other-data",
+                JoinRefusal::UnrelatedMaster { .. } => "refused other-data",
                 JoinRefusal::Dissolving => "refused dissolving",
                 JoinRefusal::NoRaftLeader => "refused no-raft-leader",
                 JoinRefusal::NothingInCommon => "refused nothing-in-common",
@@ -106,8 +106,8 @@ impl Coverage {
 
     pub(crate) fn reason(&mut self, reason: &Reason) {
         self.note(match reason {
-            Reason::Copied(_) => "reason copied",
-            Reason::Exchange(_) => "reason exchange",
+            Reason::DuplicateKey(_) => "reason copied",
+            Reason::StoreFailed(_) => "reason exchange",
             Reason::Refused { .. } => "reason refused",
             Reason::Refusing { .. } => "reason refusing",
             Reason::ClusterNotReached { .. } => "reason group-not-reached",
@@ -119,15 +119,15 @@ impl Coverage {
             Reason::Bootstrapping => "reason founding",
             Reason::HelloRefused(_) => "reason hello-refused",
             Reason::NoServer => "reason no-server",
-            Reason::TooFewWatchers { .. } => "reason too-few-watchers",
-            Reason::NotHeard { .. } => "reason not-heard",
+            Reason::TooFewSentinels { .. } => "reason too-few-watchers",
+            Reason::HellosNotEchoed { .. } => "reason not-heard",
             Reason::TooFewVoters { .. } => "reason too-few-voters",
             Reason::NoMajorityOfSentinels { .. } => "reason no-majority-of-sentinels",
             Reason::OtherCluster { .. } => "reason other-group",
-            Reason::LinesUnread(_) => "reason lines-unread",
+            Reason::FilesNotImported(_) => "reason lines-unread",
             Reason::Rival { .. } => "reason rival",
             Reason::UnjoinedNode => "reason lone-node",
-            Reason::Quiet => "reason quiet",
+            Reason::AwaitingStability => "reason quiet",
             Reason::Suspended { .. } => "reason suspended",
             Reason::NoRaftLeader(_) => "reason no-raft-leader",
             Reason::Infrastructure(_) => "reason infrastructure",
@@ -138,21 +138,21 @@ impl Coverage {
     }
 }
 
-fn left(why: LeftBecause) -> &'static str {
+fn leave_label(why: LeaveReason) -> &'static str {
     match why {
-        LeftBecause::Dissolved => "left dissolved",
-        LeftBecause::HalfFormed => "left half-made",
-        LeftBecause::Rebuilt => "left refounded",
-        LeftBecause::SuccessorSeen => "left successor-met",
-        LeftBecause::Removed => "left removed",
-        LeftBecause::Upgraded => "left upgraded",
+        LeaveReason::Dissolved => "left dissolved",
+        LeaveReason::HalfFormed => "left half-made",
+        LeaveReason::Rebuilt => "left refounded",
+        LeaveReason::SuccessorSeen => "left successor-met",
+        LeaveReason::Removed => "left removed",
+        LeaveReason::Upgraded => "left upgraded",
     }
 }
 
 /// Required in every run of 1,000 histories or more. This excludes what only REMOVE, an upgrade or a copied directory causes
 /// (`refused removed`, `left removed`, `left upgraded`, `reason copied`); `left refounded`, which is part of `effect refound`;
 /// and `refused nothing-in-common`, because no node asks to join a cluster with which it shares no master.
-const MUST: [&str; 67] = [
+const REQUIRED: [&str; 67] = [
     "change demote",
     "effect publish",
     "effect say",

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use sentinel_core::commit::State;
-use sentinel_proto::peer::Left;
+use sentinel_proto::peer::FormerMembership;
 use sentinel_proto::types::{NodeId, PublicKey, SentinelId};
 
 use super::raft_log::Entry;
@@ -19,11 +19,11 @@ pub(crate) struct Disk {
     /// The cluster's precedence when two clusters meet. The smaller rank wins.
     pub(crate) rank: u64,
     /// The clusters that the node has left.
-    pub(crate) left: Vec<Left>,
+    pub(crate) left: Vec<FormerMembership>,
     /// The state that the node uses while it has not joined a cluster.
     pub(crate) settings: Arc<State>,
     /// The ID of the cluster that has imported this node's config file.
-    pub(crate) lines_cluster_id: u64,
+    pub(crate) imported_by: u64,
     pub(crate) term: u64,
     pub(crate) vote: Option<NodeId>,
     pub(crate) log: Vec<Rc<Entry>>,
@@ -38,7 +38,7 @@ pub(crate) enum Write {
     Committed,
     Generation,
     Settings,
-    Lines,
+    FileImported,
 }
 
 impl Write {
@@ -50,13 +50,13 @@ impl Write {
             (Self::Committed, false) => "crash before committed",
             (Self::Generation, false) => "crash before generation",
             (Self::Settings, false) => "crash before settings",
-            (Self::Lines, false) => "crash before lines",
+            (Self::FileImported, false) => "crash before lines",
             (Self::Vote, true) => "crash after vote",
             (Self::Log, true) => "crash after log",
             (Self::Committed, true) => "crash after committed",
             (Self::Generation, true) => "crash after generation",
             (Self::Settings, true) => "crash after settings",
-            (Self::Lines, true) => "crash after lines",
+            (Self::FileImported, true) => "crash after lines",
         }
     }
 }

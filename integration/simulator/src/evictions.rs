@@ -6,12 +6,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::branches::Order;
+use crate::branches::ClusterCommand;
 use crate::mutants::AnyMutant;
 use crate::node::Node;
 use crate::raft_log::Payload;
 use crate::rng::Rng;
-use crate::schedule::{Bits, Chaos, NAMES, Schedule};
+use crate::schedule::{Bits, Chaos, MASTERS, Schedule};
 use crate::upkeep::{self, Step};
 use crate::world::World;
 
@@ -86,7 +86,7 @@ fn incident(count: u8, room: &mut u8, rng: &mut Rng) -> Events {
         ))),
         16..18 => events.extend([(Chaos::NetOk, 1), (Chaos::ServersOk, 1)]),
         18 => events.extend(fail_over(Bits::MAX)),
-        _ => events.push(step(Step::Order(Bits::MAX, Order::EnableSync))),
+        _ => events.push(step(Step::Command(Bits::MAX, ClusterCommand::EnableSync))),
     }
     events.push(wait(rng.pick(&[300, 4_000, 11_000, 14_000, 25_000, 45_000])));
     events.extend((0..rng.pick(&[0, 0, 1, 2, 5])).flat_map(|_| change(rng)));
@@ -101,17 +101,17 @@ fn fail_over(nodes: Bits) -> Events {
 /// A change by the Raft leaders among a random half of the sentinels, so by one branch, by several, or by none.
 fn change(rng: &mut Rng) -> Events {
     let nodes = Bits::try_from(rng.range(0, 512)).unwrap_or(0);
-    let orders = [
-        Order::SetDownAfter,
-        Order::SetDownAfter,
-        Order::SetFailoverTimeout,
-        Order::Monitor,
-        Order::Monitor,
-        Order::Remove,
+    let commands = [
+        ClusterCommand::SetDownAfter,
+        ClusterCommand::SetDownAfter,
+        ClusterCommand::SetFailoverTimeout,
+        ClusterCommand::Monitor,
+        ClusterCommand::Monitor,
+        ClusterCommand::Remove,
     ];
     let mut events = match rng.chance(4_000) {
         true => fail_over(nodes),
-        false => vec![step(Step::Order(nodes, rng.pick(&orders)))],
+        false => vec![step(Step::Command(nodes, rng.pick(&commands)))],
     };
     events.push(wait(rng.pick(&[1, 600, 2_000])));
     events
@@ -181,10 +181,11 @@ pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, 
         ]
     };
     let divergence = || {
-        let orders = [Order::SetDownAfter, Order::Monitor].map(|order| step(Step::Order(!0b110, order)));
+        let commands = [ClusterCommand::SetDownAfter, ClusterCommand::Monitor]
+            .map(|command| step(Step::Command(!0b110, command)));
         [
             replacement(true),
-            orders.to_vec(),
+            commands.to_vec(),
             fail_over(Bits::MAX),
             vec![wait(6_000)],
         ]
@@ -193,7 +194,10 @@ pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, 
     let events = match script {
         Script::Eviction => eviction.to_vec(),
         Script::EvictionUnderSync => [
-            &[step(Step::Order(Bits::MAX, Order::EnableSync)), wait(5_000)][..],
+            &[
+                step(Step::Command(Bits::MAX, ClusterCommand::EnableSync)),
+                wait(5_000),
+            ][..],
             &eviction,
         ]
         .concat(),
@@ -217,12 +221,12 @@ impl World {
         let chosen = self.nodes.iter().filter(|node| nodes >> node.number & 1 == 1);
         self.net
             .partition(chosen.fold(0, |slots, node| slots | 1 << node.slot), split);
-        self.net.cut_off = [0; NAMES];
+        self.net.cut_off = [0; MASTERS];
         self.net.split_servers = self.rng.pick(&[0b001, 0b010, 0b100, 0b011, 0b101, 0b110]);
     }
 
     /// Fails a history that did not end in one cluster that acts, unless an exception applies.
-    pub(crate) fn judge_evictions(&mut self, acting: usize) {
+    pub(crate) fn check_evictions(&mut self, acting: usize) {
         let clusters = self
             .nodes
             .iter()
@@ -254,7 +258,7 @@ impl Node {
             || self.storage.disk.log.iter().any(|entry| match &entry.payload {
                 Payload::Command(command) => command.enables_sync(),
                 Payload::Base(state) => state.has_sync(),
-                Payload::Blank | Payload::Votes(_) => false,
+                Payload::Blank | Payload::Config(_) => false,
             })
     }
 }

@@ -40,6 +40,6 @@ mod world;
 
 pub use coverage::Coverage;
 pub use mutants::{AnyMutant, WorldMutantId};
-pub use run::{Failure, History, Many, Times, first_caught, kind_of, run, run_many, shrink};
+pub use run::{Failure, History, Summary, Times, first_caught, kind_of, run, run_many, shrink};
 pub use script::Script;
 pub use steady::SLOW_SEEDS;

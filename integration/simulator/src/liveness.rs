@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_core::commit::State;
 use sentinel_proto::types::NodeId;
 
-use super::invariants::Actor;
+use super::invariants::ActingLeader;
 use super::node::Node;
-use super::schedule::{Files, Kind, NAMES};
+use super::schedule::{Kind, MASTERS, PeerListing};
 use super::world::{CHECK_MS, Event, World};
 
 /// The longest that a history runs after healing.
@@ -29,7 +29,7 @@ pub(crate) const ACTS_MS: u64 = 14_000;
 
 /// Tracks convergence after healing.
 #[derive(Debug, Default)]
-pub(crate) struct Watch {
+pub(crate) struct Convergence {
     /// The start of the current converged period.
     stable_since: Option<u64>,
     /// When the history first converged.
@@ -39,9 +39,9 @@ pub(crate) struct Watch {
 
 impl World {
     /// The Raft leaders that may act, once for each master.
-    fn actors(&self) -> Vec<Actor> {
+    fn acting_leaders(&self) -> Vec<ActingLeader> {
         let mut actors = Vec::new();
-        let anything = self.mutant.and_then(super::mutants::AnyMutant::world)
+        let ignores_disabled = self.mutant.and_then(super::mutants::AnyMutant::world)
             == Some(super::mutants::WorldMutant::ActWhileDisabled);
         for node in &self.nodes {
             let Some(memory) = &node.memory else { continue };
@@ -50,12 +50,12 @@ impl World {
                 continue;
             }
             let state = &memory.raft.state;
-            for name in 0..self.schedule.names {
+            for name in 0..self.schedule.masters {
                 let named = &self.directory.names[name];
-                let may = state.may_act(named) || anything && state.groups.contains_key(named);
+                let may = state.may_act(named) || ignores_disabled && state.groups.contains_key(named);
                 if may {
                     let (cluster_id, node) = (node.storage.disk.cluster_id, node.number);
-                    actors.push(Actor {
+                    actors.push(ActingLeader {
                         cluster_id,
                         node,
                         name,
@@ -67,10 +67,10 @@ impl World {
     }
 
     pub(crate) fn check(&mut self) {
-        let actors = self.actors();
+        let actors = self.acting_leaders();
         let now = self.now;
-        let (nodes, net, refused) = (&self.nodes, &self.net, self.schedule.refused);
-        let direct = |a: &Actor, i: usize, j: usize| {
+        let (nodes, net, refused) = (&self.nodes, &self.net, self.schedule.hellos_refused);
+        let direct = |a: &ActingLeader, i: usize, j: usize| {
             let (x, y) = (&nodes[i], &nodes[j]);
             let same = x.file.domain == y.file.domain;
             let reach = |node: &Node| net.reaches_servers(node.slot, a.name) && node.monitors(a.name);
@@ -85,13 +85,15 @@ impl World {
                 && runs(y)
         };
         // A member reports other clusters to its Raft leader.
-        let reports = |i: usize, to: &Actor| {
-            let fellow = nodes[i].is_up() && nodes[i].storage.disk.cluster_id == to.cluster_id;
-            let joined = |i: usize, j: usize| nodes[i].link(j).is_some_and(|link| link.said.is_some());
-            i == to.node || fellow && joined(i, to.node) && joined(to.node, i)
+        let reports = |i: usize, to: &ActingLeader| {
+            let is_member = nodes[i].is_up() && nodes[i].storage.disk.cluster_id == to.cluster_id;
+            let joined = |i: usize, j: usize| nodes[i].link(j).is_some_and(|link| link.statement.is_some());
+            i == to.node || is_member && joined(i, to.node) && joined(to.node, i)
         };
-        let meets = |a: &Actor, b: &Actor| (0..nodes.len()).any(|i| reports(i, a) && direct(a, i, b.node));
-        let hear = |a: &Actor, b: &Actor| meets(a, b) && meets(b, a);
+        let meets = |a: &ActingLeader, b: &ActingLeader| {
+            (0..nodes.len()).any(|i| reports(i, a) && direct(a, i, b.node))
+        };
+        let hear = |a: &ActingLeader, b: &ActingLeader| meets(a, b) && meets(b, a);
         if self.invariants.acting(now, &actors, hear) {
             self.coverage.note("duel of two groups");
         }
@@ -118,7 +120,7 @@ impl World {
         }
     }
 
-    pub(crate) fn watchers(&self, name: usize) -> usize {
+    pub(crate) fn monitor_count(&self, name: usize) -> usize {
         self.nodes
             .iter()
             .filter(|n| n.is_up() && n.monitors(name))
@@ -129,33 +131,33 @@ impl World {
         usize::try_from(self.schedule.odown_quorum[name]).unwrap_or(usize::MAX)
     }
 
-    fn after_healing(&mut self, elapsed: u64, actors: &[Actor]) {
-        let good = (0..self.schedule.names).all(|name| {
+    fn after_healing(&mut self, elapsed: u64, actors: &[ActingLeader]) {
+        let good = (0..self.schedule.masters).all(|name| {
             let acts = actors.iter().filter(|actor| actor.name == name).count();
-            self.watchers(name) < self.quorum(name).max(1) || acts == 1
+            self.monitor_count(name) < self.quorum(name).max(1) || acts == 1
         });
         let now = self.now;
         if good {
-            self.watch.stable_since.get_or_insert(now);
-            self.watch.first.get_or_insert(now);
+            self.convergence.stable_since.get_or_insert(now);
+            self.convergence.first.get_or_insert(now);
         } else {
-            self.watch.stable_since = None;
+            self.convergence.stable_since = None;
         }
-        self.operate(elapsed);
+        self.operator_resets(elapsed);
         let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
         let one_cluster = cluster_ids.len() == 1 && !cluster_ids.contains(&0);
         let stable = self
-            .watch
+            .convergence
             .stable_since
             .is_some_and(|since| now - since >= STABLE_MS);
         if good && one_cluster && stable && elapsed >= SHORTEST_MS {
             self.coverage.note("end: one acts");
             self.end();
         } else if elapsed >= BOUND_MS && self.schedule.is_evicting {
-            self.judge_evictions(actors.len());
+            self.check_evictions(actors.len());
             self.end();
         } else if elapsed >= BOUND_MS {
-            self.judge_end(actors);
+            self.check_end_state(actors);
             self.end();
         }
     }
@@ -173,7 +175,7 @@ impl World {
         if let Err(broken) = self.invariants.majority().check(is_there) {
             self.fail(broken);
         }
-        if let Err(broken) = self.judge_clean_start() {
+        if let Err(broken) = self.check_clean_start() {
             self.fail(broken);
         }
     }
@@ -183,15 +185,15 @@ impl World {
     }
 
     /// Models an operator who sends RESET to the nodes that are waiting for expected sentinels.
-    fn operate(&mut self, elapsed: u64) {
+    fn operator_resets(&mut self, elapsed: u64) {
         if !self.schedule.operator || elapsed < OPERATOR_MS {
             return;
         }
-        let again = self.watch.reset_at.is_none_or(|at| self.now >= at + 10_000);
+        let again = self.convergence.reset_at.is_none_or(|at| self.now >= at + 10_000);
         if !again {
             return;
         }
-        self.watch.reset_at = Some(self.now);
+        self.convergence.reset_at = Some(self.now);
         for i in 0..self.nodes.len() {
             let waits = self.nodes[i].memory.as_ref().is_some_and(|memory| {
                 match self.nodes[i].storage.disk.cluster_id {
@@ -200,32 +202,38 @@ impl World {
                 }
             });
             if waits {
-                self.with(i, |node, cx| node.reset(cx));
+                self.with_node(i, |node, cx| node.reset(cx));
             }
         }
     }
 
     /// Checks how long a start without faults or obstacles took to enable failover.
-    pub(crate) fn judge_clean_start(&self) -> Result<(), String> {
+    pub(crate) fn check_clean_start(&self) -> Result<(), String> {
         let schedule = &self.schedule;
-        let odd = schedule
+        let masters_differ = schedule
             .nodes
             .iter()
             .any(|node| node.file.master != schedule.nodes[0].file.master);
         let redis_sentinel = schedule.redis_sentinel.iter().any(|count| *count > 0);
         let first = &schedule.nodes[0].file;
-        let overlap = schedule.nodes.iter().any(|node| node.file.watch != first.watch);
-        let plain =
-            schedule.kind == Kind::Clean && !odd && !overlap && !redis_sentinel && schedule.refused == 0;
-        let enough = (0..schedule.names).all(|name| self.watchers(name) >= self.quorum(name));
+        let overlap = schedule
+            .nodes
+            .iter()
+            .any(|node| node.file.monitors != first.monitors);
+        let plain = schedule.kind == Kind::Clean
+            && !masters_differ
+            && !overlap
+            && !redis_sentinel
+            && schedule.hellos_refused == 0;
+        let enough = (0..schedule.masters).all(|name| self.monitor_count(name) >= self.quorum(name));
         let bound = match schedule.files {
-            Files::Peers if schedule.nodes.len() > 1 => ACTS_COMPLETE_MS,
-            Files::None => ACTS_MS,
+            PeerListing::Peers if schedule.nodes.len() > 1 => ACTS_COMPLETE_MS,
+            PeerListing::None => ACTS_MS,
             _ => return Ok(()),
         };
         // Forming takes a dozen commits, and two rounds of creating a store.
-        let bound = bound + 12 * schedule.steady.commit() + 20 * schedule.steady.fsync;
-        let Some(first) = self.watch.first.filter(|_| plain && enough) else {
+        let bound = bound + 12 * schedule.latency.commit() + 20 * schedule.latency.fsync;
+        let Some(first) = self.convergence.first.filter(|_| plain && enough) else {
             return Ok(());
         };
         let took = self.clean_start_took(first);
@@ -247,22 +255,22 @@ impl World {
     }
 
     /// The kind of files and the duration of a clean start, for statistics.
-    pub(crate) fn clean_start(&self) -> Option<(Files, u64)> {
+    pub(crate) fn clean_start(&self) -> Option<(PeerListing, u64)> {
         let clean = self.schedule.kind == Kind::Clean && self.ended && self.broken.is_none();
-        let first = self.watch.first.filter(|_| clean)?;
+        let first = self.convergence.first.filter(|_| clean)?;
         Some((self.schedule.files, self.clean_start_took(first)))
     }
 
     /// Checks that a history which has reached its time limit is in an acceptable end state.
-    fn judge_end(&mut self, actors: &[Actor]) {
+    fn check_end_state(&mut self, actors: &[ActingLeader]) {
         let mut complaint = None;
-        for name in 0..self.schedule.names {
+        for name in 0..self.schedule.masters {
             let acts = actors.iter().filter(|actor| actor.name == name).count();
-            let enough = self.watchers(name) >= self.quorum(name).max(1);
+            let enough = self.monitor_count(name) >= self.quorum(name).max(1);
             match (acts, enough) {
                 (1, _) => self.coverage.note("end: one acts"),
                 (0, false) => self.coverage.note("end: too few watch it"),
-                (0, true) => match self.excuse(name) {
+                (0, true) => match self.justification(name) {
                     Some(excuse) => {
                         self.coverage.note(excuse);
                         self.coverage.note("end: a reason");
@@ -272,15 +280,15 @@ impl World {
                         complaint = Some(format!("nobody acts on name {name}, for no reason in the world"))
                     }
                 },
-                _ if self.schedule.domains => {}
+                _ if self.schedule.mixed_secrets => {}
                 // With hellos refused, the nodes warn that they cannot detect other clusters.
-                _ if self.schedule.refused & (1 << name) != 0 => {
+                _ if self.schedule.hellos_refused & (1 << name) != 0 => {
                     self.coverage.note("end: two do not hear each other")
                 }
                 _ => complaint = Some(format!("{acts} act on name {name}")),
             }
         }
-        complaint = complaint.or_else(|| self.stray());
+        complaint = complaint.or_else(|| self.unexplained_outsider());
         if let Some(complaint) = complaint {
             let described = self.describe();
             self.fail(format!("liveness: {complaint}{described}"));
@@ -308,7 +316,7 @@ impl World {
     }
 
     /// A condition of the simulated world that justifies that no cluster acts on the master.
-    fn excuse(&self, name: usize) -> Option<&'static str> {
+    fn justification(&self, name: usize) -> Option<&'static str> {
         let named = &self.directory.names[name];
         let live = self.live_clusters();
         let enabled_live: Vec<u64> = live
@@ -316,7 +324,7 @@ impl World {
             .copied()
             .filter(|cluster_id| self.invariants.has_enabled(*cluster_id))
             .collect();
-        if self.schedule.domains {
+        if self.schedule.mixed_secrets {
             return Some("end: different secrets");
         }
         // Server number 9 is an unrelated server that is monitored under the same name.
@@ -328,7 +336,7 @@ impl World {
         }
         if live
             .iter()
-            .any(|(cluster_id, there)| self.is_lost(*cluster_id, there))
+            .any(|(cluster_id, running)| self.is_lost(*cluster_id, running))
         {
             return Some("end: a majority is lost (recover)");
         }
@@ -342,12 +350,16 @@ impl World {
         if self.up().any(suspended) {
             return Some("end: suspended (a word)");
         }
-        if self.schedule.refused & (1 << name) != 0 {
+        if self.schedule.hellos_refused & (1 << name) != 0 {
             return Some("end: hellos refused");
         }
         let stale = matches!(
             self.schedule.files,
-            Files::Known | Files::Partial | Files::Stale | Files::Mixed | Files::Peers
+            PeerListing::Known
+                | PeerListing::Partial
+                | PeerListing::Stale
+                | PeerListing::Mixed
+                | PeerListing::Peers
         );
         let gone = self.nodes.iter().any(|node| node.dead) || self.nodes.len() > self.schedule.nodes.len();
         if !self.schedule.operator && stale {
@@ -360,22 +372,22 @@ impl World {
     }
 
     /// Whether the cluster's running voters are no majority, and only an operator can recover it.
-    fn is_lost(&self, cluster_id: u64, there: &BTreeSet<NodeId>) -> bool {
+    fn is_lost(&self, cluster_id: u64, running: &BTreeSet<NodeId>) -> bool {
         let nodes = || {
             self.up()
                 .filter(|node| node.storage.disk.cluster_id == cluster_id)
         };
-        let votes = nodes().filter_map(|node| node.memory.as_ref()?.raft.votes_in_use(&node.storage));
+        let votes = nodes().filter_map(|node| node.memory.as_ref()?.raft.active_config(&node.storage));
         let Some((_, votes)) = votes.max_by_key(|(index, _)| *index) else {
             return false;
         };
-        if votes.is_majority(|node| there.contains(&node)) {
+        if votes.is_majority(|node| running.contains(&node)) {
             return false;
         }
         let enabled = nodes().any(Node::has_enabled);
         let voters = votes.voters();
-        let gone = |node: &NodeId| there.contains(node) || self.is_accounted_for(cluster_id, *node);
-        let survives = voters.iter().any(|voter| there.contains(voter));
+        let gone = |node: &NodeId| running.contains(node) || self.is_accounted_for(cluster_id, *node);
+        let survives = voters.iter().any(|voter| running.contains(voter));
         match voters.len() {
             // Members leave a half-formed cluster by themselves (R7).
             0..=1 => enabled,
@@ -383,7 +395,7 @@ impl World {
             // half-formed cluster cannot know that a voter is gone if nothing answers for it.
             2 if enabled
                 && voters.iter().any(|other| {
-                    self.is_at_anothers(cluster_id, &voters, *other)
+                    self.took_absent_address(cluster_id, &voters, *other)
                         || self.is_unheard(cluster_id, &voters, *other)
                 }) =>
             {
@@ -403,14 +415,14 @@ impl World {
         let member = states.find_map(|state| state.members.get(&raft_id));
         member.is_some_and(|member| {
             let slot = self.directory.slot_of(&member.address);
-            let answers = slot.is_some_and(|slot| self.at[slot].is_some_and(|i| self.nodes[i].is_up()));
+            let answers = slot.is_some_and(|slot| self.node_at[slot].is_some_and(|i| self.nodes[i].is_up()));
             answers || self.up().any(|node| node.storage.disk.key == member.key)
         })
     }
 
     /// Whether the other voter is absent, and the surviving one has taken its address.
-    fn is_at_anothers(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
-        self.is_left_of(cluster_id, voters, other, |node, state| {
+    fn took_absent_address(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
+        self.has_survivor_where(cluster_id, voters, other, |node, state| {
             let member = state.members.get(&other);
             member.is_some_and(|member| self.directory.slot_of(&member.address) == Some(node.slot))
         })
@@ -418,51 +430,51 @@ impl World {
 
     /// Whether the other voter is absent, and the servers of every master that both monitor refuse hellos.
     fn is_unheard(&self, cluster_id: u64, voters: &BTreeSet<NodeId>, other: NodeId) -> bool {
-        self.is_left_of(cluster_id, voters, other, |node, state| {
+        self.has_survivor_where(cluster_id, voters, other, |node, state| {
             let named = |name: usize| &self.directory.names[name];
             let both = |name: &usize| node.monitors(*name) && state.monitors(other, named(*name));
-            let mut common = (0..self.schedule.names).filter(both);
-            common.all(|name| self.schedule.refused & (1 << name) != 0)
+            let mut common = (0..self.schedule.masters).filter(both);
+            common.all(|name| self.schedule.hellos_refused & (1 << name) != 0)
         })
     }
 
     /// Whether no running node has the other voter's key, and `predicate` is true of a surviving voter.
-    fn is_left_of(
+    fn has_survivor_where(
         &self,
         cluster_id: u64,
         voters: &BTreeSet<NodeId>,
         other: NodeId,
-        holds: impl Fn(&Node, &State) -> bool,
+        predicate: impl Fn(&Node, &State) -> bool,
     ) -> bool {
-        let mut left = self.up().filter(|node| {
+        let mut survivors = self.up().filter(|node| {
             let disk = &node.storage.disk;
             disk.cluster_id == cluster_id && disk.raft_id != other && voters.contains(&disk.raft_id)
         });
-        left.any(|node| {
+        survivors.any(|node| {
             let state = node.memory.as_ref().map(|memory| &memory.raft.state);
             state.is_some_and(|state| {
                 let member = state.members.get(&other);
                 let silent = |key| self.up().all(|node| node.storage.disk.key != key);
-                member.is_some_and(|member| silent(member.key)) && holds(node, state)
+                member.is_some_and(|member| silent(member.key)) && predicate(node, state)
             })
         })
     }
 
     /// Reports nodes that remain outside the cluster without justification.
-    fn stray(&self) -> Option<String> {
+    fn unexplained_outsider(&self) -> Option<String> {
         let cluster_ids: BTreeSet<u64> = self.up().map(|node| node.storage.disk.cluster_id).collect();
-        let overlap = self.up().all(|node| node.file.watch & 1 == 1) || self.schedule.names == 1;
-        if cluster_ids.len() <= 1 && !cluster_ids.contains(&0) || self.schedule.domains {
+        let overlap = self.up().all(|node| node.file.monitors & 1 == 1) || self.schedule.masters == 1;
+        if cluster_ids.len() <= 1 && !cluster_ids.contains(&0) || self.schedule.mixed_secrets {
             return None;
         }
         let silent = self.up().find(|node| {
-            let mut names = (0..NAMES).filter(|n| node.monitors(*n));
+            let mut names = (0..MASTERS).filter(|n| node.monitors(*n));
             let acted_by_own = names.any(|name| {
                 let named = &self.directory.names[name];
                 node.memory.as_ref().is_some_and(|m| m.raft.state.may_act(named))
             });
-            let said = node.memory.iter().flat_map(|memory| memory.core.reasons()).next();
-            !acted_by_own && said.is_none()
+            let reason = node.memory.iter().flat_map(|memory| memory.core.reasons()).next();
+            !acted_by_own && reason.is_none()
         });
         if let Some(node) = silent {
             return Some(format!("n{} is outside and says no reason", node.number));
@@ -475,22 +487,25 @@ impl World {
             .collect();
         let lost = live
             .iter()
-            .any(|(cluster_id, there)| self.is_lost(*cluster_id, there));
+            .any(|(cluster_id, running)| self.is_lost(*cluster_id, running));
         let other_data = self
             .nodes
             .iter()
             .any(|node| node.file.master.iter().any(|m| m.0 == 9));
-        let files = matches!(self.schedule.files, Files::Stale | Files::Mixed | Files::Partial);
+        let files = matches!(
+            self.schedule.files,
+            PeerListing::Stale | PeerListing::Mixed | PeerListing::Partial
+        );
         let excused = enabled.len() >= 2
             || lost
             || other_data
             || !overlap
-            || self.schedule.refused != 0
+            || self.schedule.hellos_refused != 0
             || files && !self.schedule.operator
-            || (0..self.schedule.names).any(|name| self.runs_redis_sentinel(name));
+            || (0..self.schedule.masters).any(|name| self.runs_redis_sentinel(name));
         let near = |node: &&Node| {
             self.up()
-                .any(|other| other.number != node.number && other.file.watch & node.file.watch != 0)
+                .any(|other| other.number != node.number && other.file.monitors & node.file.monitors != 0)
         };
         let outside = self
             .up()
@@ -524,7 +539,7 @@ impl World {
             text += &format!(
                 "\n        {:?} votes {:?} settled {:?} suspended {:?} dissolved {:?} expected {:?}\n        reasons {:?}",
                 memory.raft.role,
-                memory.raft.votes_in_use(&node.storage),
+                memory.raft.active_config(&node.storage),
                 membership.enabled,
                 membership.suspended,
                 membership.dissolved,

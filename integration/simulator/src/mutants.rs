@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sentinel_core::commit::{self, Command, Outcome, State, configured};
+use sentinel_core::commit::{self, Command, Outcome, State, apply_raft_config};
 use sentinel_core::membership::Mutant;
 
 use super::raft_log::Payload;
@@ -124,9 +124,9 @@ fn apply_entry(state: &mut State, index: u64, payload: &Payload) -> Option<Outco
             state.last_applied = index;
             None
         }
-        Payload::Votes(votes) => {
+        Payload::Config(votes) => {
             state.last_applied = index;
-            configured(state, &votes.voters(), &votes.learners);
+            apply_raft_config(state, &votes.voters(), &votes.learners);
             None
         }
         Payload::Base(base) => {
@@ -153,7 +153,7 @@ pub(crate) fn apply(
         (mutant, command),
         (
             Some(WorldMutant::ImportMoves),
-            Some(Command::Import { .. } | Command::Claim { .. })
+            Some(Command::Import { .. } | Command::CorrectAddress { .. })
         ) | (Some(WorldMutant::DissolveApplied), Some(Command::Dissolve { .. }))
     );
     if !blinded {

@@ -2,20 +2,20 @@
 //! A slot is a host that a sentinel can run on. `name` is a master's index. Rates are per 10,000 messages.
 
 use super::rng::Rng;
-use super::schedule::{Bits, NAMES, SLOTS, Schedule};
+use super::schedule::{Bits, MASTERS, SLOTS, Schedule};
 
 /// The delay before a lost TCP segment is retransmitted.
 pub(crate) const RESEND_MS: u64 = 300;
 /// A connection that is silent for this long is closed.
-pub(crate) const BREAKS_MS: u64 = 2_000;
+pub(crate) const PEER_TIMEOUT_MS: u64 = 2_000;
 
 #[derive(Debug)]
 pub(crate) struct Net {
-    pub(crate) steady: crate::steady::BaseLatency,
+    pub(crate) latency: crate::steady::BaseLatency,
     /// For each sender, the slots that it cannot reach.
     cut: [Bits; SLOTS],
     /// For each master, the slots that cannot reach its servers.
-    pub(crate) cut_off: [Bits; NAMES],
+    pub(crate) cut_off: [Bits; MASTERS],
     /// The side of each slot, during a partition that also divides the servers.
     split: Option<Bits>,
     /// The first master's servers that are on the side whose bits are set, during a split.
@@ -29,13 +29,13 @@ impl Net {
     pub(crate) fn new(schedule: &Schedule) -> Self {
         Self {
             cut: [0; SLOTS],
-            cut_off: [0; NAMES],
+            cut_off: [0; MASTERS],
             split: None,
             split_servers: 0,
             loss: schedule.loss,
             duplicates: schedule.duplicates,
             slow: schedule.slow,
-            steady: schedule.steady,
+            latency: schedule.latency,
         }
     }
 
@@ -64,7 +64,7 @@ impl Net {
 
     pub(crate) fn join_servers(&mut self) {
         self.split = None;
-        self.cut_off = [0; NAMES];
+        self.cut_off = [0; MASTERS];
     }
 
     pub(crate) fn partition(&mut self, sides: Bits, split: bool) {
@@ -88,9 +88,9 @@ impl Net {
 
     pub(crate) fn heal(&mut self) {
         *self = Self {
-            steady: self.steady,
+            latency: self.latency,
             cut: [0; SLOTS],
-            cut_off: [0; NAMES],
+            cut_off: [0; MASTERS],
             split: None,
             split_servers: 0,
             loss: 0,
@@ -122,6 +122,6 @@ impl Net {
         } else {
             rng.range(1, 25)
         };
-        varying + self.steady.round_trip / 2
+        varying + self.latency.round_trip / 2
     }
 }

@@ -13,7 +13,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
 use super::coverage::Coverage;
 use super::disk::Storage;
-use super::invariants::files_read::Enables;
+use super::invariants::files_read::EnableProposal;
 use super::mutants::{AnyMutant, WorldMutant};
 use super::net::Net;
 use super::raft_log::{Envelope, Payload};
@@ -33,7 +33,7 @@ pub(crate) struct Link {
     /// When the other side was last heard.
     pub(crate) heard_at: u64,
     /// The peer's latest statement (its description of itself), with its sequence number.
-    pub(crate) said: Option<(u64, Arc<Statement>)>,
+    pub(crate) statement: Option<(u64, Arc<Statement>)>,
 }
 
 /// Commands that are being proposed one after another.
@@ -48,7 +48,7 @@ pub(crate) struct Pending {
 
 /// A Raft configuration change in progress.
 #[derive(Debug)]
-pub(crate) struct Changing {
+pub(crate) struct PendingChange {
     pub(crate) index: u64,
     pub(crate) term: u64,
     /// Whether this is a joint configuration, which a uniform one must follow.
@@ -64,11 +64,11 @@ pub(crate) struct Memory {
     pub(crate) links: Vec<Option<Link>>,
     pub(crate) targets: Vec<usize>,
     pub(crate) next_dial: [u64; SLOTS],
-    pub(crate) lines: [Option<Dialled>; SLOTS],
+    pub(crate) dial_results: [Option<Dialled>; SLOTS],
     /// This node's latest statement, with its sequence number.
-    pub(crate) said: (u64, Arc<Statement>),
+    pub(crate) statement: (u64, Arc<Statement>),
     pub(crate) proposals: Vec<Pending>,
-    pub(crate) change: Option<Changing>,
+    pub(crate) change: Option<PendingChange>,
     /// A change of cluster in progress. Raft is stopped while the store switches to a new generation.
     pub(crate) exchange: Option<Effect>,
     /// When it becomes connected to the Redis servers.
@@ -103,7 +103,7 @@ pub(crate) enum Out {
     Wire {
         to: usize,
         connection: u64,
-        item: Item,
+        item: PeerMessage,
     },
     Hello(ClusterHello),
     /// The store begins to switch to a new generation.
@@ -114,11 +114,11 @@ pub(crate) enum Out {
 
 /// A message between peers.
 #[derive(Debug, Clone)]
-pub(crate) enum Item {
+pub(crate) enum PeerMessage {
     Raft(Envelope),
-    Ask(u64),
-    Answer(u64, JoinAnswer),
-    Back(sentinel_proto::peer::Support),
+    AskJoin(u64),
+    AnswerJoin(u64, JoinAnswer),
+    Support(sentinel_proto::peer::Support),
     Offer(sentinel_core::membership::Offer),
     Take(u32),
     Statement(u64, Arc<Statement>),
@@ -137,7 +137,7 @@ pub(crate) enum Note {
     Leaves {
         raft_id: NodeId,
         cluster_id: u64,
-        half_made: bool,
+        half_formed: bool,
     },
     /// A cluster is rebuilt. `kept` has the IDs of the old entries that the new state contains.
     Rebuilds {
@@ -145,11 +145,11 @@ pub(crate) enum Note {
         new: u64,
         kept: Vec<u64>,
     },
-    Succeeds(crate::invariants::succession::Succeeds),
+    Succeeds(crate::invariants::succession::SuccessorStarted),
     /// A member of this cluster leaves for a successor, although the cluster has a Raft leader and is not suspended.
     Deserts(u64),
     /// A Raft leader has finished waiting for members' files, and proposes to enable failover.
-    Enables(Enables),
+    Enables(EnableProposal),
     /// A failover replaces the first server with the second.
     Promotes((HostPort, HostPort)),
     Broken(String),
@@ -162,7 +162,7 @@ pub(crate) struct Context<'a> {
     pub(crate) directory: &'a Directory,
     /// The servers, in histories that model them.
     pub(crate) replication: Option<&'a Replication>,
-    pub(crate) refused: u16,
+    pub(crate) hellos_refused: u16,
     /// A bit set of the groups in which a second server claims to be master.
     pub(crate) rivals: u16,
     pub(crate) auto_recover: bool,
@@ -218,7 +218,7 @@ impl Node {
     }
 
     pub(crate) fn monitors(&self, name: usize) -> bool {
-        self.file.watch & (1 << name) != 0
+        self.file.monitors & (1 << name) != 0
     }
 
     /// The roles of the servers that it reaches. Those that are not modelled confirm the master in `state`.
@@ -260,7 +260,7 @@ impl Node {
     pub(crate) fn start(&mut self, servers_at: u64, nodes: usize, cx: &mut Context<'_>) {
         let now = self.mono(cx.now);
         let mut raft = Raft::start(&mut self.storage, now.0, self.rng.fork(), cx.world_mutant());
-        cx.notes.extend(raft.news.drain(..).map(Note::Applied));
+        cx.notes.extend(raft.newly_applied.drain(..).map(Note::Applied));
         let facts = raft.facts(&self.storage, now.0);
         let disk = &self.storage.disk;
         let address = cx.directory.slots[self.slot].clone();
@@ -274,9 +274,9 @@ impl Node {
             ),
             key: disk.key,
             myid: disk.myid.clone(),
-            monitors: Arc::new(names(&cx.directory.names, self.file.watch)),
+            monitors: Arc::new(names(&cx.directory.names, self.file.monitors)),
             // No file of a history changes its quorum at run time.
-            enough: names(&cx.directory.names, self.file.watch),
+            quorum_one_masters: names(&cx.directory.names, self.file.monitors),
             peers: self
                 .file
                 .peers
@@ -287,21 +287,21 @@ impl Node {
             auto_recover: cx.auto_recover,
             has_sync: false,
             settings: Arc::clone(&disk.settings),
-            imported_by: disk.lines_cluster_id,
+            imported_by: disk.imported_by,
         };
         let mut core = MembershipCore::new(own, facts, address, now);
         if let Some(mutant) = cx.mutant.and_then(AnyMutant::core) {
             core.mutate(mutant);
         }
-        let said = (0, Arc::new(core.statement(now)));
+        let statement = (0, Arc::new(core.statement(now)));
         self.memory = Some(Box::new(Memory {
             core,
             raft,
             links: vec![None; nodes],
             targets: Vec::new(),
             next_dial: [0; SLOTS],
-            lines: [const { None }; SLOTS],
-            said,
+            dial_results: [const { None }; SLOTS],
+            statement,
             proposals: Vec::new(),
             change: None,
             exchange: None,

@@ -9,13 +9,13 @@ use sentinel_proto::types::NodeId;
 
 /// A Raft configuration. `old` is set while it is joint.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Votes {
+pub(crate) struct RaftConfig {
     pub(crate) old: Option<BTreeSet<NodeId>>,
     pub(crate) new: BTreeSet<NodeId>,
     pub(crate) learners: BTreeSet<NodeId>,
 }
 
-impl Votes {
+impl RaftConfig {
     pub(crate) fn config(&self, index: u64, committed: bool) -> Config {
         Config {
             old: self.old.clone(),
@@ -60,7 +60,7 @@ pub(crate) enum Payload {
     /// The first entry of a Raft term.
     Blank,
     Command(Command),
-    Votes(Votes),
+    Config(RaftConfig),
     /// The initial state of a cluster, which stands in for a snapshot.
     Base(Box<State>),
 }

@@ -17,7 +17,7 @@ use sentinel_proto::types::NodeId;
 
 use super::disk::{Storage, Write};
 use super::mutants::{self, WorldMutant};
-use super::raft_log::{Entry, Envelope, Message, Payload, Votes};
+use super::raft_log::{Entry, Envelope, Message, Payload, RaftConfig};
 use super::rng::Rng;
 
 const HEARTBEAT_MS: u64 = 300;
@@ -73,9 +73,9 @@ pub(crate) struct Raft {
     configs: Vec<u64>,
     /// Whether anything in [`RaftFacts`] has changed.
     pub(crate) dirty: bool,
-    told: Option<(bool, Option<NodeId>)>,
+    reported: Option<(bool, Option<NodeId>)>,
     pub(crate) out: Vec<Envelope>,
-    pub(crate) news: Vec<Applied>,
+    pub(crate) newly_applied: Vec<Applied>,
     pub(crate) broken: Option<String>,
     rng: Rng,
 }
@@ -95,9 +95,9 @@ impl Raft {
             applied: 0,
             configs: Vec::new(),
             dirty: true,
-            told: None,
+            reported: None,
             out: Vec::new(),
-            news: Vec::new(),
+            newly_applied: Vec::new(),
             broken: None,
             rng,
         };
@@ -109,15 +109,15 @@ impl Raft {
 
     fn index_configs(&mut self, storage: &Storage) {
         let log = storage.disk.log.iter().zip(1..);
-        let configs = log.filter(|(entry, _)| matches!(entry.payload, Payload::Votes(_)));
+        let configs = log.filter(|(entry, _)| matches!(entry.payload, Payload::Config(_)));
         self.configs = configs.map(|(_, index)| index).collect();
     }
 
     /// The configuration in force and its index.
-    pub(crate) fn votes_in_use<'a>(&self, storage: &'a Storage) -> Option<(u64, &'a Votes)> {
+    pub(crate) fn active_config<'a>(&self, storage: &'a Storage) -> Option<(u64, &'a RaftConfig)> {
         let index = *self.configs.last()?;
         match &entry(storage, index)?.payload {
-            Payload::Votes(votes) => Some((index, votes)),
+            Payload::Config(votes) => Some((index, votes)),
             _ => None,
         }
     }
@@ -132,7 +132,7 @@ impl Raft {
     }
 
     fn has_lease(&self, storage: &Storage, t: u64) -> bool {
-        let Some((_, votes)) = self.votes_in_use(storage).filter(|_| self.is_leader()) else {
+        let Some((_, votes)) = self.active_config(storage).filter(|_| self.is_leader()) else {
             return false;
         };
         votes.is_majority(|node| {
@@ -181,7 +181,7 @@ impl Raft {
         t: u64,
         mutant: Option<WorldMutant>,
     ) -> u64 {
-        let is_config = matches!(payload, Payload::Votes(_));
+        let is_config = matches!(payload, Payload::Config(_));
         let term = storage.disk.term;
         let id = self.rng.next();
         storage.disk.log.push(Rc::new(Entry {
@@ -215,7 +215,10 @@ impl Raft {
             self.advance(storage, t, mutant);
             return;
         }
-        let Some((_, votes)) = self.votes_in_use(storage).filter(|(_, votes)| votes.is_voter(me)) else {
+        let Some((_, votes)) = self
+            .active_config(storage)
+            .filter(|(_, votes)| votes.is_voter(me))
+        else {
             return;
         };
         let voters = votes.voters();
@@ -239,7 +242,7 @@ impl Raft {
 
     fn win(&mut self, storage: &mut Storage, t: u64, mutant: Option<WorldMutant>) {
         let elected = self
-            .votes_in_use(storage)
+            .active_config(storage)
             .is_some_and(|(_, votes)| votes.is_majority(|node| self.votes.contains(&node)));
         if elected {
             self.role = Role::Leader;
@@ -265,7 +268,7 @@ impl Raft {
 
     /// Sends the heartbeats that are due. With `force`, also sends new entries and commit indexes at once.
     fn replicate(&mut self, force: bool, storage: &Storage, t: u64) {
-        let Some((_, votes)) = self.votes_in_use(storage).filter(|_| self.is_leader()) else {
+        let Some((_, votes)) = self.active_config(storage).filter(|_| self.is_leader()) else {
             return;
         };
         let disk = &storage.disk;
@@ -278,10 +281,10 @@ impl Raft {
                 ..Progress::default()
             };
             let progress = self.progress.entry(node).or_insert(fresh);
-            let news = progress.next <= last || progress.sent_committed < disk.committed;
+            let has_update = progress.next <= last || progress.sent_committed < disk.committed;
             let due = progress.sent_at.is_none_or(|at| at + HEARTBEAT_MS <= t);
-            let news = news && progress.sent_at != Some(t);
-            let wanted = due || force && news;
+            let has_update = has_update && progress.sent_at != Some(t);
+            let wanted = due || force && has_update;
             if !wanted {
                 continue;
             }
@@ -301,7 +304,7 @@ impl Raft {
     }
 
     fn advance(&mut self, storage: &mut Storage, t: u64, mutant: Option<WorldMutant>) {
-        let Some((_, votes)) = self.votes_in_use(storage).filter(|_| self.is_leader()) else {
+        let Some((_, votes)) = self.active_config(storage).filter(|_| self.is_leader()) else {
             return;
         };
         let me = storage.disk.raft_id;
@@ -340,7 +343,7 @@ impl Raft {
             let mut state = State::clone(&before);
             let outcome = mutants::apply(&mut state, self.applied, &next.payload, mutant);
             self.state = Arc::new(state);
-            self.news.push(Applied {
+            self.newly_applied.push(Applied {
                 cluster_id: storage.disk.cluster_id,
                 index: self.applied,
                 entry: next,
@@ -393,7 +396,7 @@ impl Raft {
             }
             Message::Propose { proposal, command } => {
                 let member = self
-                    .votes_in_use(storage)
+                    .active_config(storage)
                     .is_some_and(|(_, votes)| votes.has(from));
                 if self.is_leader() && member {
                     self.append(Payload::Command(*command), proposal, storage, t, mutant);
@@ -499,9 +502,9 @@ impl Raft {
     /// The facts for the core, if they have changed since the last call.
     pub(crate) fn changed_facts(&mut self, storage: &Storage, t: u64) -> Option<RaftFacts> {
         let now = (self.leads(storage, t), self.known_leader(storage, t));
-        let changed = self.dirty || self.told != Some(now);
+        let changed = self.dirty || self.reported != Some(now);
         self.dirty = false;
-        self.told = Some(now);
+        self.reported = Some(now);
         let facts = changed.then(|| RaftFacts {
             state: match storage.disk.cluster_id {
                 0 => Arc::clone(&storage.disk.settings),
@@ -520,7 +523,7 @@ impl Raft {
         let applied = usize::try_from(self.applied).unwrap_or(usize::MAX);
         let tail = disk.log.get(applied..).unwrap_or_default();
         let unapplied_voters = tail.iter().filter_map(|entry| match &entry.payload {
-            Payload::Votes(votes) => Some(votes.voters()),
+            Payload::Config(votes) => Some(votes.voters()),
             _ => None,
         });
         let in_tail = |wanted: fn(&Command) -> bool| {
@@ -529,11 +532,11 @@ impl Raft {
                 _ => false,
             })
         };
-        let based = tail
+        let base_enables = tail
             .iter()
             .any(|e| matches!(&e.payload, Payload::Base(s) if !s.membership.enabled.is_empty()));
         let membership = &self.state.membership;
-        let used = self.votes_in_use(storage);
+        let used = self.active_config(storage);
         RaftFacts {
             raft_id: disk.raft_id,
             cluster_id: disk.cluster_id,
@@ -542,14 +545,14 @@ impl Raft {
             has_log: !disk.log.is_empty(),
             is_reverted: storage.reverted == Some(disk.raft_id),
             term: disk.term,
-            last: Self::last(storage),
+            last_entry: Self::last(storage),
             committed: disk.committed,
             config: used
                 .map(|(index, votes)| votes.config(index, index <= disk.committed))
                 .unwrap_or_default(),
             unapplied_voters: unapplied_voters.collect(),
             enable_in_log: !membership.enabled.is_empty()
-                || based
+                || base_enables
                 || in_tail(|c| matches!(c, Command::EnableFailover { .. })),
             dissolve_in_log: membership.dissolved.is_some()
                 || in_tail(|c| matches!(c, Command::Dissolve { .. })),

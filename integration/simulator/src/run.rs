@@ -2,7 +2,7 @@
 
 use super::coverage::Coverage;
 use super::mutants::AnyMutant;
-use super::schedule::{Files, Schedule};
+use super::schedule::{PeerListing, Schedule};
 use super::search::first;
 use super::world::World;
 
@@ -12,7 +12,7 @@ pub struct Failure {
     /// Its seed.
     pub seed: u64,
     /// A description of the violation.
-    pub what: String,
+    pub message: String,
 }
 
 /// The result of one history.
@@ -48,16 +48,16 @@ pub fn run(seed: u64, without: &[usize], mutant: Option<AnyMutant>, trace: bool)
     let mut world = World::new(schedule, mutant, trace);
     world.run();
     let clean_start = world.clean_start().and_then(|(files, took)| match files {
-        Files::Peers if several => Some((true, took)),
-        Files::None => Some((false, took)),
+        PeerListing::Peers if several => Some((true, took)),
+        PeerListing::None => Some((false, took)),
         _ => None,
     });
-    let healing = match (world.healed_at, world.watch.first, clean_start) {
+    let healing = match (world.healed_at, world.convergence.first, clean_start) {
         (Some(healed), Some(first), None) => Some(first.saturating_sub(healed)),
         _ => None,
     };
     History {
-        failure: world.broken.map(|what| Failure { seed, what }),
+        failure: world.broken.map(|message| Failure { seed, message }),
         digest: world.digest.0,
         coverage: world.coverage,
         clean_start,
@@ -91,7 +91,7 @@ impl Times {
 
 /// Sums over many histories.
 #[derive(Debug, Clone, Default)]
-pub struct Many {
+pub struct Summary {
     /// The number of histories.
     pub histories: u64,
     /// The failures with the lowest seeds.
@@ -101,9 +101,9 @@ pub struct Many {
     /// Event counts.
     pub coverage: Coverage,
     /// The durations of clean starts with complete `peer` lines.
-    pub complete: Times,
+    pub starts_with_peers: Times,
     /// The durations of clean starts without `peer` lines.
-    pub plain: Times,
+    pub starts_without_peers: Times,
     /// The times from healing to convergence.
     pub healing: Times,
     /// The total simulated time.
@@ -111,22 +111,22 @@ pub struct Many {
 }
 
 /// How many failures are kept with their messages.
-const KEPT: usize = 200;
+const MAX_FAILURES: usize = 200;
 
-impl Many {
-    fn take(&mut self, history: History) {
+impl Summary {
+    fn record(&mut self, history: History) {
         self.histories += 1;
         self.virtual_ms += history.virtual_ms;
         self.coverage.add(&history.coverage);
         match history.clean_start {
-            Some((true, took)) => self.complete.0.push(took),
-            Some((false, took)) => self.plain.0.push(took),
+            Some((true, took)) => self.starts_with_peers.0.push(took),
+            Some((false, took)) => self.starts_without_peers.0.push(took),
             None => {}
         }
         self.healing.0.extend(history.healing);
         if let Some(failure) = history.failure {
             self.failed += 1;
-            if self.failures.len() < KEPT {
+            if self.failures.len() < MAX_FAILURES {
                 self.failures.push(failure);
             }
         }
@@ -137,34 +137,34 @@ impl Many {
         self.failed += other.failed;
         self.virtual_ms += other.virtual_ms;
         self.coverage.add(&other.coverage);
-        self.complete.add(&other.complete);
-        self.plain.add(&other.plain);
+        self.starts_with_peers.add(&other.starts_with_peers);
+        self.starts_without_peers.add(&other.starts_without_peers);
         self.healing.add(&other.healing);
         self.failures.extend(other.failures);
         self.failures.sort_by_key(|failure| failure.seed);
-        self.failures.truncate(KEPT);
+        self.failures.truncate(MAX_FAILURES);
     }
 }
 
 /// Runs the histories of these seeds in parallel.
 #[must_use]
-pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, mutant: Option<AnyMutant>) -> Many {
+pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, mutant: Option<AnyMutant>) -> Summary {
     let threads = threads.max(1);
     let part = |nth: u64| {
-        let mut many = Many::default();
+        let mut summary = Summary::default();
         let mut seed = seeds.start + nth;
         while seed < seeds.end {
-            many.take(run(seed, &[], mutant, false));
+            summary.record(run(seed, &[], mutant, false));
             seed += threads;
         }
-        many
+        summary
     };
-    let mut sum = Many::default();
+    let mut sum = Summary::default();
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|nth| scope.spawn(move || part(nth))).collect();
         for worker in workers {
             match worker.join() {
-                Ok(many) => sum.add(many),
+                Ok(summary) => sum.add(summary),
                 Err(panic) => std::panic::resume_unwind(panic),
             }
         }
@@ -182,25 +182,25 @@ pub fn first_caught(seeds: std::ops::Range<u64>, mutant: AnyMutant) -> Option<Fa
 #[must_use]
 pub fn shrink(seed: u64, mutant: Option<AnyMutant>) -> Option<(Vec<usize>, usize)> {
     let failure = run(seed, &[], mutant, false).failure?;
-    let kind = kind_of(&failure.what);
+    let kind = kind_of(&failure.message);
     let count = Schedule::of(seed).events.len();
     let mut without = Vec::new();
     for event in (0..count).rev() {
         without.push(event);
         let fails = run(seed, &without, mutant, false).failure;
-        if fails.is_none_or(|f| kind_of(&f.what) != kind) {
+        if fails.is_none_or(|f| kind_of(&f.message) != kind) {
             without.pop();
         }
     }
-    let left = count - without.len();
+    let remaining = count - without.len();
     without.sort_unstable();
-    Some((without, left))
+    Some((without, remaining))
 }
 
 /// Reduces a failure message to its first line without numbers, so that failures of one kind compare equal.
 #[must_use]
-pub fn kind_of(what: &str) -> String {
-    let line = what.lines().next().unwrap_or_default();
+pub fn kind_of(message: &str) -> String {
+    let line = message.lines().next().unwrap_or_default();
     let words = line
         .split_whitespace()
         .filter(|word| !word.chars().any(|c| c.is_ascii_digit()));

@@ -5,7 +5,7 @@ use super::rng::Rng;
 /// The number of slots, which are the hosts that a sentinel can run on.
 pub(crate) const SLOTS: usize = 12;
 /// The maximum number of masters.
-pub(crate) const NAMES: usize = 2;
+pub(crate) const MASTERS: usize = 2;
 
 /// A bit set of masters, slots or nodes.
 pub(crate) type Bits = u16;
@@ -14,13 +14,13 @@ pub(crate) type Bits = u16;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct File {
     /// The masters that it monitors.
-    pub(crate) watch: Bits,
+    pub(crate) monitors: Bits,
     /// The slots in its `sentinel peer` lines.
     pub(crate) peers: Vec<usize>,
     /// Its `sentinel known-sentinel` lines, as master, ID number and slot.
     pub(crate) known: Vec<(usize, u64, usize)>,
     /// For each master, its server number and config epoch.
-    pub(crate) master: [(u8, u64); NAMES],
+    pub(crate) master: [(u8, u64); MASTERS],
     /// Whether the file lists the replicas.
     pub(crate) replicas: bool,
     /// `sentinel alone yes`.
@@ -31,7 +31,7 @@ pub(crate) struct File {
 
 /// How the files list the other sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Files {
+pub(crate) enum PeerListing {
     None,
     /// Complete `sentinel peer` lines.
     Peers,
@@ -51,7 +51,7 @@ pub(crate) enum Kind {
     /// No faults.
     Clean,
     /// Sentinels cannot always reach each other, but hear each other on the servers.
-    Hearing,
+    PeerCutsOnly,
     /// Any fault.
     Chaos,
 }
@@ -74,7 +74,7 @@ pub(crate) enum Chaos {
     Partition {
         sides: Bits,
         split: bool,
-        cut_off: [Bits; NAMES],
+        cut_off: [Bits; MASTERS],
     },
     Cut {
         from: usize,
@@ -86,7 +86,7 @@ pub(crate) enum Chaos {
     Upkeep(super::upkeep::Step),
     /// Sets, for each master, the slots that cannot reach its servers.
     Servers {
-        cut_off: [Bits; NAMES],
+        cut_off: [Bits; MASTERS],
     },
     ServersOk,
     /// Kills a node, or starts it if it is down.
@@ -141,11 +141,11 @@ pub(crate) enum Chaos {
 pub(crate) struct Schedule {
     pub(crate) seed: u64,
     pub(crate) kind: Kind,
-    pub(crate) names: usize,
-    pub(crate) odown_quorum: [u32; NAMES],
+    pub(crate) masters: usize,
+    pub(crate) odown_quorum: [u32; MASTERS],
     pub(crate) secret: bool,
-    pub(crate) domains: bool,
-    pub(crate) files: Files,
+    pub(crate) mixed_secrets: bool,
+    pub(crate) files: PeerListing,
     /// With `PeerListing::Partial`, each file lists exactly the nodes of its own half.
     pub(crate) halves: bool,
     pub(crate) nodes: Vec<NodePlan>,
@@ -156,16 +156,16 @@ pub(crate) struct Schedule {
     /// Crashes per 10,000 steps.
     pub(crate) crash: u32,
     /// The masters whose servers refuse PUBLISH.
-    pub(crate) refused: Bits,
+    pub(crate) hellos_refused: Bits,
     /// The number of Redis Sentinels for each master.
-    pub(crate) redis_sentinel: [u8; NAMES],
+    pub(crate) redis_sentinel: [u8; MASTERS],
     pub(crate) redis_sentinel_stays: bool,
-    pub(crate) forged: bool,
+    pub(crate) forged_hellos: bool,
     /// An extra delay between any node's start and its connection to the servers, in milliseconds.
     pub(crate) late_servers: u64,
     /// Proposals wait for seconds before Raft takes them.
-    pub(crate) sluggish: bool,
-    pub(crate) steady: crate::steady::BaseLatency,
+    pub(crate) slow_proposals: bool,
+    pub(crate) latency: crate::steady::BaseLatency,
     /// Whether an operator sends RESET to nodes that wait for sentinels that do not exist.
     pub(crate) operator: bool,
     /// The groups in which a second server claims to be master, such as a former master or a manually promoted replica.
@@ -188,41 +188,41 @@ impl Schedule {
     pub(crate) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let count = rng.pick(&[1_usize, 2, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7]);
-        let names = if rng.chance(3_000) { 2 } else { 1 };
+        let masters = if rng.chance(3_000) { 2 } else { 1 };
         let kind = match rng.range(0, 100) {
             0..12 => Kind::Clean,
-            12..26 => Kind::Hearing,
+            12..26 => Kind::PeerCutsOnly,
             _ => Kind::Chaos,
         };
         let odown_quorum = std::array::from_fn(|_| draw_quorum(count, &mut rng));
         let secret = rng.chance(6_000);
-        let domains = kind == Kind::Chaos && secret && rng.chance(400);
+        let mixed_secrets = kind == Kind::Chaos && secret && rng.chance(400);
         let files = rng.pick(&[
-            if kind == Kind::Hearing {
-                Files::Partial
+            if kind == Kind::PeerCutsOnly {
+                PeerListing::Partial
             } else {
-                Files::None
+                PeerListing::None
             },
-            if kind == Kind::Hearing {
-                Files::Partial
+            if kind == Kind::PeerCutsOnly {
+                PeerListing::Partial
             } else {
-                Files::None
+                PeerListing::None
             },
-            Files::None,
-            Files::Peers,
-            Files::Peers,
-            Files::Known,
-            Files::Partial,
-            Files::Stale,
-            Files::Mixed,
+            PeerListing::None,
+            PeerListing::Peers,
+            PeerListing::Peers,
+            PeerListing::Known,
+            PeerListing::Partial,
+            PeerListing::Stale,
+            PeerListing::Mixed,
         ]);
         let mut schedule = Self {
             seed,
             kind,
-            names,
+            masters,
             odown_quorum,
             secret,
-            domains,
+            mixed_secrets,
             files,
             halves: rng.chance(6_000),
             nodes: Vec::new(),
@@ -230,13 +230,13 @@ impl Schedule {
             duplicates: 0,
             slow: 0,
             crash: 0,
-            refused: 0,
-            redis_sentinel: [0; NAMES],
+            hellos_refused: 0,
+            redis_sentinel: [0; MASTERS],
             redis_sentinel_stays: true,
-            forged: false,
+            forged_hellos: false,
             late_servers: 0,
-            sluggish: false,
-            steady: crate::steady::BaseLatency::of(seed),
+            slow_proposals: false,
+            latency: crate::steady::BaseLatency::of(seed),
             operator: rng.chance(8_000),
             rivals: 0,
             events: Vec::new(),
@@ -259,21 +259,21 @@ impl Schedule {
     fn draw_nodes(&mut self, count: usize, rng: &mut Rng) {
         let spread = match self.kind {
             // Nodes that hear each other bootstrap two clusters only if they do so simultaneously.
-            Kind::Hearing => rng.pick(&[0_u64, 0, 500, 3_000]),
+            Kind::PeerCutsOnly => rng.pick(&[0_u64, 0, 500, 3_000]),
             _ => rng.pick(&[0, 0, 2_000, 20_000, 90_000]),
         };
-        let overlap = self.names == 2 && count >= 3 && rng.chance(6_600);
+        let overlap = self.masters == 2 && count >= 3 && rng.chance(6_600);
         let ids: Vec<u64> = (0..count).map(|_| rng.next() >> 20).collect();
-        let watch: Vec<Bits> = (0..count)
-            .map(|i| monitored_by(i, count, self.names, overlap))
+        let monitors: Vec<Bits> = (0..count)
+            .map(|i| monitored_by(i, count, self.masters, overlap))
             .collect();
         let odd_files = rng.chance(3_000);
         let odd_one = rng.chance(400).then(|| rng.index(count));
         for i in 0..count {
             let mut file = File {
-                watch: watch[i],
+                monitors: monitors[i],
                 replicas: true,
-                domain: u8::from(self.domains && i % 2 == 1),
+                domain: u8::from(self.mixed_secrets && i % 2 == 1),
                 alone: count == 1 && rng.chance(3_000),
                 ..File::default()
             };
@@ -285,10 +285,10 @@ impl Schedule {
             }
             if odd_one == Some(i) {
                 // This node monitors an unrelated server under the same name.
-                file.master = [(9, 0); NAMES];
+                file.master = [(9, 0); MASTERS];
                 file.replicas = false;
             }
-            self.draw_lines(i, count, &ids, &watch, &mut file, rng);
+            self.draw_peer_lines(i, count, &ids, &monitors, &mut file, rng);
             let rate = if rng.chance(5_000) {
                 1_000
             } else {
@@ -303,42 +303,44 @@ impl Schedule {
         }
     }
 
-    fn draw_lines(
+    fn draw_peer_lines(
         &self,
         i: usize,
         count: usize,
         ids: &[u64],
-        watch: &[Bits],
+        monitors: &[Bits],
         file: &mut File,
         rng: &mut Rng,
     ) {
         let others: Vec<usize> = (0..count).filter(|j| *j != i).collect();
-        let common = |n: usize, j: usize| watch[i] & watch[j] & (1 << n) != 0;
+        let common = |n: usize, j: usize| monitors[i] & monitors[j] & (1 << n) != 0;
         let kind = match self.files {
-            Files::Mixed => rng.pick(&[
-                Files::None,
-                Files::Peers,
-                Files::Known,
-                Files::Partial,
-                Files::Stale,
+            PeerListing::Mixed => rng.pick(&[
+                PeerListing::None,
+                PeerListing::Peers,
+                PeerListing::Known,
+                PeerListing::Partial,
+                PeerListing::Stale,
             ]),
             kind => kind,
         };
         match kind {
-            Files::Peers => file.peers.clone_from(&others),
-            Files::Known => {
-                for n in 0..self.names {
+            PeerListing::Peers => file.peers.clone_from(&others),
+            PeerListing::Known => {
+                for n in 0..self.masters {
                     let known = others.iter().filter(|j| common(n, **j));
                     file.known.extend(known.map(|j| (n, ids[*j], *j)));
                 }
             }
-            Files::Partial if self.halves => {
+            PeerListing::Partial if self.halves => {
                 let half = |j: usize| j < count / 2;
                 file.peers = others.iter().copied().filter(|j| half(*j) == half(i)).collect();
             }
-            Files::Partial => file.peers = others.iter().copied().filter(|_| rng.chance(5_000)).collect(),
-            Files::Stale => {
-                for n in (0..self.names).filter(|n| watch[i] & (1 << n) != 0) {
+            PeerListing::Partial => {
+                file.peers = others.iter().copied().filter(|_| rng.chance(5_000)).collect()
+            }
+            PeerListing::Stale => {
+                for n in (0..self.masters).filter(|n| monitors[i] & (1 << n) != 0) {
                     for j in others.iter().filter(|j| common(n, **j)) {
                         if rng.chance(7_000) {
                             file.known.push((n, ids[*j], *j));
@@ -350,14 +352,14 @@ impl Schedule {
                     }
                 }
             }
-            Files::None | Files::Mixed => {}
+            PeerListing::None | PeerListing::Mixed => {}
         }
     }
 
     fn draw_surroundings(&mut self, rng: &mut Rng) {
         if rng.chance(1_000) {
             self.redis_sentinel = std::array::from_fn(|n| {
-                if n < self.names {
+                if n < self.masters {
                     u8::try_from(rng.range(1, 4)).unwrap_or(1)
                 } else {
                     0
@@ -366,7 +368,7 @@ impl Schedule {
             self.redis_sentinel_stays = self.kind == Kind::Clean || rng.chance(4_000);
         }
         if rng.chance(500) {
-            self.refused = if rng.chance(5_000) { 0b11 } else { 1 };
+            self.hellos_refused = if rng.chance(5_000) { 0b11 } else { 1 };
         }
         let last = self.nodes.iter().map(|node| node.starts_at).max().unwrap_or(0);
         self.heals_at = last + 1;
@@ -382,22 +384,22 @@ impl Schedule {
         self.duplicates = if rng.chance(4_000) { 500 } else { 0 };
         self.slow = if chaos && rng.chance(4_000) { 500 } else { 0 };
         self.crash = if chaos { rng.pick(&[0, 1, 4, 12]) } else { 0 };
-        self.forged = rng.chance(1_500);
-        self.sluggish = rng.chance(1_500);
-        if self.kind == Kind::Hearing && rng.chance(4_000) {
+        self.forged_hellos = rng.chance(1_500);
+        self.slow_proposals = rng.chance(1_500);
+        if self.kind == Kind::PeerCutsOnly && rng.chance(4_000) {
             self.late_servers = rng.range(3_000, 8_000);
         }
         self.heals_at = rng.pick(&[10_000, 40_000, 40_000, 90_000, 180_000]);
     }
 
     fn draw_events(&mut self, rng: &mut Rng) {
-        let mut left = Left {
+        let mut budget = FaultBudget {
             wipes: rng.pick(&[0, 0, 1, 1, 2, 3]),
             moves: rng.pick(&[0, 0, 0, 1, 2]),
             deaths: self.nodes.len() > 1,
         };
-        if self.kind == Kind::Hearing {
-            left = Left {
+        if self.kind == Kind::PeerCutsOnly {
+            budget = FaultBudget {
                 wipes: 0,
                 moves: 0,
                 deaths: false,
@@ -405,32 +407,32 @@ impl Schedule {
         }
         // Some histories have faults in quick succession, others have long partitions.
         let pace = match self.kind {
-            Kind::Hearing => rng.pick(&[6_000, 15_000, 45_000]),
+            Kind::PeerCutsOnly => rng.pick(&[6_000, 15_000, 45_000]),
             _ => rng.pick(&[1_500, 6_000, 6_000, 15_000, 45_000]),
         };
         let mut at = if rng.chance(5_000) { 1 } else { rng.range(0, 3_000) };
-        if self.kind == Kind::Hearing {
+        if self.kind == Kind::PeerCutsOnly {
             let event = Chaos::Partition {
                 sides: if rng.chance(3_000) { 0 } else { bits(rng, 5_000) },
                 split: false,
-                cut_off: [0; NAMES],
+                cut_off: [0; MASTERS],
             };
             self.events.push((at, event));
             at += rng.range(pace / 2, pace);
         }
         while at < self.heals_at {
-            if let Some(event) = self.draw_event(&mut left, rng) {
+            if let Some(event) = self.draw_event(&mut budget, rng) {
                 self.events.push((at, event));
             }
             at += rng.range(pace / 30, pace);
         }
     }
 
-    fn draw_event(&self, left: &mut Left, rng: &mut Rng) -> Option<Chaos> {
-        let hearing = self.kind == Kind::Hearing;
+    fn draw_event(&self, budget: &mut FaultBudget, rng: &mut Rng) -> Option<Chaos> {
+        let peer_cuts_only = self.kind == Kind::PeerCutsOnly;
         let node = u8::try_from(rng.range(0, 200)).unwrap_or(0);
         let slots = self.nodes.len() + 2;
-        let draw = if hearing {
+        let draw = if peer_cuts_only {
             rng.pick(&[0, 0, 0, 20, 30])
         } else {
             rng.range(0, 100)
@@ -438,10 +440,10 @@ impl Schedule {
         Some(match draw {
             0..18 => Chaos::Partition {
                 sides: bits(rng, 5_000),
-                split: !hearing && rng.chance(4_000),
-                cut_off: match !hearing && rng.chance(3_000) {
+                split: !peer_cuts_only && rng.chance(4_000),
+                cut_off: match !peer_cuts_only && rng.chance(3_000) {
                     true => std::array::from_fn(|_| bits(rng, 2_500)),
-                    false => [0; NAMES],
+                    false => [0; MASTERS],
                 },
             },
             18..25 => Chaos::Cut {
@@ -463,20 +465,20 @@ impl Schedule {
                 node,
                 ms: rng.range(500, 9_000),
             },
-            67..70 if left.deaths && left.moves == 0 && left.wipes > 0 => {
-                left.wipes -= 1;
+            67..70 if budget.deaths && budget.moves == 0 && budget.wipes > 0 => {
+                budget.wipes -= 1;
                 Chaos::Die { node }
             }
-            67..77 if left.wipes > 0 => {
-                left.wipes -= 1;
+            67..77 if budget.wipes > 0 => {
+                budget.wipes -= 1;
                 Chaos::Wipe {
                     node,
                     same_id: rng.chance(5_000),
                     down_ms: rng.range(100, 8_000),
                 }
             }
-            77..83 if left.moves > 0 => {
-                left.moves -= 1;
+            77..83 if budget.moves > 0 => {
+                budget.moves -= 1;
                 Chaos::Move {
                     node,
                     newcomer: rng.chance(5_000),
@@ -499,7 +501,7 @@ impl Schedule {
 }
 
 /// The remaining budget of destructive faults.
-struct Left {
+struct FaultBudget {
     wipes: u32,
     moves: u32,
     deaths: bool,
@@ -519,8 +521,8 @@ fn bits(rng: &mut Rng, each: u32) -> Bits {
 }
 
 /// With `overlap`, the first two thirds of the nodes monitor the first master, and the last two thirds the second.
-fn monitored_by(i: usize, count: usize, names: usize, overlap: bool) -> Bits {
-    match (names, overlap) {
+fn monitored_by(i: usize, count: usize, masters: usize, overlap: bool) -> Bits {
+    match (masters, overlap) {
         (1, _) => 1,
         (_, false) => 0b11,
         (_, true) => {

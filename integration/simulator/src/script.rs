@@ -14,7 +14,7 @@ use std::str::FromStr;
 
 use crate::data::parse_ms;
 use crate::mutants::AnyMutant;
-use crate::schedule::{Bits, Chaos, File, Files, NAMES, NodePlan, SLOTS, Schedule};
+use crate::schedule::{Bits, Chaos, File, MASTERS, NodePlan, PeerListing, SLOTS, Schedule};
 use crate::search::first;
 use crate::upkeep::{self, Step};
 use crate::world::World;
@@ -125,7 +125,7 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
         rate: 1_000,
         id: nth,
         file: File {
-            watch: 1,
+            monitors: 1,
             replicas: true,
             ..File::default()
         },
@@ -136,10 +136,10 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
             "at" => node.starts_at = parse_ms(value)?,
             "id" => node.id = number(value)?,
             // Masters are numbered like sentinels: `1,2`.
-            "monitors" => file.watch = bits(value)?,
-            "peers" => (file.peers, schedule.files) = (list(value)?, Files::Partial),
-            "master" => file.master = [(number(value)?, 0); NAMES],
-            "epoch" => file.master = [(file.master[0].0, number(value)?); NAMES],
+            "monitors" => file.monitors = bits(value)?,
+            "peers" => (file.peers, schedule.files) = (list(value)?, PeerListing::Partial),
+            "master" => file.master = [(number(value)?, 0); MASTERS],
+            "epoch" => file.master = [(file.master[0].0, number(value)?); MASTERS],
             "replicas" => file.replicas = *value == "known",
             _ => return Err(format!("unknown option {name:?}")),
         }
@@ -148,7 +148,9 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
     if !options.is_empty() {
         return Err("an option needs a value".to_owned());
     }
-    schedule.names = schedule.names.max(if node.file.watch > 1 { NAMES } else { 1 });
+    schedule.masters = schedule
+        .masters
+        .max(if node.file.monitors > 1 { MASTERS } else { 1 });
     schedule.nodes.push(node);
     Ok(())
 }
@@ -156,11 +158,11 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
 /// Rates are per 10,000 messages or steps.
 fn setting(schedule: &mut Schedule, words: &[&str]) -> Result<(), String> {
     match words {
-        ["quorum", count] => schedule.odown_quorum = [number(count)?; NAMES],
+        ["quorum", count] => schedule.odown_quorum = [number(count)?; MASTERS],
         ["auto-recover", "no"] => schedule.auto_recover = false,
         ["password", "none"] => schedule.secret = false,
-        ["hellos", "refused"] => schedule.refused = Bits::MAX,
-        ["proposals", "wait"] => schedule.sluggish = true,
+        ["hellos", "refused"] => schedule.hellos_refused = Bits::MAX,
+        ["proposals", "wait"] => schedule.slow_proposals = true,
         ["servers", "after", time] => schedule.late_servers = parse_ms(time)?,
         ["lost-messages", rate] => schedule.loss = number(rate)?,
         ["slow-messages", rate] => schedule.slow = number(rate)?,
@@ -176,7 +178,7 @@ fn event(words: &[&str]) -> Result<Chaos, String> {
         [verb @ ("partition" | "split"), side] => Chaos::Partition {
             sides: bits(side)?,
             split: *verb == "split",
-            cut_off: [0; NAMES],
+            cut_off: [0; MASTERS],
         },
         [verb @ ("cut" | "mute"), from, to] => Chaos::Cut {
             from: index(from)?.into(),
@@ -185,7 +187,7 @@ fn event(words: &[&str]) -> Result<Chaos, String> {
         },
         ["reconnect"] => Chaos::NetOk,
         ["cut-from-servers", nodes] => Chaos::Servers {
-            cut_off: [bits(nodes)?; NAMES],
+            cut_off: [bits(nodes)?; MASTERS],
         },
         ["reconnect-servers"] => Chaos::ServersOk,
         ["add"] => Chaos::Upkeep(Step::Add),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sentinel_core::commit::{Command, Expected, GroupOptions, State, apply};
 use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
 
-use super::schedule::{File, NAMES, SLOTS};
+use super::schedule::{File, MASTERS, SLOTS};
 
 /// The number of servers in each group.
 const SERVERS: u8 = 3;
@@ -20,7 +20,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn new() -> Self {
-        let names = (0..NAMES).filter_map(|n| MasterName::new(format!("name{n}")).ok());
+        let names = (0..MASTERS).filter_map(|n| MasterName::new(format!("name{n}")).ok());
         let slots = (0..SLOTS).map(|slot| HostPort::new(format!("10.0.0.{}", slot + 1), 26379));
         Self {
             names: names.collect(),
@@ -50,9 +50,9 @@ impl Directory {
     }
 
     /// The state that results from importing a file.
-    pub(crate) fn settings(&self, file: &File, own_place: usize, odown_quorum: [u32; NAMES]) -> State {
+    pub(crate) fn settings(&self, file: &File, own_slot: usize, odown_quorum: [u32; MASTERS]) -> State {
         let mut state = State::default();
-        let monitored: Vec<usize> = (0..NAMES).filter(|n| file.watch & (1 << n) != 0).collect();
+        let monitored: Vec<usize> = (0..MASTERS).filter(|n| file.monitors & (1 << n) != 0).collect();
         for n in monitored.iter().copied() {
             let (server, config_epoch) = file.master[n];
             let others = (0..SERVERS).filter(|other| *other != server && file.replicas);
@@ -69,7 +69,7 @@ impl Directory {
         }
         let membership = Arc::make_mut(&mut state.membership);
         for n in monitored {
-            let peers = file.peers.iter().filter(|slot| **slot != own_place);
+            let peers = file.peers.iter().filter(|slot| **slot != own_slot);
             Arc::make_mut(&mut membership.expected).extend(peers.map(|slot| Expected {
                 master: self.names[n].clone(),
                 myid: None,

@@ -10,14 +10,14 @@ use sentinel_core::commit::bootstrap::{bootstrapped, departed, rebuilt};
 use sentinel_core::commit::{Command, Member, Outcome, State};
 use sentinel_core::membership::{ConfigChange, Effect, Input, Published, RebuildCause, Topic, recovery};
 use sentinel_proto::hello::ClusterHello;
-use sentinel_proto::peer::{Left, LeftBecause};
+use sentinel_proto::peer::{FormerMembership, LeaveReason};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey};
 
 use super::disk::Write;
-use super::invariants::files_read::Enables;
+use super::invariants::files_read::EnableProposal;
 use super::mutants::{self, WorldMutant};
-use super::node::{Changing, Context, Item, Memory, Node, Note, Out, Pending};
-use super::raft_log::{Entry, Envelope, Payload, Votes};
+use super::node::{Context, Memory, Node, Note, Out, PeerMessage, Pending, PendingChange};
+use super::raft_log::{Entry, Envelope, Payload, RaftConfig};
 use super::raft_model::Raft;
 
 /// A proposal times out after this long, by the node's clock, and its outcome stays unknown.
@@ -28,7 +28,7 @@ impl Node {
         cx.out.push((self.storage.writes(), out));
     }
 
-    fn send(&self, memory: &Memory, key: PublicKey, item: Item, cx: &mut Context<'_>) {
+    fn send(&self, memory: &Memory, key: PublicKey, item: PeerMessage, cx: &mut Context<'_>) {
         let mut links = memory.links.iter().enumerate();
         let link = links.find_map(|(to, link)| Some((to, link.as_ref().filter(|l| l.key == key)?)));
         if let Some((to, link)) = link {
@@ -46,11 +46,12 @@ impl Node {
     ) {
         match effect {
             Effect::Publish { hello, .. } => self.publish(hello, memory, inputs, cx),
-            Effect::Say(statement) => {
-                memory.said = (memory.said.0 + 1, statement);
+            Effect::SendStatement(statement) => {
+                memory.statement = (memory.statement.0 + 1, statement);
                 for (to, link) in memory.links.iter().enumerate() {
                     if let Some(connection) = link.as_ref().map(|link| link.connection) {
-                        let item = Item::Statement(memory.said.0, Arc::clone(&memory.said.1));
+                        let item =
+                            PeerMessage::Statement(memory.statement.0, Arc::clone(&memory.statement.1));
                         self.emit(Out::Wire { to, connection, item }, cx);
                     }
                 }
@@ -63,12 +64,12 @@ impl Node {
                 let ends =
                     |link: &mut Option<super::node::Link>| link.take_if(|link| link.key == key).is_some();
                 if memory.links.iter_mut().any(ends) {
-                    inputs.push_back(Input::Lost(key));
+                    inputs.push_back(Input::Disconnected(key));
                 }
             }
-            Effect::AskJoin(key, cluster_id) => self.send(memory, key, Item::Ask(cluster_id), cx),
+            Effect::AskJoin(key, cluster_id) => self.send(memory, key, PeerMessage::AskJoin(cluster_id), cx),
             Effect::AnswerJoin(key, cluster_id, answer) => {
-                self.send(memory, key, Item::Answer(cluster_id, answer), cx)
+                self.send(memory, key, PeerMessage::AnswerJoin(cluster_id, answer), cx)
             }
             Effect::Bootstrap { .. }
             | Effect::Enter { .. }
@@ -81,25 +82,25 @@ impl Node {
             Effect::Propose(topic, commands) => self.propose(topic, commands, memory, cx),
             Effect::Change(change, index) => {
                 if !self.begin_change(&change, index, memory, cx) {
-                    inputs.push_back(Input::Changed(false));
+                    inputs.push_back(Input::ConfigChanged(false));
                 }
             }
             Effect::FileImported(cluster_id) => {
-                self.storage.disk.lines_cluster_id = cluster_id;
-                self.storage.wrote(Write::Lines);
+                self.storage.disk.imported_by = cluster_id;
+                self.storage.wrote(Write::FileImported);
             }
-            Effect::Back(key, support) => self.send(memory, key, Item::Back(support), cx),
-            Effect::Offer(key, offer) => self.send(memory, key, Item::Offer(offer), cx),
-            Effect::Take(key, part) => self.send(memory, key, Item::Take(part), cx),
+            Effect::SendSupport(key, support) => self.send(memory, key, PeerMessage::Support(support), cx),
+            Effect::Offer(key, offer) => self.send(memory, key, PeerMessage::Offer(offer), cx),
+            Effect::AckOffer(key, part) => self.send(memory, key, PeerMessage::Take(part), cx),
             Effect::AnnounceSwitch(_) | Effect::Log(_) => {}
         }
     }
 
     fn propose(&mut self, topic: Topic, commands: Vec<Command>, memory: &mut Memory, cx: &mut Context<'_>) {
         if let Topic::EnableFailover(master) = &topic {
-            let said = memory.links.iter().flatten();
-            let said = said.filter_map(|link| Some(&*link.said.as_ref()?.1));
-            let enables = Enables::new(memory.core.raft(), master.clone(), said);
+            let statements = memory.links.iter().flatten();
+            let statements = statements.filter_map(|link| Some(&*link.statement.as_ref()?.1));
+            let enables = EnableProposal::new(memory.core.raft(), master.clone(), statements);
             cx.notes.extend(enables.map(Note::Enables));
         }
         let pending = Pending {
@@ -115,7 +116,7 @@ impl Node {
     /// A note for the invariants if `effect` leaves a working cluster for its successor.
     fn desertion(&self, effect: &Effect, memory: &Memory, cx: &Context<'_>) -> Option<Note> {
         let Effect::Leave {
-            why: LeftBecause::SuccessorSeen,
+            why: LeaveReason::SuccessorSeen,
             ..
         } = effect
         else {
@@ -123,7 +124,7 @@ impl Node {
         };
         let (raft, cluster) = (
             memory.core.raft(),
-            memory.core.statement(self.mono(cx.now)).group?,
+            memory.core.statement(self.mono(cx.now)).cluster?,
         );
         let is_working =
             cluster.raft_leader.is_some() && raft.has_log && raft.state.membership.suspended.is_empty();
@@ -144,7 +145,7 @@ impl Node {
             return;
         }
         let name = hello.master_name.clone();
-        if cx.refused & (1 << n) != 0 {
+        if cx.hellos_refused & (1 << n) != 0 {
             let refused = Published::Refused("NOPERM".to_owned());
             inputs.push_back(Input::Published(name, refused));
         } else {
@@ -213,7 +214,7 @@ impl Node {
         cx: &mut Context<'_>,
     ) -> bool {
         let t = self.mono(cx.now).0;
-        let Some((used, votes)) = memory.raft.votes_in_use(&self.storage) else {
+        let Some((used, votes)) = memory.raft.active_config(&self.storage) else {
             return false;
         };
         let free = memory.raft.is_leader() && memory.change.is_none() && used == index;
@@ -224,14 +225,14 @@ impl Node {
         let joint = votes.old.is_some();
         let term = self.storage.disk.term;
         // Record the change first, because `append` may commit it at once.
-        memory.change = Some(Changing {
+        memory.change = Some(PendingChange {
             index: self.storage.disk.log.len() as u64 + 1,
             term,
             joint,
         });
         memory
             .raft
-            .append(Payload::Votes(votes), 0, &mut self.storage, t, cx.world_mutant());
+            .append(Payload::Config(votes), 0, &mut self.storage, t, cx.world_mutant());
         true
     }
 
@@ -251,8 +252,8 @@ impl Node {
             return;
         }
         self.continue_change(memory, inputs, cx);
-        let news = std::mem::take(&mut memory.raft.news);
-        for applied in news {
+        let newly_applied = std::mem::take(&mut memory.raft.newly_applied);
+        for applied in newly_applied {
             self.answer(&applied.entry, applied.outcome.as_ref(), memory, inputs, cx);
             cx.notes.push(Note::Applied(applied));
         }
@@ -289,14 +290,14 @@ impl Node {
         let now = self.mono(cx.now);
         let mut links = memory.links.iter().flatten();
         let speaks = links.find(|link| {
-            let said = link.said.as_ref().map(|(_, said)| said.raft_id);
+            let said = link.statement.as_ref().map(|(_, said)| said.raft_id);
             said == Some(envelope.to) && self.may_speak(link.key, memory, now, cx) == Some(envelope.to)
         });
         if let Some(key) = speaks
             .map(|link| link.key)
             .filter(|_| cx.now >= self.raft_muted_until)
         {
-            self.send(memory, key, Item::Raft(envelope), cx);
+            self.send(memory, key, PeerMessage::Raft(envelope), cx);
         }
     }
 
@@ -308,10 +309,10 @@ impl Node {
         now: sentinel_core::time::MonoTime,
         cx: &Context<'_>,
     ) -> Option<NodeId> {
-        let node = memory.core.may_speak_raft(key, now)?;
+        let node = memory.core.raft_sender_id(key, now)?;
         let members_only = cx.world_mutant() == Some(WorldMutant::MembersOnly);
-        let member = |(_, votes): (u64, &Votes)| votes.has(node);
-        let known = memory.raft.votes_in_use(&self.storage).is_none_or(member);
+        let member = |(_, votes): (u64, &RaftConfig)| votes.has(node);
+        let known = memory.raft.active_config(&self.storage).is_none_or(member);
         (known || !members_only).then_some(node)
     }
 
@@ -320,14 +321,14 @@ impl Node {
         let Some(change) = &memory.change else { return };
         if !memory.raft.is_leader() || self.storage.disk.term != change.term {
             memory.change = None;
-            inputs.push_back(Input::Changed(false));
+            inputs.push_back(Input::ConfigChanged(false));
         } else if change.index <= self.storage.disk.committed {
             let votes = memory
                 .raft
-                .votes_in_use(&self.storage)
+                .active_config(&self.storage)
                 .map(|(_, votes)| votes.clone());
             if let Some(votes) = votes.filter(|_| change.joint) {
-                memory.change = Some(Changing {
+                memory.change = Some(PendingChange {
                     index: self.storage.disk.log.len() as u64 + 1,
                     term: change.term,
                     joint: false,
@@ -335,11 +336,11 @@ impl Node {
                 let votes = changed(&votes, &ConfigChange::FinishJoint);
                 memory
                     .raft
-                    .append(Payload::Votes(votes), 0, &mut self.storage, t, cx.world_mutant());
+                    .append(Payload::Config(votes), 0, &mut self.storage, t, cx.world_mutant());
                 self.continue_change(memory, inputs, cx);
             } else {
                 memory.change = None;
-                inputs.push_back(Input::Changed(true));
+                inputs.push_back(Input::ConfigChanged(true));
             }
         }
     }
@@ -377,7 +378,7 @@ impl Node {
         memory.raft = Raft::start(&mut self.storage, t, self.rng.fork(), cx.world_mutant());
         let input = if failed {
             memory.raft.dirty = true;
-            Input::ExchangeFailed("no space left on device".to_owned())
+            Input::StoreFailed("no space left on device".to_owned())
         } else {
             Input::Raft(Box::new(memory.raft.facts(&self.storage, t)))
         };
@@ -399,12 +400,13 @@ impl Node {
                 self.begin(cluster_id, rank, raft_id, None, cx);
             }
             Effect::Leave { why, others } => {
-                if why == LeftBecause::SuccessorSeen {
-                    let (settings, held) = (
+                if why == LeaveReason::SuccessorSeen {
+                    let (settings, with_tail) = (
                         State::clone(&self.storage.disk.settings),
                         self.with_tail(applied, cx).0,
                     );
-                    self.storage.disk.settings = Arc::new(departed(settings, (&held, applied.last_applied)));
+                    self.storage.disk.settings =
+                        Arc::new(departed(settings, (&with_tail, applied.last_applied)));
                 }
                 self.note_left(why, others, cx);
                 let raft_id = self.fresh_raft_id(cx);
@@ -421,16 +423,16 @@ impl Node {
 
     /// The state after all entries of the log, committed or not, and their IDs.
     fn with_tail(&self, applied: &State, cx: &Context<'_>) -> (State, Vec<u64>) {
-        let (mut held, log) = (applied.clone(), &self.storage.disk.log);
-        let from = usize::try_from(held.last_applied).unwrap_or(usize::MAX);
+        let (mut with_tail, log) = (applied.clone(), &self.storage.disk.log);
+        let from = usize::try_from(with_tail.last_applied).unwrap_or(usize::MAX);
         let mut kept: Vec<u64> = log.iter().take(from).map(|entry| entry.id).collect();
         if cx.world_mutant() != Some(WorldMutant::RebuildDropsTail) {
             for (entry, index) in log.iter().zip(1..).skip(from) {
-                mutants::apply(&mut held, index, &entry.payload, cx.world_mutant());
+                mutants::apply(&mut with_tail, index, &entry.payload, cx.world_mutant());
                 kept.push(entry.id);
             }
         }
-        (held, kept)
+        (with_tail, kept)
     }
 
     fn rebuild(
@@ -444,26 +446,28 @@ impl Node {
         if self.storage.disk.log.len() as u64 > applied.last_applied {
             cx.coverage.note("refound with an uncommitted tail");
         }
-        let (held, kept) = self.with_tail(applied, cx);
+        let (with_tail, kept) = self.with_tail(applied, cx);
         let (old, survivor, cluster_id) = (
             self.storage.disk.cluster_id,
             self.storage.disk.raft_id,
             self.rng.next() | 1,
         );
         let (rank, why) = match cause {
-            RebuildCause::Automatic => (self.storage.disk.rank + 1, LeftBecause::SuccessorSeen),
+            RebuildCause::Automatic => (self.storage.disk.rank + 1, LeaveReason::SuccessorSeen),
             RebuildCause::Operator | RebuildCause::PartnerGone => {
-                (self.storage.disk.rank, LeftBecause::Rebuilt)
+                (self.storage.disk.rank, LeaveReason::Rebuilt)
             }
         };
         self.note_left(why, others, cx);
         let raft_id = self.fresh_raft_id(cx);
-        let mut state = rebuilt((&held, applied.last_applied), cluster_id, raft_id, member);
-        let roles = self.roles(&held, cx);
+        let mut state = rebuilt((&with_tail, applied.last_applied), cluster_id, raft_id, member);
+        let roles = self.roles(&with_tail, cx);
         let at = sentinel_proto::WallTime(cx.now);
         match cause {
-            RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
-            RebuildCause::Automatic => recovery::resume(&mut state, &roles, &recovery::Reports::new(), at),
+            RebuildCause::Operator => recovery::prepare_manual(&mut state, &roles, at),
+            RebuildCause::Automatic => {
+                recovery::prepare_automatic(&mut state, &roles, &recovery::Reports::new(), at)
+            }
             RebuildCause::PartnerGone => cx.notes.push(Note::Rebuilds {
                 old,
                 new: cluster_id,
@@ -471,30 +475,30 @@ impl Node {
             }),
         }
         cx.notes
-            .push(Note::Succeeds(crate::invariants::succession::Succeeds {
+            .push(Note::Succeeds(crate::invariants::succession::SuccessorStarted {
                 old,
                 new: cluster_id,
                 survivor,
                 cause,
-                has_sync: held.has_sync(),
+                has_sync: with_tail.has_sync(),
             }));
         self.begin(cluster_id, rank, raft_id, Some(state), cx);
     }
 
-    fn note_left(&mut self, why: LeftBecause, others: Vec<HostPort>, cx: &mut Context<'_>) {
+    fn note_left(&mut self, why: LeaveReason, others: Vec<HostPort>, cx: &mut Context<'_>) {
         let disk = &mut self.storage.disk;
         let (raft_id, cluster_id) = (disk.raft_id, disk.cluster_id);
-        disk.left.push(Left {
+        disk.left.push(FormerMembership {
             raft_id,
             cluster_id,
             why,
             others,
         });
-        let half_made = why == LeftBecause::HalfFormed;
+        let half_formed = why == LeaveReason::HalfFormed;
         cx.notes.push(Note::Leaves {
             raft_id,
             cluster_id,
-            half_made,
+            half_formed,
         });
     }
 
@@ -524,11 +528,11 @@ impl Node {
     ) {
         let mut log = Vec::new();
         if let Some(base) = base {
-            let votes = Votes {
+            let votes = RaftConfig {
                 new: BTreeSet::from([raft_id]),
-                ..Votes::default()
+                ..RaftConfig::default()
             };
-            for payload in [Payload::Base(Box::new(base)), Payload::Votes(votes)] {
+            for payload in [Payload::Base(Box::new(base)), Payload::Config(votes)] {
                 let (term, id, proposal) = (0, self.rng.next(), 0);
                 log.push(Rc::new(Entry {
                     term,
@@ -562,16 +566,16 @@ impl Node {
                 let forgotten = memory.core.forgotten_by_reset();
                 let is_free =
                     memory.change.is_none() && memory.raft.leads(&self.storage, t) && !forgotten.is_empty();
-                let used = memory.raft.votes_in_use(&self.storage).filter(|(index, votes)| {
+                let used = memory.raft.active_config(&self.storage).filter(|(index, votes)| {
                     is_free && *index <= self.storage.disk.committed && votes.old.is_none()
                 });
-                let fewer = used.map(|(_, votes)| Votes {
+                let fewer = used.map(|(_, votes)| RaftConfig {
                     old: Some(votes.new.clone()),
                     new: &votes.new - &forgotten,
                     learners: &votes.learners - &forgotten,
                 });
                 for payload in std::iter::once(Payload::Command(Command::Reset { masters }))
-                    .chain(fewer.map(Payload::Votes))
+                    .chain(fewer.map(Payload::Config))
                 {
                     memory
                         .raft
@@ -590,8 +594,8 @@ impl Node {
 }
 
 /// The configuration after a change.
-fn changed(votes: &Votes, change: &ConfigChange) -> Votes {
-    let mut next = Votes {
+fn changed(votes: &RaftConfig, change: &ConfigChange) -> RaftConfig {
+    let mut next = RaftConfig {
         old: None,
         ..votes.clone()
     };

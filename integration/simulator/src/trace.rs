@@ -14,7 +14,7 @@ pub(crate) fn input(input: &Input) -> String {
             facts.raft_id,
             facts.cluster_id >> 48,
             facts.term,
-            facts.last,
+            facts.last_entry,
             facts.committed,
             facts.config,
             facts.leads,
@@ -22,14 +22,18 @@ pub(crate) fn input(input: &Input) -> String {
             facts.state.membership.enabled,
             facts.state.membership.dissolved,
         ),
-        Input::PeerConnected(met) => format!(
+        Input::PeerConnected(peer) => format!(
             "met {:?} at {} gid {:x}",
-            met.key,
-            met.address,
-            met.statement.cluster_id >> 48
+            peer.key,
+            peer.address,
+            peer.statement.cluster_id >> 48
         ),
-        Input::Stated(key, said) => {
-            format!("stated {key:?} gid {:x} {:?}", said.cluster_id >> 48, said.group)
+        Input::Statement(key, statement) => {
+            format!(
+                "stated {key:?} gid {:x} {:?}",
+                statement.cluster_id >> 48,
+                statement.cluster
+            )
         }
         other => short(format!("{other:?}")),
     }
@@ -38,11 +42,11 @@ pub(crate) fn input(input: &Input) -> String {
 pub(crate) fn effect(effect: &Effect) -> String {
     match effect {
         Effect::Publish { hello, .. } => format!("publish {hello}"),
-        Effect::Say(said) => format!(
+        Effect::SendStatement(statement) => format!(
             "say gid {:x} {:?} names {:?}",
-            said.cluster_id >> 48,
-            said.group,
-            said.names
+            statement.cluster_id >> 48,
+            statement.cluster,
+            statement.masters
         ),
         other => short(format!("{other:?}")),
     }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sentinel_core::membership::{Effect, Input, Request};
-use sentinel_proto::peer::LeftBecause;
+use sentinel_proto::peer::LeaveReason;
 
-use super::branches::Order;
+use super::branches::ClusterCommand;
 use super::node::Node;
 use super::rng::Rng;
-use super::schedule::{Chaos, File, Files, Kind, NAMES, NodePlan, SLOTS, Schedule};
+use super::schedule::{Chaos, File, Kind, MASTERS, NodePlan, PeerListing, SLOTS, Schedule};
 use super::world::{Event, World};
 
 /// One step of an operation. Nodes are numbered among those that are alive.
@@ -23,7 +23,7 @@ pub(crate) enum Step {
     Recover,
     Wait,
     /// Sends a command to the nodes with these numbers.
-    Order(crate::schedule::Bits, Order),
+    Command(crate::schedule::Bits, ClusterCommand),
     /// A node's Raft messages are lost for this many milliseconds, while its connections stay up.
     MuteRaft(u8, u64),
     /// Cuts off the nodes with these numbers, and with `true` also their servers.
@@ -102,7 +102,7 @@ pub fn run(seed: u64) -> Option<String> {
 /// `count` sentinels with identical files, on a network that has no faults but these events.
 pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: u64) -> Schedule {
     let file = File {
-        watch: 1,
+        monitors: 1,
         replicas: true,
         ..File::default()
     };
@@ -114,19 +114,19 @@ pub(crate) fn plain(seed: u64, count: u64, events: Vec<(u64, Chaos)>, heals_at: 
     };
     Schedule {
         kind: Kind::Chaos,
-        names: 1,
-        odown_quorum: [2; NAMES],
-        domains: false,
-        files: Files::None,
+        masters: 1,
+        odown_quorum: [2; MASTERS],
+        mixed_secrets: false,
+        files: PeerListing::None,
         nodes: (1..=count).map(plan).collect(),
         loss: 0,
         slow: 0,
         crash: 0,
-        refused: 0,
-        redis_sentinel: [0; NAMES],
-        forged: false,
+        hellos_refused: 0,
+        redis_sentinel: [0; MASTERS],
+        forged_hellos: false,
         late_servers: 0,
-        sluggish: false,
+        slow_proposals: false,
         auto_recover: true,
         rivals: 0,
         events,
@@ -142,7 +142,7 @@ impl World {
         } else {
             0
         };
-        let Some(i) = self.alive(number) else { return };
+        let Some(i) = self.nth_alive(number) else { return };
         match step {
             Step::Add => {
                 let free = (0..SLOTS).find(|slot| self.nodes.iter().all(|node| node.slot != *slot));
@@ -152,10 +152,10 @@ impl World {
             }
             Step::Damage(_) => {
                 let set_aside = Effect::Leave {
-                    why: LeftBecause::Removed,
+                    why: LeaveReason::Removed,
                     others: Vec::new(),
                 };
-                self.with(i, |node, cx| node.exchange(set_aside, &Arc::default(), cx));
+                self.with_node(i, |node, cx| node.exchange(set_aside, &Arc::default(), cx));
                 self.kill(i);
                 self.push(self.now + 500, Event::Start(i));
             }
@@ -164,13 +164,13 @@ impl World {
                 self.nodes[i].storage.reverted = Some(self.nodes[i].storage.disk.raft_id);
                 self.push(self.now + 500, Event::Start(i));
             }
-            Step::Recover => self.with(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
+            Step::Recover => self.with_node(i, |node, cx| node.step([Input::Operator(Request::Recover)], cx)),
             Step::MuteRaft(_, ms) => self.nodes[i].raft_muted_until = self.now + ms,
             Step::Wait => {}
-            Step::Order(nodes, order) => {
-                self.invariants.merged.has_removal |= order == Order::Remove;
+            Step::Command(nodes, command) => {
+                self.invariants.merged.has_removal |= command == ClusterCommand::Remove;
                 for i in (0..self.nodes.len()).filter(|i| nodes >> i & 1 == 1) {
-                    self.with(i, |node, cx| node.obey(order, cx));
+                    self.with_node(i, |node, cx| node.propose_command(command, cx));
                 }
             }
             Step::Isolate(nodes, split) => self.isolate(nodes, split),
@@ -185,7 +185,7 @@ impl World {
             let used = node
                 .memory
                 .as_ref()
-                .and_then(|memory| memory.raft.votes_in_use(&node.storage));
+                .and_then(|memory| memory.raft.active_config(&node.storage));
             node.storage.reverted != Some(node.storage.disk.raft_id)
                 && used.is_some_and(|(_, votes)| votes.voters() == ids && votes.learners.len() <= learners)
         };

@@ -15,11 +15,11 @@ use sentinel_proto::peer::Statement;
 use super::coverage::Coverage;
 use super::disk::Disk;
 use super::invariants::Invariants;
-use super::invariants::files_read::Enables;
-use super::liveness::Watch;
+use super::invariants::files_read::EnableProposal;
+use super::liveness::Convergence;
 use super::mutants::AnyMutant;
-use super::net::{BREAKS_MS, Net, RESEND_MS};
-use super::node::{Context, Digest, Item, Link, Node, Note, Out};
+use super::net::{Net, PEER_TIMEOUT_MS, RESEND_MS};
+use super::node::{Context, Digest, Link, Node, Note, Out, PeerMessage};
 use super::replication::Replication;
 use super::rng::Rng;
 use super::schedule::{SLOTS, Schedule};
@@ -28,7 +28,7 @@ use super::servers::Directory;
 /// The interval between checks of which clusters act.
 pub(crate) const CHECK_MS: u64 = 500;
 /// More pending events than this can only come from a message loop.
-const STORM: usize = 100_000;
+const MAX_PENDING_EVENTS: usize = 100_000;
 const DIAL_MS: u64 = 1_000;
 const TICK_MS: u64 = sentinel_core::membership::TICK_MS;
 
@@ -47,7 +47,7 @@ pub(crate) enum Event {
         from: usize,
         to: usize,
         connection: u64,
-        item: Item,
+        item: PeerMessage,
     },
     Hello {
         node: usize,
@@ -73,11 +73,11 @@ pub(crate) struct World {
     queue: BinaryHeap<Reverse<(u64, u64, usize)>>,
     events: Vec<Option<Event>>,
     free: Vec<usize>,
-    made: u64,
+    sequence: u64,
     pub(crate) schedule: Schedule,
     pub(crate) nodes: Vec<Node>,
     /// The node at each slot.
-    pub(crate) at: [Option<usize>; SLOTS],
+    pub(crate) node_at: [Option<usize>; SLOTS],
     pub(crate) net: Net,
     pub(crate) directory: Directory,
     pub(crate) replication: Replication,
@@ -91,7 +91,7 @@ pub(crate) struct World {
     pub(crate) coverage: Coverage,
     pub(crate) digest: Digest,
     pub(crate) invariants: Invariants,
-    pub(crate) watch: Watch,
+    pub(crate) convergence: Convergence,
     pub(crate) broken: Option<String>,
     pub(crate) ended: bool,
     pub(crate) boots: u64,
@@ -106,9 +106,9 @@ impl World {
             queue: BinaryHeap::new(),
             events: Vec::new(),
             free: Vec::new(),
-            made: 0,
+            sequence: 0,
             nodes: Vec::new(),
-            at: [None; SLOTS],
+            node_at: [None; SLOTS],
             net: Net::new(&schedule),
             directory: Directory::new(),
             replication: Replication::new(),
@@ -121,7 +121,7 @@ impl World {
             coverage: Coverage::default(),
             digest: Digest(schedule.seed),
             invariants: Invariants::default(),
-            watch: Watch::default(),
+            convergence: Convergence::default(),
             broken: None,
             ended: false,
             boots: 0,
@@ -142,14 +142,14 @@ impl World {
         if world.schedule.redis_sentinel.iter().any(|count| *count > 0) {
             world.push(100, Event::RedisSentinel);
         }
-        if world.schedule.forged {
+        if world.schedule.forged_hellos {
             world.push(500, Event::Forge);
         }
         world
     }
 
     pub(crate) fn push(&mut self, at: u64, event: Event) {
-        self.made += 1;
+        self.sequence += 1;
         let slot = if let Some(slot) = self.free.pop() {
             self.events[slot] = Some(event);
             slot
@@ -157,18 +157,18 @@ impl World {
             self.events.push(Some(event));
             self.events.len() - 1
         };
-        self.queue.push(Reverse((at, self.made, slot)));
+        self.queue.push(Reverse((at, self.sequence, slot)));
     }
 
-    pub(crate) fn fail(&mut self, what: String) {
+    pub(crate) fn fail(&mut self, message: String) {
         let now = self.now;
-        self.broken.get_or_insert_with(|| format!("{what} @{now}"));
+        self.broken.get_or_insert_with(|| format!("{message} @{now}"));
     }
 
     /// Runs the history until it ends or fails.
     pub(crate) fn run(&mut self) {
         while self.broken.is_none() && !self.ended {
-            let Some(Reverse((at, made, slot))) = self.queue.pop() else {
+            let Some(Reverse((at, sequence, slot))) = self.queue.pop() else {
                 break;
             };
             let Some(event) = self.events[slot].take() else {
@@ -176,18 +176,18 @@ impl World {
             };
             self.free.push(slot);
             self.now = at;
-            if self.queue.len() > STORM {
+            if self.queue.len() > MAX_PENDING_EVENTS {
                 self.fail("a storm of messages".to_owned());
             }
-            self.digest.mix(at ^ made << 32);
-            self.happen(event);
+            self.digest.mix(at ^ sequence << 32);
+            self.dispatch(event);
         }
         if let Some(broken) = self.broken.as_ref().filter(|_| self.trace) {
             println!("BROKEN {broken}");
         }
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         if let Some(later) = self.paused(&event) {
             self.push(later, event);
             return;
@@ -197,12 +197,12 @@ impl World {
             Event::Tick(i, boot) => self.tick(i, boot),
             Event::Exchanged(i, boot) => {
                 if self.nodes[i].boot == boot {
-                    self.with(i, |node, cx| node.finish_exchange(cx));
+                    self.with_node(i, |node, cx| node.finish_exchange(cx));
                 }
             }
             Event::Propose(i, boot) => {
                 if self.nodes[i].boot == boot {
-                    self.with(i, Node::propose_waiting);
+                    self.with_node(i, Node::propose_waiting);
                 }
             }
             Event::Dialled { node, boot, slot } => self.dialled(node, boot, slot),
@@ -214,8 +214,8 @@ impl World {
             } => self.deliver(from, to, connection, item),
             Event::Hello { node, boot, hello } => {
                 if self.nodes[node].boot == boot {
-                    let heard = Input::Heard(hello.master_name.clone(), ClusterHello::clone(&hello));
-                    self.with(node, |node, cx| node.step([heard], cx));
+                    let heard = Input::Hello(hello.master_name.clone(), ClusterHello::clone(&hello));
+                    self.with_node(node, |node, cx| node.step([heard], cx));
                 }
             }
             Event::RedisSentinelHello {
@@ -226,14 +226,14 @@ impl World {
             } => {
                 if self.nodes[node].boot == boot {
                     let input = self.redis_sentinel_hello(name, number);
-                    self.with(node, |node, cx| node.step([input], cx));
+                    self.with_node(node, |node, cx| node.step([input], cx));
                 }
             }
             Event::Chaos(index) => self.chaos(index),
             Event::Heal => self.heal(),
             Event::Check => self.check(),
-            Event::RedisSentinel => self.redis_sentinel_speak(),
-            Event::Forge => self.forge(),
+            Event::RedisSentinel => self.publish_redis_sentinel_hellos(),
+            Event::Forge => self.forge_hello(),
         }
     }
 
@@ -254,7 +254,7 @@ impl World {
     }
 
     /// Runs `act` on a node and dispatches its output. The node may crash at one of its durable writes.
-    pub(crate) fn with(&mut self, i: usize, act: impl FnOnce(&mut Node, &mut Context<'_>)) {
+    pub(crate) fn with_node(&mut self, i: usize, act: impl FnOnce(&mut Node, &mut Context<'_>)) {
         // Changes of cluster are rare and critical, so crashes are made more likely during them.
         let exchanging = self.nodes[i]
             .memory
@@ -273,7 +273,7 @@ impl World {
             net: &self.net,
             directory: &self.directory,
             replication: self.schedule.is_evicting.then_some(&self.replication),
-            refused: self.schedule.refused,
+            hellos_refused: self.schedule.hellos_refused,
             rivals: self.schedule.rivals,
             auto_recover: self.schedule.auto_recover,
             mutant: self.mutant,
@@ -307,12 +307,12 @@ impl World {
         }
     }
 
-    fn check_files(&self, enables: &Enables) -> Result<(), String> {
+    fn check_files(&self, enables: &EnableProposal) -> Result<(), String> {
         let Some(n) = self.directory.name_index(&enables.master) else {
             return Ok(());
         };
-        let watching = self.nodes.iter().filter(|node| node.is_up() && node.monitors(n));
-        enables.check(watching.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
+        let monitoring = self.nodes.iter().filter(|node| node.is_up() && node.monitors(n));
+        enables.check(monitoring.map(|node| (node.storage.disk.raft_id, node.file.master[n].1)))
     }
 
     /// Crashes a node partway through its step. Only the writes and messages before that point take effect.
@@ -363,7 +363,7 @@ impl World {
 
     pub(crate) fn start(&mut self, i: usize) {
         let slot = self.nodes[i].slot;
-        if self.nodes[i].is_up() || self.nodes[i].dead || self.at[slot] != Some(i) {
+        if self.nodes[i].is_up() || self.nodes[i].dead || self.node_at[slot] != Some(i) {
             return;
         }
         self.boots += 1;
@@ -384,7 +384,7 @@ impl World {
         if self.trace {
             println!("{:8} n{i} starts at place {slot}", self.now);
         }
-        self.with(i, |node, cx| node.start(servers_at, count, cx));
+        self.with_node(i, |node, cx| node.start(servers_at, count, cx));
         self.push(self.now + 1, Event::Tick(i, boot));
     }
 
@@ -392,12 +392,12 @@ impl World {
         if self.nodes[i].boot != boot {
             return;
         }
-        let mut inputs = self.look_after_links(i);
+        let mut inputs = self.check_links(i);
         self.dial(i, &mut inputs);
         let proposals = self.nodes[i].give_up_proposals(self.now);
         inputs.extend(proposals.into_iter().map(|topic| Input::Proposed(topic, false)));
         let now = self.now;
-        self.with(i, |node, cx| {
+        self.with_node(i, |node, cx| {
             let t = node.mono(now).0;
             if let Some(memory) = &mut node.memory {
                 if memory.exchange.is_none() {
@@ -420,26 +420,26 @@ impl World {
             Out::Hello(hello) => self.hello(from, hello),
             Out::Propose => {
                 // The proposal may wait for other proposals, and for a slow disk.
-                let longest = match (self.chaotic, self.schedule.sluggish) {
+                let longest = match (self.chaotic, self.schedule.slow_proposals) {
                     (false, _) => 5,
                     (true, false) => self.rng.pick(&[5, 5, 50, 1_500]),
                     (true, true) => 2_900,
                 };
-                let at = self.now + 1 + self.rng.range(0, longest) + self.net.steady.fsync;
+                let at = self.now + 1 + self.rng.range(0, longest) + self.net.latency.fsync;
                 let boot = self.nodes[from].boot;
                 self.push(at, Event::Propose(from, boot));
             }
             Out::Exchange => {
-                let at = self.now + self.rng.range(0, 300) + 10 * self.net.steady.fsync;
+                let at = self.now + self.rng.range(0, 300) + 10 * self.net.latency.fsync;
                 let boot = self.nodes[from].boot;
                 self.push(at, Event::Exchanged(from, boot));
             }
         }
     }
 
-    fn send(&mut self, from: usize, to: usize, connection: u64, item: Item) {
+    fn send(&mut self, from: usize, to: usize, connection: u64, item: PeerMessage) {
         let mut at = self.now + self.net.delay(&mut self.rng);
-        if matches!(item, Item::Statement(..)) {
+        if matches!(item, PeerMessage::Statement(..)) {
             while self.net.is_lost(&mut self.rng) {
                 at += RESEND_MS;
             }
@@ -508,7 +508,7 @@ impl World {
             .collect()
     }
 
-    fn deliver(&mut self, from: usize, to: usize, connection: u64, item: Item) {
+    fn deliver(&mut self, from: usize, to: usize, connection: u64, item: PeerMessage) {
         let on = |links: &Vec<Option<Link>>| {
             let link = links.get(from).and_then(Option::as_ref);
             link.is_some_and(|link| link.connection == connection)
@@ -517,7 +517,7 @@ impl World {
             return;
         }
         if !self.net.reaches(self.nodes[from].slot, self.nodes[to].slot) {
-            if matches!(item, Item::Statement(..)) {
+            if matches!(item, PeerMessage::Statement(..)) {
                 self.push(
                     self.now + RESEND_MS,
                     Event::Wire {
@@ -531,15 +531,19 @@ impl World {
             return;
         }
         match item {
-            Item::Statement(number, said) => self.stated(from, to, number, said),
-            Item::Back(support) => self.told(from, to, |key| Input::Supported(key, support)),
-            Item::Offer(offer) => self.told(from, to, |key| Input::Offered(key, offer)),
-            Item::Take(part) => self.told(from, to, |key| Input::Taken(key, part)),
-            Item::Ask(cluster_id) => self.told(from, to, |key| Input::AskedJoin(key, cluster_id)),
-            Item::Answer(cluster_id, answer) => {
-                self.told(from, to, |key| Input::JoinAnswer(key, cluster_id, answer))
+            PeerMessage::Statement(number, statement) => self.deliver_statement(from, to, number, statement),
+            PeerMessage::Support(support) => {
+                self.deliver_input(from, to, |key| Input::Supported(key, support))
             }
-            Item::Raft(envelope) => self.with(to, |node, cx| {
+            PeerMessage::Offer(offer) => self.deliver_input(from, to, |key| Input::Offered(key, offer)),
+            PeerMessage::Take(part) => self.deliver_input(from, to, |key| Input::OfferAcked(key, part)),
+            PeerMessage::AskJoin(cluster_id) => {
+                self.deliver_input(from, to, |key| Input::AskedJoin(key, cluster_id))
+            }
+            PeerMessage::AnswerJoin(cluster_id, answer) => {
+                self.deliver_input(from, to, |key| Input::JoinAnswer(key, cluster_id, answer))
+            }
+            PeerMessage::Raft(envelope) => self.with_node(to, |node, cx| {
                 let now = node.mono(cx.now);
                 let Some(mut memory) = node.memory.take() else {
                     return;
@@ -559,7 +563,7 @@ impl World {
         }
     }
 
-    fn told(
+    fn deliver_input(
         &mut self,
         from: usize,
         to: usize,
@@ -568,43 +572,43 @@ impl World {
         let links = self.nodes[to].memory.as_ref().map(|memory| &memory.links);
         let link = links.and_then(|links| links[from].as_ref());
         // Messages are ignored until the peer has identified itself with a statement.
-        let key = link.filter(|link| link.said.is_some()).map(|link| link.key);
+        let key = link.filter(|link| link.statement.is_some()).map(|link| link.key);
         if let Some(key) = key {
             let input = input(key);
-            self.with(to, |node, cx| node.step([input], cx));
+            self.with_node(to, |node, cx| node.step([input], cx));
         }
     }
 
-    fn stated(&mut self, from: usize, to: usize, number: u64, said: Arc<Statement>) {
+    fn deliver_statement(&mut self, from: usize, to: usize, number: u64, statement: Arc<Statement>) {
         let same_domain = self.nodes[from].file.domain == self.nodes[to].file.domain;
-        let secret = self.schedule.secret && same_domain;
+        let has_credentials = self.schedule.secret && same_domain;
         let address = self.directory.slots[self.nodes[from].slot].clone();
         let links = self.nodes[to].memory.as_mut().map(|memory| &mut memory.links);
         let Some(link) = links.and_then(|links| links[from].as_mut()) else {
             return;
         };
-        let first = link.said.is_none();
-        if link.said.as_ref().is_some_and(|(known, _)| *known >= number) {
+        let first = link.statement.is_none();
+        if link.statement.as_ref().is_some_and(|(known, _)| *known >= number) {
             return;
         }
-        link.said = Some((number, Arc::clone(&said)));
-        let (key, boot) = (link.key, link.boot);
+        link.statement = Some((number, Arc::clone(&statement)));
+        let (key, boot_id) = (link.key, link.boot);
         let input = if first {
             Input::PeerConnected(Box::new(PeerConnected {
                 key,
-                boot,
+                boot_id,
                 address,
-                secret,
-                statement: said,
+                has_credentials,
+                statement,
             }))
         } else {
-            Input::Stated(key, said)
+            Input::Statement(key, statement)
         };
-        self.with(to, |node, cx| node.step([input], cx));
+        self.with_node(to, |node, cx| node.step([input], cx));
     }
 
     /// Detects closed and timed-out connections, and returns an input for each.
-    fn look_after_links(&mut self, i: usize) -> Vec<Input> {
+    fn check_links(&mut self, i: usize) -> Vec<Input> {
         let mut lost = Vec::new();
         for j in 0..self.nodes.len() {
             let Some(link) = self.link(i, j) else { continue };
@@ -616,7 +620,7 @@ impl World {
                     .link(j, i)
                     .is_some_and(|other| other.connection == connection);
             let alive = reached && open && self.nodes[j].paused_until <= self.now;
-            let closed = reached && !open || self.now >= heard_at + BREAKS_MS;
+            let closed = reached && !open || self.now >= heard_at + PEER_TIMEOUT_MS;
             let Some(memory) = &mut self.nodes[i].memory else {
                 break;
             };
@@ -625,7 +629,7 @@ impl World {
                     link.heard_at = self.now;
                 }
             } else if closed {
-                lost.extend(memory.links[j].take().map(|link| Input::Lost(link.key)));
+                lost.extend(memory.links[j].take().map(|link| Input::Disconnected(link.key)));
             }
         }
         lost
@@ -638,12 +642,12 @@ impl World {
     fn dial(&mut self, i: usize, inputs: &mut Vec<Input>) {
         let targets = self.nodes[i].memory.as_ref().map(|memory| memory.targets.clone());
         for slot in targets.unwrap_or_default() {
-            let there = self.at[slot].filter(|j| self.nodes[*j].is_up());
-            let link = there.and_then(|j| self.link(i, j));
+            let target = self.node_at[slot].filter(|j| self.nodes[*j].is_up());
+            let link = target.and_then(|j| self.link(i, j));
             if let Some(link) = link {
-                if link.said.is_some() {
+                if link.statement.is_some() {
                     let found = Dialled::Key(link.key);
-                    self.found_there(i, slot, found, inputs);
+                    self.report_dial(i, slot, found, inputs);
                 }
                 continue;
             }
@@ -655,7 +659,7 @@ impl World {
             if memory.next_dial[slot] <= now {
                 memory.next_dial[slot] = now + DIAL_MS;
                 let delay = if reached {
-                    2 * self.net.delay(&mut self.rng) + self.net.steady.connecting()
+                    2 * self.net.delay(&mut self.rng) + self.net.latency.connecting()
                 } else {
                     DIAL_MS
                 };
@@ -664,13 +668,13 @@ impl World {
         }
     }
 
-    fn found_there(&mut self, i: usize, slot: usize, found: Dialled, inputs: &mut Vec<Input>) {
+    fn report_dial(&mut self, i: usize, slot: usize, found: Dialled, inputs: &mut Vec<Input>) {
         let address = self.directory.slots[slot].clone();
         let Some(memory) = &mut self.nodes[i].memory else {
             return;
         };
-        if memory.lines[slot].as_ref() != Some(&found) {
-            memory.lines[slot] = Some(found.clone());
+        if memory.dial_results[slot].as_ref() != Some(&found) {
+            memory.dial_results[slot] = Some(found.clone());
             inputs.push(Input::Dialled(address, found));
         }
     }
@@ -681,17 +685,17 @@ impl World {
         }
         let reached = self.net.both_ways(self.nodes[i].slot, slot);
         let runs = |j: &usize| self.nodes[*j].is_up() && self.nodes[*j].paused_until <= self.now;
-        let there = self.at[slot].filter(runs).filter(|_| reached);
-        let Some(j) = there.filter(|j| *j != i) else {
+        let target = self.node_at[slot].filter(runs).filter(|_| reached);
+        let Some(j) = target.filter(|j| *j != i) else {
             let why = if reached {
                 "connection refused"
             } else {
                 "timed out"
             };
             let mut inputs = Vec::new();
-            self.found_there(i, slot, Dialled::Nobody(why.to_owned()), &mut inputs);
+            self.report_dial(i, slot, Dialled::Failed(why.to_owned()), &mut inputs);
             if !inputs.is_empty() {
-                self.with(i, |node, cx| node.step(inputs, cx));
+                self.with_node(i, |node, cx| node.step(inputs, cx));
             }
             return;
         };
@@ -710,13 +714,13 @@ impl World {
         let connection = self.connections;
         for (from, to) in [(i, j), (j, i)] {
             let (key, boot, heard_at) = (self.nodes[from].storage.disk.key, self.nodes[from].boot, self.now);
-            let Some(said) = self.nodes[from].memory.as_ref().map(|m| m.said.clone()) else {
+            let Some(statement) = self.nodes[from].memory.as_ref().map(|m| m.statement.clone()) else {
                 return;
             };
             // A new key at the other end means that the connection to the previous process has ended.
             let before = self.link(to, from).map(|link| link.key);
             if let Some(before) = before.filter(|before| *before != key) {
-                self.with(to, |node, cx| node.step([Input::Lost(before)], cx));
+                self.with_node(to, |node, cx| node.step([Input::Disconnected(before)], cx));
             }
             if let Some(memory) = &mut self.nodes[to].memory {
                 memory.links[from] = Some(Link {
@@ -724,10 +728,15 @@ impl World {
                     boot,
                     key,
                     heard_at,
-                    said: None,
+                    statement: None,
                 });
             }
-            self.send(from, to, connection, Item::Statement(said.0, said.1));
+            self.send(
+                from,
+                to,
+                connection,
+                PeerMessage::Statement(statement.0, statement.1),
+            );
         }
     }
 }

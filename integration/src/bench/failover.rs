@@ -18,7 +18,7 @@ use crate::harness::time::{ms_between, now};
 use crate::harness::watch;
 
 /// A step may take this long before the run counts as failed.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// One failover, in milliseconds.
 #[derive(Debug, Clone, Serialize)]
@@ -61,22 +61,22 @@ pub fn measure_on(cluster: &mut Cluster) -> Result<Run> {
         .into_iter()
         .map(|port| watch::new_address(port, old))
         .collect();
-    let promotion = watch::promotion(cluster.ports_but(old), credentials.clone());
+    let promotion = watch::promotion(cluster.ports_except(old), credentials.clone());
     let write = watch::first_write(cluster.sentinel_ports(), old, credentials);
 
     let killed = now();
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let sdown = events.wait("+sdown of the master", PATIENCE, |event| {
+    let sdown = events.wait("+sdown of the master", TIMEOUT, |event| {
         event.name == "+sdown" && event.payload.starts_with("master ")
     })?;
-    let odown = events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
-    let selected = events.wait("+selected-slave", PATIENCE, |event| {
+    let odown = events.wait("+odown", TIMEOUT, |event| event.name == "+odown")?;
+    let selected = events.wait("+selected-slave", TIMEOUT, |event| {
         event.name == "+selected-slave"
     })?;
-    let (promoted_at, promoted) = promotion.wait("a replica is a master", PATIENCE)?;
+    let (promoted_at, promoted) = promotion.wait("a replica is a master", TIMEOUT)?;
     let mut all: Option<Instant> = None;
     for address in addresses {
-        let (at, port) = address.wait("every sentinel names a new master", PATIENCE)?;
+        let (at, port) = address.wait("every sentinel names a new master", TIMEOUT)?;
         ensure!(
             port == promoted,
             "a sentinel names {port}, but {promoted} was promoted"
@@ -84,7 +84,7 @@ pub fn measure_on(cluster: &mut Cluster) -> Result<Run> {
         all = all.max(Some(at));
     }
     let all = all.context("no sentinels")?;
-    let first_write = write.wait("a write is accepted", PATIENCE)?;
+    let first_write = write.wait("a write is accepted", TIMEOUT)?;
     let switches = running
         .iter()
         .map(|node| events.count_at(*node, "+switch-master"))

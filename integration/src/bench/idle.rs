@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 
-use super::queries::{cpu_ns, scheduled};
+use super::queries::{cpu_ns, wakeup_count};
 use super::stats::percentile;
 use crate::harness::time::pause_ms;
 
@@ -29,7 +29,7 @@ pub fn measure(clusters: &[Vec<u32>]) -> Result<Vec<Idle>> {
             let mean = |read: fn(u32) -> Result<u64>| -> Result<f64> {
                 Ok(pids.iter().map(|pid| read(*pid)).sum::<Result<u64>>()? as f64 / pids.len() as f64)
             };
-            readings.push([mean(cpu_ns)? / 1e6, mean(scheduled)?]);
+            readings.push([mean(cpu_ns)? / 1e6, mean(wakeup_count)?]);
         }
     }
     let idle = |readings: &Vec<[f64; 2]>| {

@@ -85,7 +85,7 @@ pub(crate) fn cpu_ns(pid: u32) -> Result<u64> {
 }
 
 /// How often the threads of a process have been scheduled so far.
-pub(crate) fn scheduled(pid: u32) -> Result<u64> {
+pub(crate) fn wakeup_count(pid: u32) -> Result<u64> {
     scheduler_statistic(pid, 2)
 }
 

@@ -19,7 +19,7 @@ use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, Daemon, http, ports::Port};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// The proxy's minimum throughput under `durability async`, relative to HAProxy's.
 const HAPROXY_BUDGET: f64 = 0.85;
 /// Connections, pipeline depth, and the least throughput of `sync` relative to a direct connection.
@@ -31,7 +31,7 @@ const CASES: [(u32, u32, Option<f64>); 4] = [
 ];
 const SAMPLE_SECONDS: f64 = 0.4;
 const IDLE_CONNECTIONS: u64 = 10_000;
-const CROWD: u64 = 2_000;
+const IDLE_DURING_SWITCHOVER: u64 = 2_000;
 /// Clients that write every millisecond during a switchover. `PAUSE_BUDGET` limits their pause relative to the `--before` build.
 const BUSY_CLIENTS: usize = 50;
 const PAUSE_BUDGET: f64 = 3.0;
@@ -88,14 +88,14 @@ impl Group {
             proxy,
             is_sync,
         };
-        group.settle()?;
+        group.wait_healthy()?;
         Ok(group)
     }
 
     /// Waits until the group is healthy. Returns the master's port.
-    fn settle(&mut self) -> Result<u16> {
+    fn wait_healthy(&mut self) -> Result<u16> {
         self.cluster.wait_ready()?;
-        wait_for("the group is healthy", PATIENCE, || {
+        wait_for("the group is healthy", TIMEOUT, || {
             for node in &self.cluster.nodes {
                 let why = http::get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
                 ensure!(why["state"] == "healthy" && why["can_fail_over"] == true, "{why}");
@@ -117,10 +117,10 @@ impl Group {
 
     /// The median of the longest gaps, in milliseconds, of clients that write through the proxy every millisecond.
     fn interruption(&mut self, is_crash: bool, clients: usize) -> Result<f64> {
-        let (old, port) = (self.settle()?, self.proxy.port());
+        let (old, port) = (self.wait_healthy()?, self.proxy.port());
         let writer = |_| {
             Writer::through(
-                move || Client::connect(port, PATIENCE),
+                move || Client::connect(port, TIMEOUT),
                 Duration::from_millis(1),
                 |_| Ok(true),
             )
@@ -128,7 +128,7 @@ impl Group {
         let writers: Vec<Writer> = (0..clients).map(writer).collect();
         writers
             .iter()
-            .try_for_each(|writer| writer.wait_more(if clients == 1 { 50 } else { 1 }, PATIENCE))?;
+            .try_for_each(|writer| writer.wait_more(if clients == 1 { 50 } else { 1 }, TIMEOUT))?;
         match is_crash {
             true => self.cluster.server_at_mut(old)?.kill()?,
             false => self
@@ -136,10 +136,10 @@ impl Group {
                 .node(0)?
                 .expect_ok(&["SENTINEL", "FAILOVER", GROUP])?,
         }
-        let new = self.cluster.wait_new_master(old, PATIENCE)?;
+        let new = self.cluster.wait_new_master(old, TIMEOUT)?;
         writers
             .iter()
-            .try_for_each(|writer| writer.wait_more(if clients == 1 { 100 } else { 2 }, PATIENCE))?;
+            .try_for_each(|writer| writer.wait_more(if clients == 1 { 100 } else { 2 }, TIMEOUT))?;
         let gaps = writers
             .into_iter()
             .map(|writer| Ok(writer.stop()?.longest_gap().as_secs_f64() * 1_000.0));
@@ -155,7 +155,7 @@ impl Group {
     }
 
     fn sessions(&mut self, count: u64) -> Result<Vec<std::net::TcpStream>> {
-        self.settle()?;
+        self.wait_healthy()?;
         (0..count).map(|_| self.proxy.session()?.handle()).collect()
     }
 
@@ -188,7 +188,7 @@ fn haproxy(cluster: &Cluster) -> Result<Daemon> {
         &program,
         &["-db", "-f", &daemon.file().display().to_string()].map(str::to_owned),
     )?;
-    wait_for("HAProxy answers", PATIENCE, || daemon.command(&["PING"]))?;
+    wait_for("HAProxy answers", TIMEOUT, || daemon.command(&["PING"]))?;
     Ok(daemon)
 }
 
@@ -285,7 +285,7 @@ fn main() -> Result<ExitCode> {
 fn report_throughput([plain, sync]: &mut [Group; 2], rounds: u16, verdicts: &mut Verdicts) -> Result<()> {
     let haproxy = haproxy(&plain.cluster)?;
     let ports = [
-        plain.settle()?,
+        plain.wait_healthy()?,
         haproxy.port(),
         plain.proxy.port(),
         sync.proxy.port(),
@@ -376,15 +376,15 @@ fn report_idle(
     descriptors: Option<u64>,
     verdicts: &mut Verdicts,
 ) -> Result<()> {
-    let crowd = CROWD.min(
+    let idle = IDLE_DURING_SWITCHOVER.min(
         descriptors
             .unwrap_or(u64::MAX)
             .saturating_sub(RESERVED_DESCRIPTORS)
             / 2,
     );
-    let pauses = [plain.pause_with_idle(crowd)?, sync.pause_with_idle(crowd)?];
+    let pauses = [plain.pause_with_idle(idle)?, sync.pause_with_idle(idle)?];
     row(
-        &format!("Switchover, {crowd} idle"),
+        &format!("Switchover, {idle} idle"),
         &pauses.map(|ms| format!("{ms:.1}")),
         &[""],
     );

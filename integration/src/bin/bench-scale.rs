@@ -48,8 +48,8 @@ fn main() -> ExitCode {
 
 fn run() -> Result<bool> {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    if let [order, numbers @ ..] = words.as_slice() {
-        if order == "serve" {
+    if let [command, numbers @ ..] = words.as_slice() {
+        if command == "serve" {
             let numbers = numbers.iter().map(|word| word.parse::<usize>());
             let numbers = numbers.collect::<Result<Vec<_>, _>>().context("serve")?;
             let [net, first, groups] = numbers.as_slice() else {
@@ -133,9 +133,9 @@ fn arguments(words: Vec<String>) -> Result<Arguments> {
         plan: Plan {
             masters: 0,
             down_after_ms: 2_000,
-            rest: Duration::from_secs(10),
-            patience: Duration::from_secs(120),
-            is_known: true,
+            idle_time: Duration::from_secs(10),
+            timeout: Duration::from_secs(120),
+            skips_discovery: true,
             alone_from: 2_000,
             deaths: names("one,tenth,all"),
         },
@@ -152,10 +152,10 @@ fn arguments(words: Vec<String>) -> Result<Arguments> {
             }
             "--only" => parsed.only = Some(value),
             "--down-after" => parsed.plan.down_after_ms = number()?,
-            "--rest" => parsed.plan.rest = Duration::from_secs(number()?),
-            "--patience" => parsed.plan.patience = Duration::from_secs(number()?),
+            "--rest" => parsed.plan.idle_time = Duration::from_secs(number()?),
+            "--patience" => parsed.plan.timeout = Duration::from_secs(number()?),
             "--deaths" => parsed.plan.deaths = names(&value),
-            "--known" => parsed.plan.is_known = value == "yes",
+            "--known" => parsed.plan.skips_discovery = value == "yes",
             "--alone-from" => parsed.plan.alone_from = usize::try_from(number()?).context("--alone-from")?,
             "--json" => parsed.json = PathBuf::from(value),
             _ => bail!("unknown option {word}"),
@@ -192,8 +192,8 @@ fn print(all: &[Figures]) {
         "ms", "masters", "die", "left", "median", "last", "after ODOWN", "queries", "needless"
     );
     for figures in all {
-        for who in ["one", "tenth", "all"] {
-            let Some(deaths) = figures.deaths.get(who) else {
+        for share in ["one", "tenth", "all"] {
+            let Some(deaths) = figures.deaths.get(share) else {
                 continue;
             };
             println!(

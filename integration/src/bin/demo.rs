@@ -17,7 +17,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::watch;
 use integration::harness::writer::Writer;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Colours the output if stdout is a terminal.
 struct Paint {
@@ -66,20 +66,22 @@ fn run(paint: &Paint) -> Result<()> {
     let mut options = ClusterOptions::down_after(30_000);
     options.settings.crash_down_after_ms = 100;
     let mut cluster = Cluster::start(options)?;
-    let outcome = cluster.wait_ready().and_then(|()| tell(paint, &mut cluster));
+    let outcome = cluster
+        .wait_ready()
+        .and_then(|()| demonstrate(paint, &mut cluster));
     if outcome.is_err() {
         println!("{}", cluster.tails(40));
     }
     outcome
 }
 
-fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
+fn demonstrate(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     show_state(paint, cluster)?;
     let old = cluster.master_port()?;
 
     paint.title("A client writes every 5 ms to the master that the nodes name");
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(5), None);
-    writer.wait_more(100, PATIENCE)?;
+    writer.wait_more(100, TIMEOUT)?;
     paint.good(&format!("{} writes acknowledged", writer.acknowledged()));
 
     paint.title(&format!(
@@ -89,13 +91,13 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     replicas_acknowledge(cluster, old)?;
     let killed = now();
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = follow(paint, cluster, &mut events, killed, old)?;
+    let new = show_failover(paint, cluster, &mut events, killed, old)?;
 
     paint.title("After the failover");
-    writer.wait_more(20, PATIENCE)?;
+    writer.wait_more(20, TIMEOUT)?;
     paint.good("the client writes again, to the new master");
     check_counts(paint, cluster, &mut events)?;
-    wait_for("the other replica follows the new master", PATIENCE, || {
+    wait_for("the other replica follows the new master", TIMEOUT, || {
         cluster_attached(cluster, new)
     })?;
     paint.good("the other replica follows the new master");
@@ -105,7 +107,7 @@ fn tell(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
     ));
     let watch = watch::demotion(old, None);
     cluster.server_at_mut(old)?.restart()?;
-    let demotion = watch.wait("the old master is a replica", PATIENCE)?;
+    let demotion = watch.wait("the old master is a replica", TIMEOUT)?;
     let contact = ms_between(demotion.first_contact, demotion.role_slave);
     let answer = ms_between(demotion.first_answer, demotion.role_slave);
     paint.good(&format!(
@@ -134,13 +136,13 @@ fn switch_over(paint: &Paint, cluster: &mut Cluster, old: u16) -> Result<()> {
         .map(|port| format!("127.0.0.1:{port}"))
         .collect();
     let proxy = Proxy::start(&sentinels, "")?;
-    proxy.await_holds_of(cluster.node(0)?, 1)?;
+    proxy.await_hold_polling(cluster.node(0)?, 1)?;
     let (mut client, mut sent, mut errors) = (proxy.session()?, 0, 0);
     let (began, mut last, mut longest, mut after) = (now(), now(), 0.0_f64, 0);
     let mut operator = cluster.node(0)?.client()?;
     while after < 100 {
         ensure!(
-            now().saturating_duration_since(began) < PATIENCE,
+            now().saturating_duration_since(began) < TIMEOUT,
             "the master has not changed"
         );
         if sent == 100 {
@@ -152,7 +154,7 @@ fn switch_over(paint: &Paint, cluster: &mut Cluster, old: u16) -> Result<()> {
         after += usize::from(sent > 100 && cluster.node(0)?.master_port()? != old);
         pause_ms(1);
     }
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let counted = cluster.server_at(new)?.ask(&["GET", "demo:counter"])?;
     let measured = format!(
         "{sent} INCRs on one connection, {errors} errors, longest pause {longest:.0} ms; the new master at port {new} counts {counted}"
@@ -209,7 +211,7 @@ fn show_state(paint: &Paint, cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Prints the main events, each once, until every node names the new master and the failover has ended.
-fn follow(
+fn show_failover(
     paint: &Paint,
     cluster: &mut Cluster,
     events: &mut Events,
@@ -225,7 +227,7 @@ fn follow(
     let done = |event: &Event| event.name == "+failover-end";
     while events.first(done).is_none() {
         ensure!(
-            now().saturating_duration_since(killed) < PATIENCE,
+            now().saturating_duration_since(killed) < TIMEOUT,
             "the failover has not ended"
         );
         shown = print_events(paint, events, killed, shown);
@@ -234,7 +236,7 @@ fn follow(
     print_events(paint, events, killed, shown);
     let mut named = None;
     for (node, watch) in watches.into_iter().enumerate() {
-        let (at, port) = watch.wait("every node names the new master", PATIENCE)?;
+        let (at, port) = watch.wait("every node names the new master", TIMEOUT)?;
         ensure!(
             *named.get_or_insert(port) == port,
             "nodes disagree: {named:?} and {port}"
@@ -294,7 +296,7 @@ fn show_timeline(paint: &Paint, events: &mut Events, killed: Instant) {
 
 fn check_counts(paint: &Paint, cluster: &mut Cluster, events: &mut Events) -> Result<()> {
     for node in cluster.running() {
-        events.wait(&format!("+switch-master of node {node}"), PATIENCE, |event| {
+        events.wait(&format!("+switch-master of node {node}"), TIMEOUT, |event| {
             event.node == node && event.name == "+switch-master"
         })?;
         let count = events.count_at(node, "+switch-master");
@@ -332,13 +334,13 @@ fn check_loss(paint: &Paint, cluster: &Cluster, missing: usize) -> Result<()> {
         .and_then(|h| h.last())
         .context("no failover in the history")?;
     let counted = closed.get("loss_bound_bytes").and_then(serde_json::Value::as_u64);
-    let said = counted.map_or_else(|| "unknown".to_owned(), |bytes| format!("at most {bytes} bytes"));
+    let bound = counted.map_or_else(|| "unknown".to_owned(), |bytes| format!("at most {bytes} bytes"));
     ensure!(
         missing == 0 || counted != Some(0),
         "{missing} acknowledged writes are missing, and the log says that none are"
     );
     paint.good(&format!(
-        "{missing} acknowledged writes are missing; the log says: {said}"
+        "{missing} acknowledged writes are missing; the log says: {bound}"
     ));
     Ok(())
 }

@@ -8,7 +8,7 @@ use super::sentinel::{GROUP, Program};
 use super::{Cluster, redis};
 
 /// Launches server `index` through `boot-role`. Returns immediately, although the server may wait a long time for its role.
-pub fn launch_asking(cluster: &mut Cluster, index: usize) -> Result<()> {
+pub fn launch_with_boot_role(cluster: &mut Cluster, index: usize) -> Result<()> {
     let command = shipped_command(cluster, index)?;
     cluster
         .servers

@@ -16,7 +16,7 @@ use super::wait::wait_for;
 /// The executable's name varies by distribution.
 const PROGRAMS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
 /// The first start reads 300 MB from the disk.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Chromium reads requests from descriptor 3 and replies on descriptor 4.
 const WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 
@@ -28,7 +28,7 @@ pub struct Browser {
     messages: Receiver<Value>,
     last_id: u64,
     session: Option<String>,
-    complaints: Vec<String>,
+    page_errors: Vec<String>,
     _profile: TempDir,
 }
 
@@ -79,7 +79,7 @@ impl Browser {
             messages,
             last_id: 0,
             session: None,
-            complaints: Vec::new(),
+            page_errors: Vec::new(),
             _profile: profile,
         };
         let page = browser.ask("Target.createTarget", json!({"url": "about:blank"}))?;
@@ -103,7 +103,7 @@ impl Browser {
         self.requests.flush().context("the browser has ended")?;
         loop {
             let mut message = self
-                .message(PATIENCE)?
+                .message(TIMEOUT)?
                 .with_context(|| format!("{method}: no answer"))?;
             if message["id"] == self.last_id {
                 ensure!(message["error"].is_null(), "{method}: {}", message["error"]);
@@ -113,29 +113,29 @@ impl Browser {
     }
 
     /// Returns the next message, or `None` on timeout. Records any error that the page reports.
-    fn message(&mut self, patience: Duration) -> Result<Option<Value>> {
-        let message = match self.messages.recv_timeout(patience) {
+    fn message(&mut self, timeout: Duration) -> Result<Option<Value>> {
+        let message = match self.messages.recv_timeout(timeout) {
             Ok(message) => message,
             Err(RecvTimeoutError::Timeout) => return Ok(None),
             Err(RecvTimeoutError::Disconnected) => bail!("the browser has ended"),
         };
         let params = &message["params"];
-        let is_complaint = match message["method"].as_str() {
+        let is_error = match message["method"].as_str() {
             Some("Runtime.exceptionThrown") => true,
             Some("Log.entryAdded") => params["entry"]["level"] == "error",
             Some("Runtime.consoleAPICalled") => params["type"] == "error",
             _ => false,
         };
-        if is_complaint {
-            self.complaints.push(params.to_string());
+        if is_error {
+            self.page_errors.push(params.to_string());
         }
         Ok(Some(message))
     }
 
     /// The page's console errors and uncaught exceptions.
-    pub fn complaints(&mut self) -> Result<&[String]> {
+    pub fn page_errors(&mut self) -> Result<&[String]> {
         while self.message(Duration::ZERO)?.is_some() {}
-        Ok(&self.complaints)
+        Ok(&self.page_errors)
     }
 
     /// Navigates to `url`.
@@ -171,7 +171,7 @@ impl Browser {
 
     /// Puts the focus on an element, as Tab would.
     pub fn focus(&mut self, selector: &str) -> Result<()> {
-        wait_for(&format!("{selector} takes the focus"), PATIENCE, || {
+        wait_for(&format!("{selector} takes the focus"), TIMEOUT, || {
             let script = "const it = document.querySelector(SELECTOR); it?.focus(); it !== null && document.activeElement === it";
             let is_there = self.value(&format!(
                 "{{ {} }}",
@@ -204,7 +204,7 @@ impl Browser {
     }
 
     /// Saves a full-page screenshot, `width` pixels wide, in the `light` or `dark` color scheme.
-    pub fn picture(&mut self, width: u32, scheme: &str, file: &Path) -> Result<()> {
+    pub fn screenshot(&mut self, width: u32, scheme: &str, file: &Path) -> Result<()> {
         let features = json!([{"name": "prefers-color-scheme", "value": scheme}]);
         self.ask("Emulation.setEmulatedMedia", json!({"features": features}))?;
         let size = |height: u64| json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});

@@ -18,8 +18,8 @@ pub type Case<'a> = (&'a str, &'a (dyn Fn(&mut Deployment) -> Result<()> + Sync)
 /// # Panics
 ///
 /// Panics if the case fails.
-pub fn alone(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync)) {
-    side_by_side(test, &[(test, body)]);
+pub fn run_case(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync)) {
+    run_cases(test, &[(test, body)]);
 }
 
 /// Runs all cases concurrently, or only the one that `SENTINEL_TEST_ONLY` names. For each failure, prints the log tails and
@@ -28,7 +28,7 @@ pub fn alone(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync)) 
 /// # Panics
 ///
 /// Panics if any case fails.
-pub fn side_by_side(test: &str, cases: &[Case<'_>]) {
+pub fn run_cases(test: &str, cases: &[Case<'_>]) {
     let only = std::env::var("SENTINEL_TEST_ONLY").ok();
     let wanted = cases
         .iter()

@@ -40,8 +40,8 @@ pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
         if !made.status.success() {
             // The next run would mistake a partial environment for a complete one.
             let _ = std::fs::remove_dir_all(folder.join("venv"));
-            let said = String::from_utf8_lossy(&made.stdout).into_owned();
-            let first = said.lines().next().unwrap_or_default();
+            let stdout = String::from_utf8_lossy(&made.stdout).into_owned();
+            let first = stdout.lines().next().unwrap_or_default();
             return Ok(Runtime::Absent(format!("python3 -m venv failed: {first}")));
         }
     }
@@ -56,7 +56,7 @@ pub fn python_in(name: &str, packages: &[&str]) -> Result<Runtime> {
             "--retries=1",
         ])
         .args(packages);
-    Ok(fetched(install, "pip install")?.unwrap_or(Runtime::Ready(program, folder)))
+    Ok(try_fetch(install, "pip install")?.unwrap_or(Runtime::Ready(program, folder)))
 }
 
 /// Installs `packages`, given in npm syntax, into a private directory.
@@ -85,7 +85,7 @@ pub fn node_in(name: &str, packages: &[&str]) -> Result<Runtime> {
             "--fetch-retries=1",
         ])
         .args(packages);
-    Ok(fetched(install, "npm install")?.unwrap_or(Runtime::Ready(node, folder)))
+    Ok(try_fetch(install, "npm install")?.unwrap_or(Runtime::Ready(node, folder)))
 }
 
 /// Uses a system interpreter. Running it with `args` must succeed, to show that the library is installed.
@@ -104,7 +104,7 @@ pub fn system(program: &str, args: &[&str]) -> Result<Runtime> {
 }
 
 /// Uses an arbitrary executable, which runs in the directory that contains it.
-pub fn given(program: &str) -> Result<Runtime> {
+pub fn external(program: &str) -> Result<Runtime> {
     let program = std::path::absolute(program).context("program")?;
     ensure!(program.is_file(), "{} is not a file", program.display());
     let folder = program.parent().context("no folder")?.to_owned();
@@ -121,7 +121,7 @@ pub fn rust() -> Result<Runtime> {
     fetch
         .args(["fetch", "--quiet", "--locked", "--manifest-path"])
         .arg(&manifest);
-    if let Some(absent) = fetched(fetch, "cargo fetch")? {
+    if let Some(absent) = try_fetch(fetch, "cargo fetch")? {
         return Ok(absent);
     }
     let mut build = Command::new(cargo);
@@ -157,20 +157,20 @@ fn lock(folder: &Path) -> Result<std::fs::File> {
 }
 
 /// Returns `None` if `command` fetched the packages. A failure is `Absent`, not an error, because the machine may be offline.
-fn fetched(command: Command, what: &str) -> Result<Option<Runtime>> {
-    let output = end(command, what)?;
+fn try_fetch(command: Command, what: &str) -> Result<Option<Runtime>> {
+    let output = output_of(command, what)?;
     let printed = String::from_utf8_lossy(&output.stderr);
     let last = printed.trim_end().lines().next_back().unwrap_or_default();
     Ok((!output.status.success()).then(|| Runtime::Absent(format!("{what} failed: {last}"))))
 }
 
 fn run(command: Command, what: &str) -> Result<()> {
-    let output = end(command, what)?;
+    let output = output_of(command, what)?;
     ensure!(output.status.success(), failure(what, &output));
     Ok(())
 }
 
-fn end(mut command: Command, what: &str) -> Result<Output> {
+fn output_of(mut command: Command, what: &str) -> Result<Output> {
     command
         .output()
         .with_context(|| format!("{what} could not be started"))

@@ -15,7 +15,7 @@ use super::sentinel::{GROUP, Program, Settings};
 use super::wait::wait_for;
 
 /// How long a cluster may take to form.
-const READY: Duration = Duration::from_secs(40);
+const READY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The size and configuration of a cluster.
 #[derive(Debug, Clone)]
@@ -129,12 +129,12 @@ impl Cluster {
     }
 
     /// Switches the stopped sentinels to `program`. Each keeps its configuration file.
-    pub fn take_over(&mut self, program: &Program) -> Result<()> {
+    pub fn migrate_to(&mut self, program: &Program) -> Result<()> {
         let ports = self.sentinel_ports();
         for node in &mut self.nodes {
             let own = node.port();
             let peers: Vec<u16> = ports.iter().copied().filter(|port| *port != own).collect();
-            node.take_over(program, &peers)?;
+            node.migrate_to(program, &peers)?;
         }
         self.is_ours = program.is_ours();
         Ok(())
@@ -144,26 +144,30 @@ impl Cluster {
     /// every replica is attached.
     pub fn wait_ready(&mut self) -> Result<()> {
         for index in 0..self.nodes.len() {
-            wait_for(&format!("node {index} sees the whole deployment"), READY, || {
-                self.is_ready(index)
-            })?;
+            wait_for(
+                &format!("node {index} sees the whole deployment"),
+                READY_TIMEOUT,
+                || self.is_ready(index),
+            )?;
         }
         self.wait_attached()?;
         if self.is_ours {
-            wait_for("there is a Raft leader", READY, || self.raft_leader())?;
-            wait_for("all say that their group acts", READY, || self.acts())?;
+            wait_for("there is a Raft leader", READY_TIMEOUT, || self.raft_leader())?;
+            wait_for("all say that their group acts", READY_TIMEOUT, || {
+                self.check_enabled()
+            })?;
         }
         Ok(())
     }
 
     /// Checks that all nodes are voters in one cluster, which has failover enabled for every master.
-    pub fn acts(&self) -> Result<()> {
+    pub fn check_enabled(&self) -> Result<()> {
         let mut cluster_ids = BTreeSet::new();
         for node in &self.nodes {
             let members = node.members()?;
-            let mut names = members.names.keys();
+            let mut names = members.masters.keys();
             names
-                .try_for_each(|name| members.acts_on(name))
+                .try_for_each(|name| members.check_enabled(name))
                 .with_context(|| format!("node {}", node.index()))?;
             ensure!(members.count("learner") == 0, "some do not vote yet");
             cluster_ids.insert(members.cluster_id);
@@ -194,24 +198,28 @@ impl Cluster {
             .filter_map(|server| server.is_running().then_some(()))
             .count()
             - 1;
-        wait_for("all running replicas are attached to the master", READY, || {
-            let master = self.master_server()?;
-            let info = master.info("replication")?;
-            let role = info.get("role").context("no role")?;
-            ensure!(role == "master", "{} is a {role}", master.name());
-            let count: usize = info
-                .get("connected_slaves")
-                .context("no count")?
-                .parse()
-                .context("count")?;
-            ensure!(count == others, "{count} of {others} replicas are connected");
-            let online = info.iter().filter(|(key, value)| {
-                key.starts_with("slave") && value.starts_with("ip=") && value.contains("state=online")
-            });
-            let online = online.count();
-            ensure!(online == others, "{online} of {others} replicas are online");
-            Ok(())
-        })
+        wait_for(
+            "all running replicas are attached to the master",
+            READY_TIMEOUT,
+            || {
+                let master = self.master_server()?;
+                let info = master.info("replication")?;
+                let role = info.get("role").context("no role")?;
+                ensure!(role == "master", "{} is a {role}", master.name());
+                let count: usize = info
+                    .get("connected_slaves")
+                    .context("no count")?
+                    .parse()
+                    .context("count")?;
+                ensure!(count == others, "{count} of {others} replicas are connected");
+                let online = info.iter().filter(|(key, value)| {
+                    key.starts_with("slave") && value.starts_with("ip=") && value.contains("state=online")
+                });
+                let online = online.count();
+                ensure!(online == others, "{online} of {others} replicas are online");
+                Ok(())
+            },
+        )
     }
 
     /// The master according to the first sentinel that replies.
@@ -260,7 +268,7 @@ impl Cluster {
 
     /// Ports of all servers but `master`.
     #[must_use]
-    pub fn ports_but(&self, master: u16) -> Vec<u16> {
+    pub fn ports_except(&self, master: u16) -> Vec<u16> {
         self.servers
             .iter()
             .map(Daemon::port)

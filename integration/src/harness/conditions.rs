@@ -106,7 +106,7 @@ pub fn tls_files() -> Vec<String> {
 #[derive(Debug)]
 pub struct SlowNetwork {
     relay: Child,
-    home: File,
+    original_namespace: File,
 }
 
 impl SlowNetwork {
@@ -115,7 +115,7 @@ impl SlowNetwork {
         if conditions.rtt_ms == 0 && conditions.loss_percent == 0 {
             return Ok(None);
         }
-        let home = File::open("/proc/thread-self/ns/net")?;
+        let original_namespace = File::open("/proc/thread-self/ns/net")?;
         let relay = Command::new("unshare")
             .args(["--net", "python3"])
             .arg(in_repository("integration/conditions/slow_link.py"))
@@ -126,7 +126,10 @@ impl SlowNetwork {
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot run unshare")?;
-        let mut this = Self { relay, home };
+        let mut this = Self {
+            relay,
+            original_namespace,
+        };
         let mut line = String::new();
         BufReader::new(this.relay.stdout.take().context("no output")?).read_line(&mut line)?;
         ensure!(
@@ -141,7 +144,7 @@ impl SlowNetwork {
 
 impl Drop for SlowNetwork {
     fn drop(&mut self) {
-        let _ = move_into_link_name_space(self.home.as_fd(), Some(LinkNameSpaceType::Network));
+        let _ = move_into_link_name_space(self.original_namespace.as_fd(), Some(LinkNameSpaceType::Network));
         let _ = self.relay.kill();
         let _ = self.relay.wait();
     }

@@ -13,7 +13,7 @@ use super::redis::{REQUEST_TIMEOUT, info_fields, role_of};
 use super::resp::{Client, Credentials, Value, ask};
 use super::wait::wait_for;
 
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A restartable process with its directory, configuration file and address.
 #[derive(Debug)]
@@ -190,17 +190,17 @@ impl Daemon {
 
     /// Waits until this process, and not another on the same port, replies.
     pub fn wait_ping(&mut self) -> Result<()> {
-        self.wait_ping_for(START)
+        self.wait_ping_for(START_TIMEOUT)
     }
 
     /// Like `wait_ping`, with a custom timeout. With hundreds of masters, Redis Sentinel is unresponsive for minutes.
-    pub fn wait_ping_for(&mut self, patience: Duration) -> Result<()> {
+    pub fn wait_ping_for(&mut self, timeout: Duration) -> Result<()> {
         let pid = self.process()?.id().to_string();
         let what = format!(
             "process {pid} answers as {} at {}:{}",
             self.name, self.ip, self.port
         );
-        wait_for(&what, patience, || {
+        wait_for(&what, timeout, || {
             if let Some(status) = self.process()?.exit_status() {
                 // The outer `Ok` stops the polling.
                 return Ok(Err(anyhow::anyhow!(
@@ -337,22 +337,22 @@ impl Daemon {
 
     /// Runs one command on a new connection.
     pub fn command(&self, words: &[&str]) -> Result<Value> {
-        self.talk(|client| client.command(words))
+        self.with_client(|client| client.command(words))
     }
 
     /// Retries if a data server closes the connection, because sentinels disconnect its clients whenever they reconfigure it.
     /// If this process is itself a sentinel, a closed connection is an error.
-    fn talk<T>(&self, question: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
+    fn with_client<T>(&self, request: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
         let is_server = self.program.to_string_lossy().ends_with("-server");
         match is_server && !self.args.iter().any(|arg| arg == "--sentinel") {
-            true => ask(|| self.client(), question),
-            false => question(&mut self.client()?),
+            true => ask(|| self.client(), request),
+            false => request(&mut self.client()?),
         }
     }
 
     /// Like `command`, but returns the reply as text. An error reply keeps its leading `-`.
     pub fn ask(&self, words: &[&str]) -> Result<String> {
-        let reply = self.talk(|client| {
+        let reply = self.with_client(|client| {
             client.set_read_timeout(Some(Duration::from_secs(5)))?;
             client.command(words)
         })?;

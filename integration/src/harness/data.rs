@@ -13,7 +13,7 @@ use super::resp::{Client, Value, ask};
 use super::sentinel::GROUP;
 use super::wait::wait_for;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Writes `count` keys with this prefix. Reconnects if a failover closes the connection.
 pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<()> {
@@ -29,7 +29,7 @@ pub fn write(cluster: &Cluster, port: u16, prefix: &str, count: i64) -> Result<(
 }
 
 /// Runs a command that is safe to retry, and fails on an error reply.
-pub fn tell(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
+pub fn exec(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
     let reply = cluster.server_at(port)?.command(words)?;
     ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
     Ok(())
@@ -50,8 +50,8 @@ pub fn keys_of(client: &mut Client) -> Result<i64> {
 }
 
 /// Waits until a server holds that many keys.
-pub fn holds(cluster: &Cluster, port: u16, count: i64) -> Result<()> {
-    wait_for(&format!("{port} holds {count} keys"), PATIENCE, || {
+pub fn wait_keys(cluster: &Cluster, port: u16, count: i64) -> Result<()> {
+    wait_for(&format!("{port} holds {count} keys"), TIMEOUT, || {
         let found = keys(cluster, port)?;
         ensure!(found == count, "it holds {found}");
         Ok(())
@@ -62,7 +62,7 @@ pub fn holds(cluster: &Cluster, port: u16, count: i64) -> Result<()> {
 pub fn save(cluster: &Cluster, port: u16) -> Result<()> {
     let server = cluster.server_at(port)?;
     // Redis refuses SAVE while a child process is serving a full sync.
-    wait_for("the snapshot is written", PATIENCE, || {
+    wait_for("the snapshot is written", TIMEOUT, || {
         let reply = server.client()?.command(&["SAVE"])?;
         ensure!(reply.is_ok(), "SAVE was answered {reply}");
         Ok(())
@@ -105,14 +105,14 @@ impl UnrelatedServer {
     /// Starts a server on the database in `dir`, with an optional configuration file.
     pub fn start(dir: &Path, port: u16, config: Option<&Path>) -> Result<Self> {
         let program = super::redis::program()?;
-        let place = dir.display().to_string();
+        let dir_text = dir.display().to_string();
         let mut args: Vec<String> = config.iter().map(|path| path.display().to_string()).collect();
         let port_text = port.to_string();
         let own = [
             "--port",
             &port_text,
             "--dir",
-            &place,
+            &dir_text,
             "--save",
             "",
             "--bind",
@@ -124,7 +124,7 @@ impl UnrelatedServer {
         let process = Process::spawn("stranger", &program, &args, dir, &dir.join("output.log"))?;
         let dir = dir.to_owned();
         let unrelated = Self { process, port, dir };
-        wait_for("the stranger answers", PATIENCE, || {
+        wait_for("the stranger answers", TIMEOUT, || {
             let reply = unrelated.client()?.command(&["PING"])?;
             ensure!(reply.text()? == "PONG", "{reply}");
             Ok(())
@@ -148,7 +148,7 @@ impl UnrelatedServer {
     }
 
     /// Kills the server and returns its directory.
-    pub fn end(mut self) -> Result<PathBuf> {
+    pub fn kill(mut self) -> Result<PathBuf> {
         self.process.kill9()?;
         Ok(self.dir)
     }
@@ -156,7 +156,7 @@ impl UnrelatedServer {
 
 impl Cluster {
     /// Stops all sentinels, and returns the indices of those that were running.
-    pub fn end_sentinels(&mut self) -> Result<Vec<usize>> {
+    pub fn stop_sentinels(&mut self) -> Result<Vec<usize>> {
         let running = self.running();
         for node in &running {
             self.node_mut(*node)?.process()?.terminate()?;
@@ -176,7 +176,7 @@ impl Cluster {
     }
 
     /// Waits until the Raft log records the current run ID of every running server as in sync.
-    pub fn recorded(&mut self) -> Result<()> {
+    pub fn wait_recorded(&mut self) -> Result<()> {
         let mut wanted = Vec::new();
         for server in &self.servers {
             if server.client().is_ok() {
@@ -186,12 +186,13 @@ impl Cluster {
         let path = format!("/v1/masters/{GROUP}");
         for index in self.running() {
             let admin = self.node(index)?.admin_port();
-            wait_for("the log knows the servers", PATIENCE, || {
+            wait_for("the log knows the servers", TIMEOUT, || {
                 let lineage = get_json(admin, &path)?["lineage"].clone();
                 let servers = lineage["servers"].as_array().context("no servers")?.clone();
                 let known = |run: &String| {
-                    let is_it = |s: &serde_json::Value| s["run_id"] == run.as_str() && s["in_sync"] == true;
-                    servers.iter().any(is_it)
+                    let is_in_sync =
+                        |s: &serde_json::Value| s["run_id"] == run.as_str() && s["in_sync"] == true;
+                    servers.iter().any(is_in_sync)
                 };
                 ensure!(wanted.iter().all(known), "{lineage}: not all of {wanted:?}");
                 Ok(())
@@ -202,8 +203,8 @@ impl Cluster {
 }
 
 /// Waits until a server is fenced as a replica of port 0, which keeps its data and makes it read-only.
-pub fn protected(cluster: &Cluster, port: u16) -> Result<()> {
-    wait_for("it is protected", PATIENCE, || {
+pub fn wait_protected(cluster: &Cluster, port: u16) -> Result<()> {
+    wait_for("it is protected", TIMEOUT, || {
         let info = cluster.server_at(port)?.info("replication")?;
         ensure!(
             info.get("master_port").is_some_and(|port| port == "0"),

@@ -6,16 +6,16 @@ use super::Daemon;
 
 /// What happened to a server's initial data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum DataOutcome {
     /// No full sync replaced the data.
     Kept,
     /// The server synced from the master that was configured at startup.
-    CopiedUnasked,
+    SyncedAtStartup,
     /// The server synced from a master after a `REPLICAOF` command.
-    CopiedByCommand,
+    SyncedByCommand,
 }
 
-impl Fate {
+impl DataOutcome {
     /// Examines the log since the server's last start.
     pub fn of(server: &Daemon) -> Result<Self> {
         Ok(Self::in_log(&std::fs::read_to_string(server.log_path())?))
@@ -25,8 +25,8 @@ impl Fate {
         let last_process = log.rsplit(" is starting ").next().unwrap_or(log);
         match last_process.split_once("Flushing old data") {
             None => Self::Kept,
-            Some((before, _)) if before.contains(" enabled (user request") => Self::CopiedByCommand,
-            Some(_) => Self::CopiedUnasked,
+            Some((before, _)) if before.contains(" enabled (user request") => Self::SyncedByCommand,
+            Some(_) => Self::SyncedAtStartup,
         }
     }
 }

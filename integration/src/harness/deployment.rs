@@ -15,7 +15,7 @@ use super::time::now;
 use super::wait::wait_for;
 
 /// How long data servers may take to attach.
-const READY: Duration = Duration::from_secs(40);
+const READY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A set of servers and sentinels. Dropping it kills all processes.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl Deployment {
     pub fn wait_attached(&self, master: usize, count: usize) -> Result<()> {
         wait_for(
             &format!("{count} replicas are attached to server {master}"),
-            READY,
+            READY_TIMEOUT,
             || {
                 let info = self.servers[master].info("replication")?;
                 let role = info.get("role").map(String::as_str);
@@ -146,12 +146,12 @@ impl Deployment {
     }
 
     /// Checks that these nodes are in one cluster with failover enabled for `name`, and returns the cluster ID.
-    pub fn acting(&self, nodes: &[usize], name: &str) -> Result<String> {
+    pub fn check_enabled_on(&self, nodes: &[usize], name: &str) -> Result<String> {
         let mut cluster_ids = Vec::new();
         for index in nodes {
             let members = self.nodes[*index].members()?;
             members
-                .acts_on(name)
+                .check_enabled(name)
                 .with_context(|| format!("node {index} does not say that its group acts on {name}"))?;
             cluster_ids.extend(members.cluster_id);
         }
@@ -164,7 +164,7 @@ impl Deployment {
     }
 
     /// Waits until `check_enabled_on` succeeds, and returns the time elapsed from `since`.
-    pub fn wait_acting(
+    pub fn wait_enabled(
         &self,
         nodes: &[usize],
         name: &str,
@@ -173,7 +173,7 @@ impl Deployment {
     ) -> Result<Duration> {
         let what = format!("one group of nodes {nodes:?} acts on {name}");
         let left = deadline.saturating_sub(now().saturating_duration_since(since));
-        wait_for(&what, left, || self.acting(nodes, name))?;
+        wait_for(&what, left, || self.check_enabled_on(nodes, name))?;
         Ok(now().saturating_duration_since(since))
     }
 
@@ -181,7 +181,7 @@ impl Deployment {
     pub fn wait_info(&self, nodes: &[usize], name: &str, wanted: &str, deadline: Duration) -> Result<()> {
         for index in nodes {
             let what = format!("node {index} says {wanted} of {name}");
-            wait_for(&what, deadline, || self.nodes[*index].info_says(name, wanted))?;
+            wait_for(&what, deadline, || self.nodes[*index].check_info(name, wanted))?;
         }
         Ok(())
     }
@@ -239,8 +239,8 @@ impl Deployment {
         wait_for(&format!("{port} follows {master}"), deadline, || {
             let info = self.server_at(port)?.info("replication")?;
             let field = |name: &str| info.get(name).map_or("", String::as_str);
-            let seen = ["role", "master_port", "master_link_status"].map(field);
-            ensure!(seen == ["slave", &master.to_string(), "up"], "{seen:?}");
+            let actual = ["role", "master_port", "master_link_status"].map(field);
+            ensure!(actual == ["slave", &master.to_string(), "up"], "{actual:?}");
             Ok(())
         })
     }

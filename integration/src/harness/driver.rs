@@ -73,11 +73,11 @@ pub struct Driver {
 }
 
 /// Lines of each kind kept for reports.
-const LAST: usize = 4;
+const TAIL_LINES: usize = 4;
 
 fn keep(lines: &mut VecDeque<Value>, line: Value) {
     lines.push_back(line);
-    while lines.len() > LAST {
+    while lines.len() > TAIL_LINES {
         lines.pop_front();
     }
 }
@@ -119,7 +119,7 @@ impl Driver {
     }
 
     /// Processes the output since the last call. Fails if the driver has exited.
-    pub fn listen(&mut self) -> Result<()> {
+    pub fn poll_output(&mut self) -> Result<()> {
         while let Ok(value) = self.lines.try_recv() {
             match value["event"].as_str() {
                 Some("version") => self.version = value["version"].as_str().map(str::to_owned),

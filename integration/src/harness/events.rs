@@ -28,7 +28,7 @@ pub struct Event {
 pub struct Events {
     sender: Sender<Event>,
     receiver: Receiver<Event>,
-    seen: Vec<Event>,
+    received: Vec<Event>,
     sockets: Vec<TcpStream>,
     threads: Vec<JoinHandle<()>>,
 }
@@ -41,7 +41,7 @@ impl Events {
         Self {
             sender,
             receiver,
-            seen: Vec::new(),
+            received: Vec::new(),
             sockets: Vec::new(),
             threads: Vec::new(),
         }
@@ -80,14 +80,14 @@ impl Events {
 
     /// All events so far, in order of arrival.
     pub fn all(&mut self) -> &[Event] {
-        self.seen.extend(self.receiver.try_iter());
-        &self.seen
+        self.received.extend(self.receiver.try_iter());
+        &self.received
     }
 
     /// Discards the events received so far.
     pub fn clear(&mut self) {
         self.all();
-        self.seen.clear();
+        self.received.clear();
     }
 
     /// First event for which `wanted` holds.

@@ -100,7 +100,7 @@ pub struct Hosts {
     router: Namespaces,
     hosts: Vec<Namespaces>,
     folder: PathBuf,
-    home: File,
+    original_namespace: File,
     /// The firewall rules in force.
     rules: Vec<String>,
 }
@@ -122,7 +122,7 @@ impl Hosts {
             );
         }
         let this = Self {
-            home: File::open("/proc/thread-self/ns/net")?,
+            original_namespace: File::open("/proc/thread-self/ns/net")?,
             router: Namespaces::create(Command::new("unshare"), &script)?,
             hosts: Vec::new(),
             folder: folder.to_owned(),
@@ -277,6 +277,6 @@ impl Hosts {
 
 impl Drop for Hosts {
     fn drop(&mut self) {
-        let _ = enter(&self.home);
+        let _ = enter(&self.original_namespace);
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 
 /// Status and body of `GET path` from a port of 127.0.0.1.
 pub fn get(port: u16, path: &str) -> Result<(u16, String)> {
-    let (head, body) = get_whole(port, path)?;
+    let (head, body) = get_with_headers(port, path)?;
     let status = head
         .split(' ')
         .nth(1)
@@ -18,7 +18,7 @@ pub fn get(port: u16, path: &str) -> Result<(u16, String)> {
 }
 
 /// Returns the response's headers and body.
-pub fn get_whole(port: u16, path: &str) -> Result<(String, String)> {
+pub fn get_with_headers(port: u16, path: &str) -> Result<(String, String)> {
     let timeout = Duration::from_secs(3);
     let mut stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), timeout)
         .with_context(|| format!("cannot connect to the admin port {port}"))?;

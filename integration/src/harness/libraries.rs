@@ -18,9 +18,9 @@ const JOB_PYTHON: [&str; 3] = ["celery==5.5.3", "rq==2.6.0", "redis==5.2.1"];
 const JOB_NODE: [&str; 1] = ["bullmq@5.58.0"];
 
 /// Cached, because several libraries share a runtime and each installation attempt is slow when offline.
-static PYTHON_HERE: OnceLock<Runtime> = OnceLock::new();
-static NODE_HERE: OnceLock<Runtime> = OnceLock::new();
-static RUST_HERE: OnceLock<Runtime> = OnceLock::new();
+static PYTHON_RUNTIME: OnceLock<Runtime> = OnceLock::new();
+static NODE_RUNTIME: OnceLock<Runtime> = OnceLock::new();
+static RUST_RUNTIME: OnceLock<Runtime> = OnceLock::new();
 
 /// Where a driver comes from.
 #[derive(Debug, Clone, Copy)]
@@ -34,7 +34,7 @@ pub enum Language {
     /// A system interpreter, and the arguments that check for the library.
     System(&'static str, &'static [&'static str]),
     /// An external program, whose path is in `driver`.
-    Given,
+    External,
 }
 
 /// One library.
@@ -60,7 +60,7 @@ pub const DISCOVERY: &str = "-@all +auth +client|getname +client|id +client|setn
 const SLAVES: &str = "+sentinel|slaves";
 const MASTERS_AND_SLAVES: &str = "+sentinel|masters +sentinel|slaves";
 /// Generous rules for external drivers, whose needs are unknown.
-const NEEDS: &str = "+sentinel|masters +sentinel|slaves +subscribe +psubscribe &*";
+const EXTERNAL_RULES: &str = "+sentinel|masters +sentinel|slaves +subscribe +psubscribe &*";
 
 /// A feature that a library does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub fn wanted() -> Result<Vec<Library>> {
         let (name, program) = driver.split_once('=').with_context(|| {
             format!("SENTINEL_TEST_DRIVERS={driver} is not NAME=PROGRAM[,NAME=PROGRAM...]")
         })?;
-        wanted.push(Library::given(name, program));
+        wanted.push(Library::external(name, program));
     }
     Ok(wanted)
 }
@@ -126,29 +126,29 @@ impl Library {
     }
 
     /// An external driver. Its features are unknown, so it is not required to read from replicas.
-    fn given(name: &str, program: &str) -> Self {
+    fn external(name: &str, program: &str) -> Self {
         // Leak the strings to get the `'static` lifetime that the table uses.
         Self {
             name: String::leak(name.to_owned()),
-            language: Language::Given,
+            language: Language::External,
             driver: String::leak(program.to_owned()),
             lacks: &[Lack::ReplicaReads],
-            needs: NEEDS,
+            needs: EXTERNAL_RULES,
         }
     }
 
     /// The driver's command and working directory. Fails if the library is unavailable.
     pub fn program(&self) -> Result<(Vec<PathBuf>, PathBuf)> {
         let runtime = match self.language {
-            Language::Python => once(&PYTHON_HERE, || client_runtime::python(&PYTHON)),
-            Language::Node => once(&NODE_HERE, || client_runtime::node(&NODE)),
-            Language::Rust => once(&RUST_HERE, client_runtime::rust),
+            Language::Python => once(&PYTHON_RUNTIME, || client_runtime::python(&PYTHON)),
+            Language::Node => once(&NODE_RUNTIME, || client_runtime::node(&NODE)),
+            Language::Rust => once(&RUST_RUNTIME, client_runtime::rust),
             Language::System(program, check) => client_runtime::system(program, check),
-            Language::Given => client_runtime::given(self.driver),
+            Language::External => client_runtime::external(self.driver),
         };
         Ok(match (runtime?, self.language) {
             (Runtime::Ready(programs, folder), Language::Rust) => (vec![programs.join(self.driver)], folder),
-            (Runtime::Ready(program, folder), Language::Given) => (vec![program], folder),
+            (Runtime::Ready(program, folder), Language::External) => (vec![program], folder),
             (Runtime::Ready(program, folder), _) => {
                 (vec![program, client_runtime::script(self.driver)], folder)
             }

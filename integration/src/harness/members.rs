@@ -16,14 +16,14 @@ pub struct Members {
     /// Why failover is disabled for all masters. If it is empty, see `masters`.
     pub reason: String,
     /// The monitored masters, by name.
-    pub names: BTreeMap<String, NameSeen>,
+    pub masters: BTreeMap<String, MasterStatus>,
     /// The members, followed by sentinels that are expected or have not joined.
-    pub members: Vec<MemberSeen>,
+    pub members: Vec<MemberStatus>,
 }
 
 /// The status of one master.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NameSeen {
+pub struct MasterStatus {
     /// Failover is enabled.
     pub enabled: bool,
     /// The ID of another cluster to which this one defers, or empty.
@@ -36,7 +36,7 @@ pub struct NameSeen {
 
 /// One sentinel.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MemberSeen {
+pub struct MemberStatus {
     /// Identity shown to clients.
     pub myid: String,
     /// `host:port`.
@@ -63,44 +63,44 @@ impl Members {
     pub fn parse(reply: &Value) -> Result<Self> {
         let fields = Fields::of(reply)?;
         let cluster_id = fields.text("gid")?;
-        let mut names = BTreeMap::new();
+        let mut masters = BTreeMap::new();
         for name in fields.get("names")?.array()? {
             let name = Fields::of(name)?;
-            let seen = NameSeen {
-                enabled: name.yes("settled")?,
+            let status = MasterStatus {
+                enabled: name.flag("settled")?,
                 suspended_for: name.text("suspended-for")?,
                 redis_sentinel: name.number("classic-sentinels")?,
                 reason: name.text("reason")?,
             };
-            names.insert(name.text("name")?, seen);
+            masters.insert(name.text("name")?, status);
         }
         let members = fields.get("members")?.array()?;
         Ok(Self {
             cluster_id: (cluster_id != "-" && !cluster_id.is_empty()).then_some(cluster_id),
             failures_tolerated: fields.number("failures-tolerated")?,
             reason: fields.text("reason")?,
-            names,
-            members: members.iter().map(MemberSeen::parse).collect::<Result<_>>()?,
+            masters,
+            members: members.iter().map(MemberStatus::parse).collect::<Result<_>>()?,
         })
     }
 
     /// Checks that failover is enabled and not suspended for `name`, the cluster has a Raft leader, and this node is healthy.
-    pub fn acts_on(&self, name: &str) -> Result<()> {
+    pub fn check_enabled(&self, name: &str) -> Result<()> {
         ensure!(self.cluster_id.is_some(), "it is lone: {}", self.why(name));
-        let seen = self
-            .names
+        let status = self
+            .masters
             .get(name)
             .with_context(|| format!("it does not know {name}"))?;
-        let led = self.members.iter().any(|member| member.leads);
-        let able = self
+        let has_leader = self.members.iter().any(|member| member.leads);
+        let is_healthy = self
             .members
             .iter()
             .all(|member| !member.is_self || member.healthy);
-        let acts = seen.enabled && seen.suspended_for.is_empty() && seen.reason.is_empty();
+        let is_enabled = status.enabled && status.suspended_for.is_empty() && status.reason.is_empty();
         ensure!(
-            acts && led && able,
-            "settled: {}, led: {led}, able: {able}, and: {}",
-            seen.enabled,
+            is_enabled && has_leader && is_healthy,
+            "settled: {}, led: {has_leader}, able: {is_healthy}, and: {}",
+            status.enabled,
             self.why(name)
         );
         Ok(())
@@ -108,14 +108,14 @@ impl Members {
 
     /// Whether the queried node is the Raft leader of a cluster that can fail over `name`.
     #[must_use]
-    pub fn commands(&self, name: &str) -> bool {
-        self.acts_on(name).is_ok() && self.members.iter().any(|member| member.is_self && member.leads)
+    pub fn is_leader_for(&self, name: &str) -> bool {
+        self.check_enabled(name).is_ok() && self.members.iter().any(|member| member.is_self && member.leads)
     }
 
     /// Why failover is disabled for `name`, or an empty string.
     #[must_use]
     pub fn why(&self, name: &str) -> String {
-        let own = self.names.get(name).map_or("", |seen| seen.reason.as_str());
+        let own = self.masters.get(name).map_or("", |status| status.reason.as_str());
         if own.is_empty() {
             self.reason.clone()
         } else {
@@ -131,7 +131,7 @@ impl Members {
 
     /// The IDs and roles of voters and learners, for checking that the membership has not changed.
     #[must_use]
-    pub fn roll(&self) -> BTreeMap<String, String> {
+    pub fn roles_by_id(&self) -> BTreeMap<String, String> {
         let members = self
             .members
             .iter()
@@ -142,16 +142,16 @@ impl Members {
     }
 }
 
-impl MemberSeen {
+impl MemberStatus {
     fn parse(value: &Value) -> Result<Self> {
         let fields = Fields::of(value)?;
         Ok(Self {
             myid: fields.text("myid")?,
             address: format!("{}:{}", fields.text("ip")?, fields.text("port")?),
             role: fields.text("role")?,
-            is_self: fields.yes("self")?,
-            leads: fields.yes("raft-leader")?,
-            healthy: fields.yes("healthy")?,
+            is_self: fields.flag("self")?,
+            leads: fields.flag("raft-leader")?,
+            healthy: fields.flag("healthy")?,
             monitors: fields.list("watches")?,
         })
     }
@@ -189,7 +189,7 @@ impl<'a> Fields<'a> {
         self.text(name)?.parse().with_context(|| name.to_owned())
     }
 
-    fn yes(&self, name: &str) -> Result<bool> {
+    fn flag(&self, name: &str) -> Result<bool> {
         let text = self.text(name)?;
         Ok(text == "yes" || text == "1")
     }
@@ -254,16 +254,22 @@ mod tests {
 
     #[test]
     fn the_parsed_reply_shows_whether_failover_is_enabled() {
-        let seen = Members::parse(&reply("yes", "")).unwrap();
-        assert!(seen.acts_on("m").is_ok() && seen.commands("m"));
-        assert!(seen.acts_on("n").is_err());
-        assert_eq!(seen.members[0].address, "127.0.0.1:5000");
+        let status = Members::parse(&reply("yes", "")).unwrap();
+        assert!(status.check_enabled("m").is_ok() && status.is_leader_for("m"));
+        assert!(status.check_enabled("n").is_err());
+        assert_eq!(status.members[0].address, "127.0.0.1:5000");
         assert_eq!(
-            seen.roll(),
+            status.roles_by_id(),
             BTreeMap::from([("aa".to_owned(), "voter".to_owned())])
         );
-        let seen = Members::parse(&reply("no", "too few")).unwrap();
-        assert!(seen.acts_on("m").unwrap_err().to_string().contains("too few"));
+        let status = Members::parse(&reply("no", "too few")).unwrap();
+        assert!(
+            status
+                .check_enabled("m")
+                .unwrap_err()
+                .to_string()
+                .contains("too few")
+        );
         assert!(Members::parse(&Value::Error("ERR no".to_owned())).is_err());
     }
 }

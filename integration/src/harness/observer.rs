@@ -14,14 +14,14 @@ use super::resp::Client;
 use super::time::{ms_since, now, pause_ms};
 
 /// A node that does not answer within this time is frozen or dead.
-const ANSWER: Duration = Duration::from_millis(300);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(300);
 const ROUND_MS: u64 = 100;
 
 /// A handle to the polling thread.
 #[derive(Debug)]
 pub struct Observer {
     stop: Arc<AtomicBool>,
-    lives: Vec<Arc<AtomicU32>>,
+    wipe_counts: Vec<Arc<AtomicU32>>,
     thread: Option<JoinHandle<Observed>>,
 }
 
@@ -29,9 +29,9 @@ pub struct Observer {
 #[derive(Debug, Default)]
 pub struct Observed {
     /// The number of replies that reported failover as enabled.
-    pub acting: u64,
+    pub enabled_replies: u64,
     /// Descriptions of the violations.
-    pub wrong: Vec<String>,
+    pub violations: Vec<String>,
     /// The longest time without a Raft leader that could fail over, in milliseconds.
     pub longest_gap_ms: f64,
 }
@@ -41,32 +41,32 @@ impl Observer {
     #[must_use]
     pub fn start(ports: &[u16], name: &str) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let lives: Vec<Arc<AtomicU32>> = ports.iter().map(|_| Arc::default()).collect();
-        let watched = ports.iter().zip(&lives).map(|(port, life)| Watched {
+        let wipe_counts: Vec<Arc<AtomicU32>> = ports.iter().map(|_| Arc::default()).collect();
+        let polled = ports.iter().zip(&wipe_counts).map(|(port, wipes)| PolledNode {
             port: *port,
-            life: Arc::clone(life),
-            known_life: 0,
+            wipes: Arc::clone(wipes),
+            known_wipes: 0,
             epoch: None,
             client: None,
         });
-        let watch = Rounds {
-            nodes: watched.collect(),
+        let poller = Poller {
+            nodes: polled.collect(),
             name: name.to_owned(),
             addresses: BTreeMap::new(),
-            seen: Observed::default(),
+            results: Observed::default(),
         };
         let stopped = Arc::clone(&stop);
         Self {
             stop,
-            lives,
-            thread: Some(std::thread::spawn(move || watch.until(&stopped))),
+            wipe_counts,
+            thread: Some(std::thread::spawn(move || poller.run_until(&stopped))),
         }
     }
 
     /// Forgets the last config epoch of a node whose disk was wiped.
     pub fn forget(&self, node: usize) {
-        if let Some(life) = self.lives.get(node) {
-            life.fetch_add(1, Ordering::Relaxed);
+        if let Some(wipes) = self.wipe_counts.get(node) {
+            wipes.fetch_add(1, Ordering::Relaxed);
         }
     }
 
@@ -74,9 +74,9 @@ impl Observer {
     pub fn end(mut self) -> Result<Observed> {
         self.stop.store(true, Ordering::Relaxed);
         let thread = self.thread.take().ok_or_else(|| anyhow!("it has ended"))?;
-        let seen = thread.join().map_err(|_| anyhow!("the observer panicked"))?;
-        ensure!(seen.wrong.is_empty(), "{}", seen.wrong.join("; "));
-        Ok(seen)
+        let results = thread.join().map_err(|_| anyhow!("the observer panicked"))?;
+        ensure!(results.violations.is_empty(), "{}", results.violations.join("; "));
+        Ok(results)
     }
 }
 
@@ -89,20 +89,20 @@ impl Drop for Observer {
     }
 }
 
-struct Watched {
+struct PolledNode {
     port: u16,
     /// How often the test has wiped this node's disk. Its config epoch may decrease after a wipe.
-    life: Arc<AtomicU32>,
-    known_life: u32,
+    wipes: Arc<AtomicU32>,
+    known_wipes: u32,
     epoch: Option<u64>,
     client: Option<Client>,
 }
 
-impl Watched {
+impl PolledNode {
     fn ask(&mut self, name: &str) -> Option<(Members, u64, String)> {
         let mut client = match self.client.take() {
             Some(client) => client,
-            None => Client::connect(self.port, ANSWER).ok()?,
+            None => Client::connect(self.port, REPLY_TIMEOUT).ok()?,
         };
         let members = Members::ask(&mut client).ok()?;
         let master = client.command(&["SENTINEL", "MASTER", name]).ok()?.pairs().ok()?;
@@ -113,70 +113,70 @@ impl Watched {
     }
 }
 
-struct Rounds {
-    nodes: Vec<Watched>,
+struct Poller {
+    nodes: Vec<PolledNode>,
     name: String,
     /// The master's address for each cluster ID and config epoch.
     addresses: BTreeMap<(String, u64), String>,
-    seen: Observed,
+    results: Observed,
 }
 
-impl Rounds {
-    fn until(mut self, stop: &AtomicBool) -> Observed {
-        let mut led = now();
+impl Poller {
+    fn run_until(mut self, stop: &AtomicBool) -> Observed {
+        let mut last_leader_at = now();
         while !stop.load(Ordering::Relaxed) {
             let claims = self.round();
             if claims.is_empty() {
-                self.seen.longest_gap_ms = self.seen.longest_gap_ms.max(ms_since(led));
+                self.results.longest_gap_ms = self.results.longest_gap_ms.max(ms_since(last_leader_at));
             } else {
-                led = now();
+                last_leader_at = now();
             }
             if claims.len() > 1 {
-                self.look_again(&claims);
+                self.confirm_conflict(&claims);
             }
             pause_ms(ROUND_MS);
         }
-        self.seen
+        self.results
     }
 
     /// Polls every node once. Maps each cluster that has failover enabled to the index of its Raft leader.
     fn round(&mut self) -> BTreeMap<String, usize> {
         let mut claims = BTreeMap::new();
-        for place in 0..self.nodes.len() {
+        for index in 0..self.nodes.len() {
             let name = self.name.clone();
-            let Some(node) = self.nodes.get_mut(place) else {
+            let Some(node) = self.nodes.get_mut(index) else {
                 continue;
             };
-            let life = node.life.load(Ordering::Relaxed);
-            if life != node.known_life {
-                (node.known_life, node.epoch, node.client) = (life, None, None);
+            let wipes = node.wipes.load(Ordering::Relaxed);
+            if wipes != node.known_wipes {
+                (node.known_wipes, node.epoch, node.client) = (wipes, None, None);
             }
             let Some((members, epoch, address)) = node.ask(&name) else {
                 continue;
             };
             // The node may have been wiped during the query.
-            if node.life.load(Ordering::Relaxed) != life || members.acts_on(&name).is_err() {
+            if node.wipes.load(Ordering::Relaxed) != wipes || members.check_enabled(&name).is_err() {
                 continue;
             }
             let Some(cluster_id) = members.cluster_id.clone() else {
                 continue;
             };
-            self.seen.acting += 1;
-            if members.commands(&name) {
-                claims.insert(cluster_id.clone(), place);
+            self.results.enabled_replies += 1;
+            if members.is_leader_for(&name) {
+                claims.insert(cluster_id.clone(), index);
             }
-            self.note_epoch(place, &cluster_id, epoch, address);
+            self.note_epoch(index, &cluster_id, epoch, address);
         }
         claims
     }
 
-    fn note_epoch(&mut self, place: usize, cluster_id: &str, epoch: u64, address: String) {
-        let Some(node) = self.nodes.get_mut(place) else {
+    fn note_epoch(&mut self, index: usize, cluster_id: &str, epoch: u64, address: String) {
+        let Some(node) = self.nodes.get_mut(index) else {
             return;
         };
         if let Some(before) = node.epoch.replace(epoch).filter(|before| *before > epoch) {
-            self.seen.wrong.push(format!(
-                "the config epoch of node {place} fell from {before} to {epoch}"
+            self.results.violations.push(format!(
+                "the config epoch of node {index} fell from {before} to {epoch}"
             ));
         }
         let known = self
@@ -184,31 +184,31 @@ impl Rounds {
             .entry((cluster_id.to_owned(), epoch))
             .or_insert_with(|| address.clone());
         if *known != address {
-            self.seen.wrong.push(format!(
+            self.results.violations.push(format!(
                 "config epoch {epoch} of group {cluster_id} means {known} and {address}"
             ));
         }
     }
 
     /// A round is not atomic, so a conflict counts only if both leaders repeat their claims.
-    fn look_again(&mut self, claims: &BTreeMap<String, usize>) {
+    fn confirm_conflict(&mut self, claims: &BTreeMap<String, usize>) {
         let name = self.name.clone();
-        let mut still = Vec::new();
-        for (cluster_id, place) in claims {
-            let Some(node) = self.nodes.get_mut(*place) else {
+        let mut confirmed = Vec::new();
+        for (cluster_id, index) in claims {
+            let Some(node) = self.nodes.get_mut(*index) else {
                 continue;
             };
             let Some((members, ..)) = node.ask(&name) else {
                 continue;
             };
-            if members.commands(&name) && members.cluster_id.as_ref() == Some(cluster_id) {
-                still.push(format!("{cluster_id} (led by node {place})"));
+            if members.is_leader_for(&name) && members.cluster_id.as_ref() == Some(cluster_id) {
+                confirmed.push(format!("{cluster_id} (led by node {index})"));
             }
         }
-        if still.len() > 1 {
-            self.seen.wrong.push(format!(
+        if confirmed.len() > 1 {
+            self.results.violations.push(format!(
                 "several groups act on {name} at once: {}",
-                still.join(", ")
+                confirmed.join(", ")
             ));
         }
     }

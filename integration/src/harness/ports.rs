@@ -17,7 +17,7 @@ use rustix::process::geteuid;
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
 /// The offset of a node's default admin port. Every other block of this size is left free for those ports.
-const TO_ADMIN: u16 = 1_000;
+const ADMIN_OFFSET: u16 = 1_000;
 const ATTEMPTS: usize = 4_000;
 
 /// A port on 127.0.0.1, reserved until this is dropped.
@@ -34,7 +34,7 @@ impl Port {
         let mut rng = rand::rng();
         for _ in 0..ATTEMPTS {
             let number = rng.random_range(FIRST..=LAST);
-            if (number / TO_ADMIN) % 2 == 1 {
+            if (number / ADMIN_OFFSET) % 2 == 1 {
                 continue;
             }
             let path = folder.join(number.to_string());

@@ -13,7 +13,7 @@ use super::resp::Client;
 use super::sentinel::{GROUP, Program};
 use super::wait::wait_for;
 
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
 /// A running proxy, killed on drop.
 #[derive(Debug)]
@@ -62,7 +62,7 @@ impl Proxy {
 
     /// A new connection.
     pub fn connect(&self) -> Result<Client> {
-        Client::connect(self.port(), PATIENCE)
+        Client::connect(self.port(), TIMEOUT)
     }
 
     /// A connection that has reached the master.
@@ -77,7 +77,7 @@ impl Proxy {
     pub fn await_page(&self, path: &str, status: u16, text: &str) -> Result<()> {
         wait_for(
             &format!("the proxy's {path} answers {status} with {text:?}"),
-            PATIENCE,
+            TIMEOUT,
             || {
                 let answer = http::get(self.http.number(), path)?;
                 ensure!(
@@ -133,9 +133,9 @@ impl Proxy {
     }
 
     /// Waits until the proxy has a master, and at least `proxies` proxies poll this sentinel with `SENTINEL HOLD`.
-    pub fn await_holds_of(&self, sentinel: &super::Daemon, proxies: usize) -> Result<()> {
+    pub fn await_hold_polling(&self, sentinel: &super::Daemon, proxies: usize) -> Result<()> {
         self.await_metric("ready 1")?;
-        wait_for("the proxy polls for holds", PATIENCE, || {
+        wait_for("the proxy polls for holds", TIMEOUT, || {
             let clients = sentinel.ask(&["CLIENT", "LIST"])?;
             ensure!(
                 clients.matches("cmd=sentinel|hold").count() >= proxies,

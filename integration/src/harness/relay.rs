@@ -161,12 +161,12 @@ impl Shared {
     }
 
     fn copy(&self, link: Link, mut from: &TcpStream, mut to: &TcpStream, end: Shutdown) {
-        let (mut buffer, mut held) = (vec![0; 64 * 1024], Vec::new());
+        let (mut buffer, mut pending) = (vec![0; 64 * 1024], Vec::new());
         loop {
             let read = from.read(&mut buffer).unwrap_or(0);
-            held.extend_from_slice(&buffer[..read]);
-            let count = self.await_passage(link, &mut held);
-            if read == 0 || to.write_all(held.drain(..count).as_slice()).is_err() {
+            pending.extend_from_slice(&buffer[..read]);
+            let count = self.await_passage(link, &mut pending);
+            if read == 0 || to.write_all(pending.drain(..count).as_slice()).is_err() {
                 break;
             }
         }

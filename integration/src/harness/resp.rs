@@ -216,11 +216,8 @@ impl Client {
 }
 
 /// Runs a request that is safe to retry on a new connection. See [`retry_if_closed`].
-pub fn ask<T>(
-    connect: impl Fn() -> Result<Client>,
-    question: impl Fn(&mut Client) -> Result<T>,
-) -> Result<T> {
-    retry_if_closed(|| question(&mut connect()?))
+pub fn ask<T>(connect: impl Fn() -> Result<Client>, request: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
+    retry_if_closed(|| request(&mut connect()?))
 }
 
 /// Repeats an attempt whose connection the server closed. Sentinels disconnect a server's clients with each role change, and

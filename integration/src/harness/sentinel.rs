@@ -117,7 +117,7 @@ impl Daemon {
     }
 
     /// Writes `text` to `sentinel.conf` in `folder`, and starts `sentinel-node` with it.
-    pub fn on_text(folder: &Path, text: &str, port: u16) -> Result<Self> {
+    pub fn start_with_config(folder: &Path, text: &str, port: u16) -> Result<Self> {
         let file = folder.join("sentinel.conf");
         std::fs::write(&file, text)?;
         Self::run(
@@ -193,7 +193,7 @@ impl Daemon {
     }
 
     /// Sets `program` for the next start, and appends the peer and admin port directives to the existing file.
-    pub fn take_over(&mut self, program: &Program, peers: &[u16]) -> Result<()> {
+    pub fn migrate_to(&mut self, program: &Program, peers: &[u16]) -> Result<()> {
         ensure!(!self.is_running(), "node {} is running", self.index);
         let path = self.file();
         let mut text = std::fs::read_to_string(&path).context("cannot read sentinel.conf")?;
@@ -273,9 +273,9 @@ impl Daemon {
     }
 
     /// Checks that this node's cluster can fail over `name`.
-    pub fn acts_on(&self, name: &str) -> Result<()> {
+    pub fn check_enabled(&self, name: &str) -> Result<()> {
         self.members()?
-            .acts_on(name)
+            .check_enabled(name)
             .with_context(|| format!("{} does not say that its group acts", self.name()))
     }
 
@@ -299,7 +299,7 @@ impl Daemon {
     }
 
     /// Checks that the `INFO sentinel` line for `name` has all the comma-separated fields in `wanted`.
-    pub fn info_says(&self, name: &str, wanted: &str) -> Result<()> {
+    pub fn check_info(&self, name: &str, wanted: &str) -> Result<()> {
         let line = self.info_line_of(name)?;
         let has = |part: &str| line.split(',').any(|found| found == part);
         ensure!(
@@ -330,17 +330,17 @@ impl Daemon {
     }
 
     /// `SENTINEL REPLICAS` or `SENTINEL SENTINELS` as maps.
-    pub fn instances(&self, what: &str, name: &str) -> Result<Vec<BTreeMap<String, String>>> {
-        let reply = self.command(&["SENTINEL", what, name])?;
+    pub fn instances(&self, subcommand: &str, name: &str) -> Result<Vec<BTreeMap<String, String>>> {
+        let reply = self.command(&["SENTINEL", subcommand, name])?;
         reply.array()?.iter().map(Value::pairs).collect()
     }
 
     /// The sorted `ip:port` addresses from `instances`.
-    pub fn addresses(&self, what: &str, name: &str) -> Result<Vec<String>> {
+    pub fn addresses(&self, subcommand: &str, name: &str) -> Result<Vec<String>> {
         let field =
             |instance: &BTreeMap<String, String>, key: &str| instance.get(key).cloned().unwrap_or_default();
         let mut found: Vec<String> = self
-            .instances(what, name)?
+            .instances(subcommand, name)?
             .iter()
             .map(|instance| format!("{}:{}", field(instance, "ip"), field(instance, "port")))
             .collect();

@@ -7,41 +7,41 @@ use anyhow::{Result, bail};
 use super::time::{now, pause};
 
 /// The default polling interval.
-const GAP: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Polls until `check` succeeds. After `deadline`, fails with the description `what` and the last error.
-pub fn wait_for<T>(what: &str, deadline: Duration, look: impl FnMut() -> Result<T>) -> Result<T> {
-    wait_for_every(GAP, what, deadline, look)
+pub fn wait_for<T>(what: &str, deadline: Duration, check: impl FnMut() -> Result<T>) -> Result<T> {
+    wait_for_every(POLL_INTERVAL, what, deadline, check)
 }
 
 /// [`wait_for`] with a custom polling interval.
 pub fn wait_for_every<T>(
-    gap: Duration,
+    interval: Duration,
     what: &str,
     deadline: Duration,
-    mut look: impl FnMut() -> Result<T>,
+    mut check: impl FnMut() -> Result<T>,
 ) -> Result<T> {
     let start = now();
     loop {
-        let reason = match look() {
+        let reason = match check() {
             Ok(value) => return Ok(value),
             Err(reason) => reason,
         };
         if now().saturating_duration_since(start) > deadline {
             bail!("after {deadline:?} still not: {what} (last look: {reason:#})");
         }
-        pause(gap);
+        pause(interval);
     }
 }
 
 /// Requires `check` to succeed on every poll for the duration `length`.
-pub fn holds_for(what: &str, length: Duration, mut look: impl FnMut() -> Result<()>) -> Result<()> {
+pub fn holds_for(what: &str, length: Duration, mut check: impl FnMut() -> Result<()>) -> Result<()> {
     let start = now();
     while now().saturating_duration_since(start) < length {
-        if let Err(reason) = look() {
+        if let Err(reason) = check() {
             bail!("did not hold: {what} ({reason:#})");
         }
-        pause(GAP);
+        pause(POLL_INTERVAL);
     }
     Ok(())
 }

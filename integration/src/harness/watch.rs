@@ -22,10 +22,10 @@ pub struct Watch<T> {
 impl<T: Send + 'static> Watch<T> {
     fn start(body: impl FnOnce(&AtomicBool) -> Option<T> + Send + 'static) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let seen = Arc::clone(&stop);
+        let stopped = Arc::clone(&stop);
         Self {
             stop,
-            thread: Some(std::thread::spawn(move || body(&seen))),
+            thread: Some(std::thread::spawn(move || body(&stopped))),
         }
     }
 

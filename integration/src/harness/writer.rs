@@ -37,7 +37,7 @@ pub struct Written {
     /// Requests that failed or were refused.
     pub errors: u64,
     /// How many of the earliest writes are exempt from the loss check.
-    written_off: usize,
+    exempt: usize,
     /// When the writer started and stopped.
     span: Vec<Instant>,
 }
@@ -60,7 +60,7 @@ impl Written {
         Ok(self
             .acknowledged
             .iter()
-            .skip(self.written_off)
+            .skip(self.exempt)
             .filter(|write| !present.contains(&write.number.to_string()))
             .copied()
             .collect())
@@ -205,10 +205,10 @@ impl Writer {
     }
 
     /// Exempts all writes so far from the loss check, for scenarios that discard data on purpose.
-    pub fn write_off(&self) {
+    pub fn exempt_past_writes(&self) {
         self.shared
             .1
-            .send_modify(|written| written.written_off = written.acknowledged.len());
+            .send_modify(|written| written.exempt = written.acknowledged.len());
     }
 }
 

@@ -55,7 +55,7 @@ pub(super) fn loses_nothing(
 }
 
 /// One field of each member, as a sentinel reports it.
-fn of_members(d: &Topology, sentinel: usize, field: &str) -> Result<Vec<serde_json::Value>> {
+fn member_field(d: &Topology, sentinel: usize, field: &str) -> Result<Vec<serde_json::Value>> {
     let members: serde_json::Value = serde_json::from_str(&d.http(sentinel, "/v1/members")?.1)?;
     let members = members["members"].as_array().context("no members")?;
     Ok(members.iter().map(|member| member[field].clone()).collect())
@@ -63,7 +63,7 @@ fn of_members(d: &Topology, sentinel: usize, field: &str) -> Result<Vec<serde_js
 
 /// Checks that no election or failover happens, and that every sentinel stays ready and names the master.
 fn stays_calm(d: &Topology) -> Result<()> {
-    let look = |sentinel| {
+    let check = |sentinel| {
         let (status, body) = d.http(sentinel, "/readyz")?;
         ensure!(status == 200, "sentinel {sentinel}: {body}");
         d.sentinel_command(sentinel, "CKQUORUM", &[])?;
@@ -73,16 +73,19 @@ fn stays_calm(d: &Topology) -> Result<()> {
         ))
     };
     d.wait("all are ready", || {
-        ALL.into_iter().try_for_each(|sentinel| look(sentinel).map(drop))
+        ALL.into_iter().try_for_each(|sentinel| check(sentinel).map(drop))
     })?;
-    let first = look(0)?;
+    let first = check(0)?;
     holds_for(
         "the cluster is calm",
         Duration::from_secs(runs(8, 300) as u64),
         || {
             ALL.into_iter().try_for_each(|sentinel| {
-                let seen = look(sentinel)?;
-                ensure!(seen == first, "term and master were {first:?}, and are {seen:?}");
+                let current = check(sentinel)?;
+                ensure!(
+                    current == first,
+                    "term and master were {first:?}, and are {current:?}"
+                );
                 Ok(())
             })
         },
@@ -92,7 +95,7 @@ fn stays_calm(d: &Topology) -> Result<()> {
 fn is_calm_and_fails_over(conditions: &str, measurement: &str, least_us: u64) -> Result<()> {
     deployed(setup(conditions)?, |d| {
         stays_calm(d)?;
-        let measured = of_members(d, 0, measurement)?;
+        let measured = member_field(d, 0, measurement)?;
         ensure!(
             measured.iter().filter(|us| us.as_u64() >= Some(least_us)).count() >= 2,
             "{measured:?}"
@@ -161,13 +164,13 @@ fn a_slow_link_that_prevents_commits_is_reported() -> Result<()> {
     }
     d.wait("why and the log name the round trip", || {
         // The trailing "10" matches the start of a measured time just above 1000 ms.
-        let names_it = |text: &str| text.contains("a round trip between the sentinels takes 10");
+        let mentions_rtt = |text: &str| text.contains("a round trip between the sentinels takes 10");
         ensure!(
             ALL.iter()
-                .any(|sentinel| d.cli(*sentinel, &["why"], 2).is_ok_and(|why| names_it(&why)))
+                .any(|sentinel| d.cli(*sentinel, &["why"], 2).is_ok_and(|why| mentions_rtt(&why)))
         );
         let log = |sentinel| std::fs::read_to_string(d.file("sentinel", sentinel, "log")).unwrap_or_default();
-        ensure!(names_it(&ALL.map(log).concat()));
+        ensure!(mentions_rtt(&ALL.map(log).concat()));
         Ok(())
     })
     .with_context(|| d.logs())
@@ -184,16 +187,16 @@ fn a_planned_failover_waits_for_stalled_replicas() -> Result<()> {
 fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result<()> {
     deployed(setup("none")?, |d| {
         let master = d.master()?;
-        let mut patient = d.connect(master)?;
-        patient.command(&["PING"])?;
+        let mut client = d.connect(master)?;
+        client.command(&["PING"])?;
         stall(&d.network, master, 3_000)?;
-        patient.send(&["SET", "sent-during-the-stall", "1"])?;
+        client.send(&["SET", "sent-during-the-stall", "1"])?;
         loses_nothing(d, op::sentinel_failover)?;
         let kept = d
             .connect(d.master()?)?
             .command(&["EXISTS", "sent-during-the-stall"])?;
         ensure!(
-            !patient.read().is_ok_and(|reply| reply.is_ok()) || kept == crate::harness::resp::Value::Int(1),
+            !client.read().is_ok_and(|reply| reply.is_ok()) || kept == crate::harness::resp::Value::Int(1),
             "an acknowledged write is lost"
         );
         Ok(())
@@ -281,7 +284,7 @@ fn servers_parked_on_port_0_or_on_themselves_are_attached() -> Result<()> {
     deployed(setup("none")?, |d| {
         enable_sync(d)?;
         let [_, one, other] = d.roles()?;
-        let told = d.cli(
+        let printed = d.cli(
             0,
             &[
                 "boot-role",
@@ -289,9 +292,9 @@ fn servers_parked_on_port_0_or_on_themselves_are_attached() -> Result<()> {
             ],
             0,
         )?;
-        ensure!(told == PARKED, "{told}");
+        ensure!(printed == PARKED, "{printed}");
         for (server, parking) in [
-            (one, told),
+            (one, printed),
             (
                 other,
                 format!("replicaof {} {}\n", d.network.host(other), d.network.port()),

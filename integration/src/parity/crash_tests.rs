@@ -19,7 +19,10 @@ use crate::harness::time::{now, pause_ms};
 use crate::harness::wait::holds_for;
 
 /// `down-after-milliseconds` outlasts the test, so only crash detection can start a failover.
-fn detecting(setup: Setup, steps: impl FnOnce(&mut Topology, &Firewall) -> Result<()>) -> Result<()> {
+fn with_crash_detection(
+    setup: Setup,
+    steps: impl FnOnce(&mut Topology, &Firewall) -> Result<()>,
+) -> Result<()> {
     let firewall = Firewall::enter()?;
     deployed(setup, |d| {
         d.sentinel_command(
@@ -33,7 +36,7 @@ fn detecting(setup: Setup, steps: impl FnOnce(&mut Topology, &Firewall) -> Resul
             ],
         )?;
         ALL.into_iter()
-            .try_for_each(|server| d.tell(server, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]))?;
+            .try_for_each(|server| d.exec(server, &["CONFIG", "SET", "repl-diskless-sync-delay", "0"]))?;
         d.await_stable();
         steps(d, &firewall)
     })
@@ -46,7 +49,7 @@ fn why(d: &Topology) -> Result<serde_json::Value> {
 }
 
 fn container_crashes(durability: &str) -> Result<()> {
-    detecting(setup("tls")?, |d, firewall| {
+    with_crash_detection(setup("tls")?, |d, firewall| {
         d.sentinel_command(0, "SET", &["durability", durability])?;
         d.wait("why forecasts both times", || {
             let why = why(d)?;
@@ -63,7 +66,7 @@ fn container_crashes(durability: &str) -> Result<()> {
         })?;
         let (proxy, old) = (d.start_proxy(0)?, d.master()?);
         let mut client = proxy.session()?;
-        Death::Container.strike(d, firewall, old)?;
+        Death::Container.inject(d, firewall, old)?;
         d.wait("the proxy has noticed", || {
             ensure!(proxy.log().contains("cannot use"), "{}", proxy.log());
             Ok(())
@@ -85,14 +88,14 @@ fn a_container_crash_is_hidden_from_an_idle_client_under_sync() -> Result<()> {
 
 #[test]
 fn a_container_whose_name_vanishes_is_replaced_over_a_slow_link() -> Result<()> {
-    detecting(
+    with_crash_detection(
         Setup {
             has_names: true,
             ..setup("rtt=70,tls")?
         },
         |d, firewall| {
             let old = d.master()?;
-            Death::Container.strike(d, firewall, old)?;
+            Death::Container.inject(d, firewall, old)?;
             ensure!(d.await_failover(old));
             Ok(())
         },
@@ -108,7 +111,7 @@ fn is_no_crash(
     conditions: &str,
     fault: impl Fn(&mut Topology, &Firewall, usize) -> Result<()>,
 ) -> Result<()> {
-    detecting(setup(conditions)?, |d, firewall| {
+    with_crash_detection(setup(conditions)?, |d, firewall| {
         let master = d.master()?;
         for round in 0..runs(2, 20) {
             fault(d, firewall, master)?;
@@ -122,7 +125,7 @@ fn is_no_crash(
     })
 }
 
-fn stays(d: &Topology, seconds: u64) -> Result<()> {
+fn no_failover_for(d: &Topology, seconds: u64) -> Result<()> {
     holds_for("no failover starts", Duration::from_secs(seconds), || {
         ensure!(failovers(d) == 0);
         Ok(())
@@ -159,7 +162,7 @@ fn reaching_maxclients_is_not_a_crash() -> Result<()> {
     ["none", "tls"].into_iter().try_for_each(|conditions| {
         is_no_crash(conditions, |d, _, master| {
             let mut client = kill_clients(d, master, &["CONFIG", "SET", "maxclients", "1"])?;
-            stays(d, 2)?;
+            no_failover_for(d, 2)?;
             client
                 .command(&["CONFIG", "SET", "maxclients", "500"])?
                 .text()
@@ -183,7 +186,7 @@ fn a_firewall_between_the_sentinels_and_the_master_is_not_a_crash() -> Result<()
                     .iter()
                     .map(|action| format!("ip saddr 127.0.1.0/24 ip daddr {ip} {action}")),
             ))?;
-            stays(d, 3)?;
+            no_failover_for(d, 3)?;
             firewall.set(&[])?;
             d.await_stable();
         }
@@ -194,14 +197,14 @@ fn a_firewall_between_the_sentinels_and_the_master_is_not_a_crash() -> Result<()
 #[test]
 fn packet_loss_on_a_slow_link_is_not_a_crash() -> Result<()> {
     is_no_crash("rtt=300,loss=2", |d, _, master| {
-        d.tell(master, &["CLIENT", "KILL", "TYPE", "pubsub"])?;
-        stays(d, 5)
+        d.exec(master, &["CLIENT", "KILL", "TYPE", "pubsub"])?;
+        no_failover_for(d, 5)
     })
 }
 
 #[test]
 fn a_thousand_tls_clients_at_a_new_master_are_not_a_crash() -> Result<()> {
-    detecting(setup("tls")?, |d, _| {
+    with_crash_detection(setup("tls")?, |d, _| {
         for round in 1..=runs(1, 20) {
             let [old, new, _] = d.roles()?;
             let mut clients = Command::new("python3")
@@ -228,7 +231,7 @@ fn restarts(is_empty: bool) -> Result<()> {
         persistence: super::Persistence::Aof,
         ..setup("none")?
     };
-    detecting(setup, |d, _| {
+    with_crash_detection(setup, |d, _| {
         for ms in [100, 2_000, 150, 400, 120, 1_000]
             .into_iter()
             .cycle()

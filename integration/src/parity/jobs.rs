@@ -45,9 +45,9 @@ pub struct Counts {
     /// Exits of the worker, which is then restarted.
     pub exits: usize,
     /// Accepted jobs that did not run.
-    pub never: usize,
+    pub never_ran: usize,
     /// Jobs that ran more than once.
-    pub twice: usize,
+    pub ran_twice: usize,
 }
 
 /// How one run ended.
@@ -73,8 +73,8 @@ impl JobOutcome {
         };
         let is_worse = |(own, other): (&Counts, &Counts)| {
             own.exits > other.exits + by_chance
-                || own.never > other.never + super::IN_FLIGHT
-                || own.twice > other.twice + super::IN_FLIGHT
+                || own.never_ran > other.never_ran + super::IN_FLIGHT
+                || own.ran_twice > other.ran_twice + super::IN_FLIGHT
         };
         self.errors > other.errors || self.frameworks.iter().zip(&other.frameworks).any(is_worse)
     }
@@ -82,8 +82,16 @@ impl JobOutcome {
 
 impl fmt::Display for JobOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (name, Counts { exits, never, twice }) in FRAMEWORKS.iter().zip(self.frameworks) {
-            write!(f, "{name} {exits}/{never}/{twice}, ")?;
+        for (
+            name,
+            Counts {
+                exits,
+                never_ran,
+                ran_twice,
+            },
+        ) in FRAMEWORKS.iter().zip(self.frameworks)
+        {
+            write!(f, "{name} {exits}/{never_ran}/{ran_twice}, ")?;
         }
         write!(f, "{} errors", self.errors)
     }
@@ -144,10 +152,10 @@ impl Framework {
 
     /// Waits as long as the worker makes progress, so that jobs still in the queue do not count as lost.
     fn drain(&mut self) {
-        while let left @ 1.. = self.counts().never {
+        while let left @ 1.. = self.counts().never_ran {
             let progress = wait_for("a queued job runs", Duration::from_secs(20), || {
                 self.supervise()?;
-                ensure!(self.counts().never < left);
+                ensure!(self.counts().never_ran < left);
                 Ok(())
             });
             if progress.is_err() {
@@ -157,13 +165,13 @@ impl Framework {
     }
 
     /// Waits until the worker has run another job.
-    fn works(&mut self) -> Result<()> {
-        let before = numbers(&self.file("ran")).len();
+    fn await_job(&mut self) -> Result<()> {
+        let before = line_counts(&self.file("ran")).len();
         let _producer = self.spawn("one-job")?;
         wait_for("the worker runs a job", Duration::from_secs(90), || {
             self.supervise()?;
             ensure!(
-                numbers(&self.file("ran")).len() > before,
+                line_counts(&self.file("ran")).len() > before,
                 "{}",
                 tail(&self.file("worker"), 20)
             );
@@ -172,18 +180,18 @@ impl Framework {
     }
 
     fn counts(&self) -> Counts {
-        let ran = numbers(&self.file("ran"));
-        let accepted = numbers(&self.file("accepted"));
+        let ran = line_counts(&self.file("ran"));
+        let accepted = line_counts(&self.file("accepted"));
         Counts {
             exits: self.exits,
-            never: accepted.keys().filter(|job| !ran.contains_key(*job)).count(),
-            twice: ran.values().filter(|times| **times > 1).count(),
+            never_ran: accepted.keys().filter(|job| !ran.contains_key(*job)).count(),
+            ran_twice: ran.values().filter(|times| **times > 1).count(),
         }
     }
 }
 
 /// How often each line occurs.
-fn numbers(file: &Path) -> BTreeMap<String, usize> {
+fn line_counts(file: &Path) -> BTreeMap<String, usize> {
     let mut times = BTreeMap::new();
     for line in std::fs::read_to_string(file).unwrap_or_default().lines() {
         *times.entry(line.to_owned()).or_default() += 1;
@@ -249,7 +257,7 @@ pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Resu
     for name in FRAMEWORKS {
         frameworks.push(Framework::new(name, &d)?);
     }
-    frameworks.iter_mut().try_for_each(Framework::works)?;
+    frameworks.iter_mut().try_for_each(Framework::await_job)?;
     let busy = frameworks.iter().filter(|_| scenario.is_busy);
     let producers: Vec<Process> = busy
         .map(|framework| framework.spawn("producer"))
@@ -259,7 +267,7 @@ pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Resu
             (scenario.operation)(d)?;
             d.await_stable();
             ensure!(!d.is_stuck, "the group did not recover\n{}", d.logs());
-            frameworks.iter_mut().try_for_each(Framework::works)
+            frameworks.iter_mut().try_for_each(Framework::await_job)
         })
     })?;
     drop(producers);

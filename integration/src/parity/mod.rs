@@ -49,7 +49,7 @@ const OUTAGE_NOISE_S: f64 = 2.0;
 /// The longest write pause of a planned failover, in seconds.
 const PAUSE_S: f64 = 4.5;
 /// How much later than under Redis Sentinel a master may come after a recovery or a mishap. It is also the default `data-grace`.
-const LATER: Duration = Duration::from_secs(30);
+const MAX_EXTRA_OUTAGE: Duration = Duration::from_secs(30);
 /// The client's writes in a second.
 const WRITES_PER_S: u64 = 50;
 /// A server that came back with the wrong data may accept writes for this long on loopback, before a data rule replaces it.
@@ -92,7 +92,7 @@ impl Outcome {
         let slowness_ms = 8 * (conditions.rtt_ms + conditions.fsync_ms) + conditions.stall_ms;
         let exposed = (RULE_REACTION_MS + slowness_ms) * WRITES_PER_S / 1_000;
         let wait = match rule {
-            2 => LATER,
+            2 => MAX_EXTRA_OUTAGE,
             _ => Duration::from_millis(2 * RULE_REACTION_MS + slowness_ms),
         };
         self.masters == 1
@@ -111,7 +111,7 @@ impl Outcome {
         self.masters.abs_diff(1) > other.masters.abs_diff(1)
             || self.lossy_steps > other.lossy_steps
             || self.lossy_steps > 0 && self.lost > 2 * other.lost
-            || self.outage_s > other.outage_s + LATER.as_secs_f64()
+            || self.outage_s > other.outage_s + MAX_EXTRA_OUTAGE.as_secs_f64()
             || self.needs_operator && !other.needs_operator
             || !self.fails_over && other.fails_over
     }
@@ -129,15 +129,15 @@ impl Outcome {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = |yes: bool| if yes { "yes" } else { "no" };
+        let yes_no = |yes: bool| if yes { "yes" } else { "no" };
         write!(
             f,
             "{}, {}, {:.1}, {}, {}",
             self.masters,
             self.lost,
             self.outage_s,
-            word(self.needs_operator),
-            word(self.fails_over)
+            yes_no(self.needs_operator),
+            yes_no(self.fails_over)
         )
     }
 }
@@ -160,7 +160,7 @@ pub fn run_random(setup: Setup, program: &Program, seed: u64, count: usize) -> R
             eprintln!("seed {seed}, step {step}: {name}");
             operation(deployment).context(*name)?;
             deployment.await_stable();
-            deployment.steps.push(crate::harness::time::now());
+            deployment.step_ends.push(crate::harness::time::now());
             if deployment.is_stuck {
                 break;
             }
@@ -178,14 +178,14 @@ fn measure(
     operation(&mut deployment).with_context(|| deployment.logs())?;
     deployment.await_stable();
     let needs_operator = deployment.is_stuck;
-    let ledger = deployment.client.finish()?;
+    let written = deployment.client.finish()?;
     // Sentinels that still disagree are a result, which `needs_operator` records.
     let master = deployment.master().or_else(|_| deployment.network.master_at(0))?;
     let masters = deployment.writable_masters();
     let mut missing = std::collections::BTreeMap::<usize, usize>::new();
-    for write in ledger.lost(&mut deployment.connect(master)?)? {
+    for write in written.lost(&mut deployment.connect(master)?)? {
         *missing
-            .entry(deployment.steps.partition_point(|end| *end < write.at))
+            .entry(deployment.step_ends.partition_point(|end| *end < write.at))
             .or_default() += 1;
     }
     deployment.kill(master)?;
@@ -194,7 +194,7 @@ fn measure(
         masters,
         lost: missing.values().sum(),
         lossy_steps: missing.values().filter(|lost| **lost > IN_FLIGHT).count(),
-        outage_s: ledger.outage(Duration::from_millis(250)).as_secs_f64(),
+        outage_s: written.outage(Duration::from_millis(250)).as_secs_f64(),
         needs_operator,
         fails_over,
     })

@@ -63,7 +63,7 @@ pub(super) fn run_endless_script(d: &mut Topology) -> Result<()> {
 
 pub(super) fn restart_master_stale(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
-    d.tell(master, &["SAVE"])?;
+    d.exec(master, &["SAVE"])?;
     d.await_stable();
     d.kill(master)?;
     d.start_server(master)
@@ -188,7 +188,7 @@ pub(super) fn crash_master_and_raft_leader(d: &mut Topology) -> Result<()> {
 
 pub(super) fn server_failover(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
-    d.tell(master, &["FAILOVER"])?;
+    d.exec(master, &["FAILOVER"])?;
     d.await_failover(master);
     Ok(())
 }
@@ -196,8 +196,8 @@ pub(super) fn server_failover(d: &mut Topology) -> Result<()> {
 pub(super) fn stuck_server_failover(d: &mut Topology) -> Result<()> {
     let [master, replica, _] = d.roles()?;
     d.process(replica)?.freeze()?;
-    d.tell(master, &["SET", "unreplicated", "1"])?;
-    d.tell(
+    d.exec(master, &["SET", "unreplicated", "1"])?;
+    d.exec(
         master,
         &["FAILOVER", "TO", &d.network.host(replica), &d.network.port()],
     )?;
@@ -210,18 +210,18 @@ pub(super) fn stuck_server_failover(d: &mut Topology) -> Result<()> {
 
 pub(super) fn manual_switchover(d: &mut Topology) -> Result<()> {
     let [master, new, other] = d.roles()?;
-    d.tell(new, &["REPLICAOF", "NO", "ONE"])?;
+    d.exec(new, &["REPLICAOF", "NO", "ONE"])?;
     d.replicate(master, new)?;
     d.replicate(other, new)
 }
 
 pub(super) fn accidental_promotion(d: &mut Topology) -> Result<()> {
-    d.tell(d.roles()?[1], &["REPLICAOF", "NO", "ONE"])
+    d.exec(d.roles()?[1], &["REPLICAOF", "NO", "ONE"])
 }
 
 pub(super) fn promotion_with_writes(d: &mut Topology) -> Result<()> {
     accidental_promotion(d)?;
-    d.tell(d.roles()?[1], &["SET", "only-here", "1"])
+    d.exec(d.roles()?[1], &["SET", "only-here", "1"])
 }
 
 pub(super) fn chain_replicas(d: &mut Topology) -> Result<()> {
@@ -259,7 +259,7 @@ fn while_stopped(d: &mut Topology, change: Operation) -> Result<()> {
     d.kill_all_sentinels();
     servers.into_iter().try_for_each(|server| d.stop(server))?;
     if d.setup.persistence == Persistence::None {
-        d.client.write_off();
+        d.client.exempt_past_writes();
     }
     change(d)?;
     servers
@@ -301,9 +301,9 @@ pub(super) fn redeploy_with_another_master(d: &mut Topology) -> Result<()> {
 /// All servers lose power. The replica with the oldest snapshot returns long before the others.
 pub(super) fn power_loss(d: &mut Topology) -> Result<()> {
     let [master, stale, other] = d.roles()?;
-    d.tell(stale, &["SAVE"])?;
+    d.exec(stale, &["SAVE"])?;
     d.await_stable();
-    d.tell(master, &["SAVE"])?;
+    d.exec(master, &["SAVE"])?;
     [master, stale, other]
         .into_iter()
         .try_for_each(|server| d.kill(server))?;
@@ -323,8 +323,8 @@ pub(super) fn lose_master_and_replica(d: &mut Topology) -> Result<()> {
 /// Starts the unrelated server, and saves a snapshot of its data in its directory.
 fn start_outsider(d: &mut Topology) -> Result<()> {
     d.start_from_template(OUTSIDER, None)?;
-    d.tell(OUTSIDER, &["SET", "theirs", "1"])?;
-    d.tell(OUTSIDER, &["SAVE"])
+    d.exec(OUTSIDER, &["SET", "theirs", "1"])?;
+    d.exec(OUTSIDER, &["SAVE"])
 }
 
 fn copy_outsiders_snapshot(d: &Topology, server: usize) -> Result<()> {
@@ -339,7 +339,7 @@ pub(super) fn restore_everywhere(d: &mut Topology) -> Result<()> {
         d.stop(server)?;
         copy_outsiders_snapshot(d, server)?;
     }
-    d.client.write_off();
+    d.client.exempt_past_writes();
     servers
         .into_iter()
         .try_for_each(|server| d.start_server(server))?;
@@ -356,8 +356,8 @@ pub(super) fn import_by_replication(d: &mut Topology) -> Result<()> {
         .wait("the data is imported", || d.follows(master, OUTSIDER))
         .is_ok();
     d.is_stuck |= !is_imported || d.master()? != master;
-    d.client.write_off();
-    d.tell(master, &["REPLICAOF", "NO", "ONE"])
+    d.client.exempt_past_writes();
+    d.exec(master, &["REPLICAOF", "NO", "ONE"])
 }
 
 /// An unrelated server takes the master's address. Too few sentinels run to agree, so an operator forces the failover.
@@ -374,7 +374,7 @@ pub(super) fn unrelated_server_at_master(d: &mut Topology) -> Result<()> {
     d.unrelated = Some(master);
     d.start_from_template(master, None)?;
     sentinel_failover(d)?;
-    d.tell(master, &["CLIENT", "KILL", "TYPE", "normal"])?;
+    d.exec(master, &["CLIENT", "KILL", "TYPE", "normal"])?;
     set_quorum(d, "2")
 }
 
@@ -383,7 +383,7 @@ pub(super) fn fill_master_disk(d: &mut Topology) -> Result<()> {
     d.wipe(master)?;
     // A directory in place of the RDB file makes every save fail, as a full disk would.
     std::fs::create_dir(d.dir(master).join("dump.rdb"))?;
-    d.tell(master, &["BGSAVE"])?;
+    d.exec(master, &["BGSAVE"])?;
     d.await_failover(master);
     // A replica that cannot save exits at the first write, so the repair includes a restart.
     d.kill(master)?;
@@ -393,10 +393,10 @@ pub(super) fn fill_master_disk(d: &mut Topology) -> Result<()> {
 
 pub(super) fn hang_full_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
-    d.tell(master, &["CONFIG", "SET", "maxmemory", "1"])?;
+    d.exec(master, &["CONFIG", "SET", "maxmemory", "1"])?;
     hang_master(d)?;
     d.await_stable();
-    d.tell(master, &["CONFIG", "SET", "maxmemory", "0"])
+    d.exec(master, &["CONFIG", "SET", "maxmemory", "0"])
 }
 
 /// Clients take every free connection of the replicas until the failover is over.
@@ -419,7 +419,7 @@ pub(super) fn crash_at_maxclients(d: &mut Topology) -> Result<()> {
         }
     };
     for replica in replicas {
-        d.tell(replica, &["CONFIG", "SET", "maxclients", "32"])?;
+        d.exec(replica, &["CONFIG", "SET", "maxclients", "32"])?;
     }
     fill();
     d.kill(master)?;
@@ -445,13 +445,13 @@ pub(super) fn crash_at_maxclients(d: &mut Topology) -> Result<()> {
 /// The manual's procedure for restoring an older snapshot on the master alone. Redis Sentinel rejects the two options.
 pub(super) fn restore_on_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
-    d.tell(master, &["SAVE"])?;
-    d.tell(master, &["SET", "mistake", "1"])?;
+    d.exec(master, &["SAVE"])?;
+    d.exec(master, &["SET", "mistake", "1"])?;
     d.await_stable();
     d.network
         .ask(0, "SET", &["data-grace", "0", "auto-failover", "no"])?;
     d.kill(master)?;
-    d.client.write_off();
+    d.client.exempt_past_writes();
     d.start_server(master)?;
     d.wait("the replicas have copied it", || {
         ALL.into_iter()

@@ -25,7 +25,7 @@ pub enum Death {
 
 impl Death {
     /// Kills the server in this way, and returns the time of the kill.
-    pub(super) fn strike(self, d: &mut Topology, firewall: &Firewall, server: usize) -> Result<Instant> {
+    pub(super) fn inject(self, d: &mut Topology, firewall: &Firewall, server: usize) -> Result<Instant> {
         let (ip, sentinel) = (d.network.ip(server), d.network.sentinel_ip(server));
         firewall.set(&match self {
             Self::Process => Vec::new(),
@@ -93,12 +93,12 @@ impl Contender {
             d.network.sentinel((old + 1) % 3)?,
             d.network.sentinel((old + 2) % 3)?,
         ];
-        let died = death.strike(&mut d, &firewall, old)?;
+        let died = death.inject(&mut d, &firewall, old)?;
         let write = || {
             turn += 1;
             let named = d.network.named_by(&mut sentinels[turn % 2])?;
             ensure!(named != old, "it is still the old master");
-            d.tell(named, &["SET", "writable", "1"])
+            d.exec(named, &["SET", "writable", "1"])
         };
         wait_for_every(
             Duration::from_millis(1),

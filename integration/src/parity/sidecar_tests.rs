@@ -124,7 +124,7 @@ fn needs_recover(d: &mut Topology) -> Result<()> {
 #[test]
 fn one_sentinel_with_auto_recover_no_prevents_a_recovery() -> Result<()> {
     deployed(quick()?, |d| {
-        d.lines += "sentinel auto-recover no\n";
+        d.extra_config += "sentinel auto-recover no\n";
         needs_recover(d)
     })
 }
@@ -177,7 +177,7 @@ fn without_a_majority_the_master_is_named_until_it_is_seen_to_be_replaced() -> R
                 Ok(())
             },
         )?;
-        d.tell(1, &["REPLICAOF", "NO", "ONE"])?;
+        d.exec(1, &["REPLICAOF", "NO", "ONE"])?;
         names(d, None)?;
         d.replicate(1, 0)?;
         names(d, Some(0))?;
@@ -192,7 +192,7 @@ fn without_a_majority_the_master_is_named_until_it_is_seen_to_be_replaced() -> R
         )?;
         d.replicate(0, 2)?;
         names(d, None)?;
-        d.tell(0, &["REPLICAOF", "NO", "ONE"])?;
+        d.exec(0, &["REPLICAOF", "NO", "ONE"])?;
         d.start_sentinel(1)?;
         d.start_sentinel(2)
     })
@@ -354,9 +354,9 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     d.stop(0)?;
     d.await_failover(0);
     d.await_stable();
-    let ledger = d.client.finish()?;
+    let written = d.client.finish()?;
     d.wait("both have every write", || {
-        ensure!(ledger.lost(&mut d.connect(1)?)?.len() + ledger.lost(&mut d.connect(2)?)?.len() == 0);
+        ensure!(written.lost(&mut d.connect(1)?)?.len() + written.lost(&mut d.connect(2)?)?.len() == 0);
         Ok(())
     })?;
     d.kill_all_sentinels();
@@ -381,7 +381,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
         d.sentinel_command(0, "ACCEPT-LOSS", &[&d.network.host(1), &d.network.port()])
     })?;
     d.wait("the first master has the chosen copy", || {
-        ensure!(ledger.lost(&mut d.connect(0)?)?.len() == 0);
+        ensure!(written.lost(&mut d.connect(0)?)?.len() == 0);
         Ok(())
     })?;
     // Server 2 restarted with a new replication ID, so nothing shows that the chosen copy includes its data.
@@ -391,7 +391,7 @@ fn keeps_the_only_good_copies(is_empty: bool) -> Result<()> {
     d.start_client();
     d.await_stable();
     ensure!(
-        !d.is_stuck && ledger.lost(&mut d.connect(0)?)?.is_empty(),
+        !d.is_stuck && written.lost(&mut d.connect(0)?)?.is_empty(),
         "{}",
         d.logs()
     );
@@ -418,7 +418,7 @@ fn the_cli_skips_a_sentinel_without_a_majority() -> Result<()> {
         |d| {
             let names = d.names.clone().context("no names")?;
             let lines = std::mem::replace(
-                &mut d.lines,
+                &mut d.extra_config,
                 "requirepass other\nsentinel sentinel-pass wrong\n".to_owned(),
             );
             d.start_fresh(3, 0)?;
@@ -445,7 +445,7 @@ fn the_cli_skips_a_sentinel_without_a_majority() -> Result<()> {
                 ensure!(output.status.success(), "{command:?}: {output:?}");
             }
             d.kill_sentinels(&[3]);
-            d.lines = lines;
+            d.extra_config = lines;
             Ok(())
         },
     )

@@ -105,7 +105,7 @@ impl Topology {
             self.ask_service().flatten().context("nil")
         })
         .ok()?;
-        if self.tell(master, &["PING"]).is_ok() {
+        if self.exec(master, &["PING"]).is_ok() {
             return Some(master);
         }
         let reply = self
@@ -160,7 +160,7 @@ impl Topology {
             return Ok(());
         }
         if self.chart()?.scripts == Scripts::Bitnami {
-            self.tell(pod, &["CLIENT", "PAUSE", "22000", "WRITE"])?;
+            self.exec(pod, &["CLIENT", "PAUSE", "22000", "WRITE"])?;
         }
         self.network.ask(pod, "FAILOVER", &[])?;
         // The pod stops at the end of its grace period in any case.
@@ -216,7 +216,7 @@ pub(super) fn crash_master_and_replica(d: &mut Topology) -> Result<()> {
 
 pub(super) fn crash_with_stale_reads(d: &mut Topology) -> Result<()> {
     if d.program.is_ours() {
-        d.lines += "sentinel stale-reads yes\n";
+        d.extra_config += "sentinel stale-reads yes\n";
     }
     d.replace_pods(&[2], true)?;
     d.await_stable();
@@ -256,7 +256,7 @@ fn scale_to_zero(d: &mut Topology) -> Result<()> {
         .rev()
         .try_for_each(|pod| d.end_pods(&[pod], true))?;
     if d.setup.persistence == Persistence::None {
-        d.client.write_off();
+        d.client.exempt_past_writes();
     }
     ALL.into_iter().try_for_each(|pod| d.start_pod(pod))
 }

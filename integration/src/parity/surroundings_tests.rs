@@ -63,10 +63,10 @@ fn on_slow_disks_clients_are_not_sent_back_to_the_old_master() -> Result<()> {
 fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
     loses_nothing(d, |d| {
         let old = d.master()?;
-        d.tell(old, &["CONFIG", "RESETSTAT"])?;
+        d.exec(old, &["CONFIG", "RESETSTAT"])?;
         let mut client = d.connect(old)?;
-        let ordered = crate::harness::time::now();
-        let ms = || crate::harness::time::ms_since(ordered);
+        let requested = crate::harness::time::now();
+        let ms = || crate::harness::time::ms_since(requested);
         d.sentinel_command(0, "FAILOVER", kind)?;
         while let Ok(calls) = client.command(&["INFO", "commandstats"]) {
             if calls.text()?.contains(statistic) {
@@ -97,7 +97,7 @@ fn every_planned_failover_lets_short_requests_finish() -> Result<()> {
 /// Asks for the address once the master has run the command that `statistic` counts.
 fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()> {
     let old = d.master()?;
-    d.tell(old, &["CONFIG", "RESETSTAT"])?;
+    d.exec(old, &["CONFIG", "RESETSTAT"])?;
     d.sentinel_command(0, "FAILOVER", kind)?;
     d.wait("writes are paused", || {
         let calls = d.connect(old)?.observe(&["INFO", "commandstats"])?.text()?;
@@ -181,7 +181,7 @@ fn address_queries_are_answered_while_a_failover_waits_for_stalled_replicas() ->
     })
 }
 
-fn at_all(d: &Topology, command: &str) -> Result<()> {
+fn send_to_all(d: &Topology, command: &str) -> Result<()> {
     ALL.into_iter().try_for_each(|sentinel| {
         let reply = d
             .network
@@ -195,14 +195,14 @@ fn at_all(d: &Topology, command: &str) -> Result<()> {
 #[test]
 fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
     let mut d = Topology::without_sentinels(setup("none")?, &Program::from_environment()?)?;
-    d.lines =
+    d.extra_config =
         "user peer on >secret +@all\nsentinel sentinel-user peer\nsentinel sentinel-pass secret\n".to_owned();
     d.start_sentinels()?;
     let has_quorum = || {
         ALL.into_iter()
             .try_for_each(|sentinel| d.sentinel_command(sentinel, "CKQUORUM", &[]))
     };
-    at_all(&d, "ACL SETUSER peer resetpass >other")?;
+    send_to_all(&d, "ACL SETUSER peer resetpass >other")?;
     holds_for(
         "a new password closes nothing",
         Duration::from_secs(4),
@@ -213,9 +213,11 @@ fn revoking_the_sentinels_login_closes_their_links() -> Result<()> {
         &["ACL SETUSER peer -sentinel|peer"],
         &["ACL SETUSER peer off", "CLIENT KILL USER peer"],
     ] {
-        at_all(&d, "ACL SETUSER peer reset on >secret +@all")?;
+        send_to_all(&d, "ACL SETUSER peer reset on >secret +@all")?;
         d.wait("the links are open", has_quorum)?;
-        revocation.iter().try_for_each(|command| at_all(&d, command))?;
+        revocation
+            .iter()
+            .try_for_each(|command| send_to_all(&d, command))?;
         d.wait("no sentinel has a quorum, and each says why", || {
             ALL.into_iter().try_for_each(|sentinel| {
                 ensure!(
@@ -275,16 +277,16 @@ fn keeps_the_edit(d: &Topology) -> Result<()> {
 #[test]
 fn on_slow_disks_an_edit_during_a_rewrite_stays() -> Result<()> {
     let mut d = Topology::without_sentinels(setup("fsync=200")?, &Program::from_environment()?)?;
-    d.lines = "sentinel rewrite-config yes\n".to_owned();
+    d.extra_config = "sentinel rewrite-config yes\n".to_owned();
     d.start_sentinels()?;
-    let (file, aside) = (d.file("sentinel", 0, "conf"), d.file("sentinel", 0, "conf.new"));
+    let (file, temporary) = (d.file("sentinel", 0, "conf"), d.file("sentinel", 0, "conf.new"));
     let mut client = d.network.sentinel(0)?;
     (0..5).try_for_each(|_| client.send(&["SENTINEL", "FLUSHCONFIG"]))?;
     crate::harness::wait::wait_for_every(
         Duration::from_millis(2),
         "a rewrite is under way",
         Duration::from_secs(60),
-        || Ok(aside.metadata()?),
+        || Ok(temporary.metadata()?),
     )?;
     std::fs::write(&file, std::fs::read_to_string(&file)? + "# An operator's note\n")?;
     client.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -359,7 +361,7 @@ fn check_names_a_failed_save() -> Result<()> {
         let snapshot = d.dir(master).join("dump.rdb");
         let _ = std::fs::remove_file(&snapshot);
         std::fs::create_dir(&snapshot)?;
-        d.tell(master, &["BGSAVE"])?;
+        d.exec(master, &["BGSAVE"])?;
         d.wait("check names the cause", || {
             let page = d.cli(0, &["check"], 2)?;
             ensure!(
@@ -369,7 +371,7 @@ fn check_names_a_failed_save() -> Result<()> {
             Ok(())
         })?;
         std::fs::remove_dir(&snapshot)?;
-        d.tell(master, &["BGSAVE"])
+        d.exec(master, &["BGSAVE"])
     })
 }
 
@@ -411,7 +413,7 @@ fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Resul
             ["tls-session-caching", "no"],
             ["tls-auth-clients", "optional"],
         ] {
-            d.tell(master, &["CONFIG", "SET", name, value])?;
+            d.exec(master, &["CONFIG", "SET", name, value])?;
         }
         d.stop_sentinel(0)?;
         let file = d.file("sentinel", 0, "conf");
@@ -436,13 +438,13 @@ fn copy_over_two_channels(server: &'static str) -> Result<()> {
         enable_sync(d)?;
         let [master, replica, _] = d.roles()?;
         for server in ALL {
-            d.tell(
+            d.exec(
                 server,
                 &["CONFIG", "SET", "dual-channel-replication-enabled", "yes"],
             )?;
         }
-        d.tell(master, &["DEBUG", "POPULATE", "1000"])?;
-        d.tell(
+        d.exec(master, &["DEBUG", "POPULATE", "1000"])?;
+        d.exec(
             master,
             &[
                 "CONFIG",
@@ -463,7 +465,7 @@ fn copy_over_two_channels(server: &'static str) -> Result<()> {
             ),
         )?;
         // The master lists the RDB channel under its source address, not the announced one.
-        d.tell(
+        d.exec(
             replica,
             &[
                 "CONFIG",

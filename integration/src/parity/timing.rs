@@ -12,7 +12,7 @@ use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, now};
 use crate::harness::wait::wait_for_every;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Three failovers of one deployment. Each time is in milliseconds, until every sentinel with a working disk names the new master.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -38,7 +38,7 @@ pub fn time_failovers(setup: Setup, program: &Program) -> Result<Timing> {
 fn measure(d: &mut Topology) -> Result<Timing> {
     let (old, asked) = (d.master()?, now());
     operations::request_failover(d)?;
-    let planned = ms_between(asked, switched(d, old)?);
+    let planned = ms_between(asked, await_switch(d, old)?);
     d.await_stable();
     let planned_lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
     d.start_client();
@@ -49,15 +49,15 @@ fn measure(d: &mut Topology) -> Result<Timing> {
     }
     let killed = now();
     d.kill(old)?;
-    let at = switched(d, old)?;
-    let odown = events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
+    let at = await_switch(d, old)?;
+    let odown = events.wait("+odown", TIMEOUT, |event| event.name == "+odown")?;
     let (odown, crash) = (ms_between(odown.at, at), ms_between(killed, at));
     d.start_server(old)?;
     d.await_stable();
 
     let old = d.master()?;
     let killed = operations::kill_master_and_raft_leader(d)?.1;
-    let crash_with_leader = ms_between(killed, switched(d, old)?);
+    let crash_with_leader = ms_between(killed, await_switch(d, old)?);
     ensure!(!d.is_stuck, "the group did not recover between the failovers");
     Ok(Timing {
         planned,
@@ -68,11 +68,11 @@ fn measure(d: &mut Topology) -> Result<Timing> {
     })
 }
 
-fn switched(d: &Topology, old: usize) -> Result<Instant> {
+fn await_switch(d: &Topology, old: usize) -> Result<Instant> {
     let new = wait_for_every(
         Duration::from_millis(2),
         "the master is replaced",
-        PATIENCE,
+        TIMEOUT,
         || {
             let new = d.master()?;
             ensure!(new != old, "it is still server {old}");
@@ -81,7 +81,7 @@ fn switched(d: &Topology, old: usize) -> Result<Instant> {
     )?;
     let at = now();
     d.wait("the new master accepts writes", || {
-        d.tell(new, &["SET", "writable", "1"])
+        d.exec(new, &["SET", "writable", "1"])
     })?;
     Ok(at)
 }

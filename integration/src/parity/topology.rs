@@ -100,7 +100,7 @@ impl Network {
         Ok(client)
     }
     pub(super) fn ip(&self, server: usize) -> String {
-        let place = if server == OUTSIDER {
+        let position = if server == OUTSIDER {
             server
         } else {
             (server + self.rotation.load(Ordering::SeqCst)) % ALL.len()
@@ -108,7 +108,7 @@ impl Network {
         format!(
             "127.{}.0.{}",
             self.moves[server].load(Ordering::SeqCst),
-            11 + place
+            11 + position
         )
     }
 
@@ -178,7 +178,7 @@ impl Network {
 pub(super) struct Topology {
     pub(super) client: Writer,
     /// When each step of a sequence ended.
-    pub(super) steps: Vec<std::time::Instant>,
+    pub(super) step_ends: Vec<std::time::Instant>,
     pub(super) network: Arc<Network>,
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
@@ -188,7 +188,7 @@ pub(super) struct Topology {
     pub(super) deployment: Deployment,
     pub(super) program: Program,
     /// Further lines for the sentinels' files.
-    pub(super) lines: String,
+    pub(super) extra_config: String,
     /// The sentinel whose disk hangs.
     pub(super) hung: Option<usize>,
     pub(super) disks: Option<SlowDisks>,
@@ -249,14 +249,14 @@ impl Topology {
         let this = Self {
             has_token: true,
             client: Writer::default(),
-            steps: Vec::new(),
+            step_ends: Vec::new(),
             network,
             setup,
             is_stuck: false,
             unrelated: None,
             deployment,
             program: program.clone(),
-            lines: String::new(),
+            extra_config: String::new(),
             hung: None,
             disks: SlowDisks::new(setup.conditions, folder)?,
             stalls: None,
@@ -430,12 +430,12 @@ impl Topology {
         }
         options.extend(self.network.tls_options(0));
         self.spawn("redis", server, &program, &options)?;
-        self.wait("the server answers", || self.tell(server, &["DBSIZE"]))
+        self.wait("the server answers", || self.exec(server, &["DBSIZE"]))
     }
 
     pub(super) fn write_sentinel_file(&self, sentinel: usize, master: usize) -> Result<()> {
         let network = &self.network;
-        let mut text = self.lines.clone();
+        let mut text = self.extra_config.clone();
         if self.setup.has_names {
             text.push_str("sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n");
         }
@@ -519,14 +519,14 @@ impl Topology {
     }
 
     /// Runs a command on a server, and fails on an error reply.
-    pub(super) fn tell(&self, server: usize, words: &[&str]) -> Result<()> {
+    pub(super) fn exec(&self, server: usize, words: &[&str]) -> Result<()> {
         let reply = retry_if_closed(|| self.connect(server)?.command(words))?;
         ensure!(reply.error().is_none(), "{words:?}: {reply}");
         Ok(())
     }
 
     pub(super) fn replicate(&self, server: usize, master: usize) -> Result<()> {
-        self.tell(
+        self.exec(
             server,
             &["REPLICAOF", &self.network.host(master), &self.network.port()],
         )
@@ -564,7 +564,7 @@ impl Topology {
 
     pub(super) fn writable_masters(&self) -> usize {
         self.running_servers()
-            .filter(|server| self.tell(*server, &["SET", "writable", "1"]).is_ok())
+            .filter(|server| self.exec(*server, &["SET", "writable", "1"]).is_ok())
             .count()
     }
 
@@ -612,15 +612,15 @@ impl Topology {
         Ok(())
     }
 
-    pub(super) fn wait(&self, what: &str, look: impl FnMut() -> Result<()>) -> Result<()> {
-        let patience = Duration::from_millis(
+    pub(super) fn wait(&self, what: &str, check: impl FnMut() -> Result<()>) -> Result<()> {
+        let timeout = Duration::from_millis(
             45_000 + self.setup.down_after_ms.unwrap_or(60_000) + 80 * self.setup.conditions.fsync_ms,
         );
-        wait_for_every(Duration::from_millis(100), what, patience, look)
+        wait_for_every(Duration::from_millis(100), what, timeout, check)
     }
 
     /// Marks the run as needing an operator if `recovery` failed. Returns whether it succeeded.
-    fn note(&mut self, recovery: Result<()>) -> bool {
+    fn record_recovery(&mut self, recovery: Result<()>) -> bool {
         if let Err(why) = &recovery {
             eprintln!(
                 "{:?}, {}: {why:#}",
@@ -644,7 +644,7 @@ impl Topology {
             );
             Ok(())
         });
-        self.note(stable);
+        self.record_recovery(stable);
     }
 
     /// Waits until the sentinels name another master, and it accepts writes.
@@ -652,9 +652,9 @@ impl Topology {
         let replaced = self.wait("the master is replaced", || {
             let new = self.master()?;
             ensure!(new != old, "it is still server {old}");
-            self.tell(new, &["SET", "writable", "1"])
+            self.exec(new, &["SET", "writable", "1"])
         });
-        self.note(replaced)
+        self.record_recovery(replaced)
     }
 
     pub(super) fn logs(&self) -> String {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use super::conditions_tests::{await_sync, enable_sync};
 use super::operations::sentinel_failover;
 use super::topology::{ALL, Topology};
-use super::upkeep_tests::{fail_over, has_syncs, with_servers};
+use super::upkeep_tests::{await_parallel_syncs, fail_over, with_servers};
 use crate::harness::sentinel::Program;
 
 fn release(commit: &str) -> Program {
@@ -47,7 +47,7 @@ fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
             restart_as(d, sentinel, program)?;
             fail_over(d)?;
             d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
-            has_syncs(d, &format!("{stage}"))?;
+            await_parallel_syncs(d, &format!("{stage}"))?;
         }
         ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
         d.await_voters()
@@ -116,12 +116,12 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             sentinel_failover(d)?;
             d.await_stable();
             d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
-            has_syncs(d, &format!("{stage}"))?;
+            await_parallel_syncs(d, &format!("{stage}"))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
             // Servers must be parked (made replicas of an unreachable address) on port 0 only once no sentinel runs b786344.
-            let parks_anew = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
+            let parks_on_port_0 = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
             let has_b786344 = commit == "b786344" && programs.contains(&&old);
-            ensure!(!d.is_stuck && parks_anew != has_b786344, "stage {stage}");
+            ensure!(!d.is_stuck && parks_on_port_0 != has_b786344, "stage {stage}");
         }
         let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
         ensure!(lost <= super::IN_FLIGHT * stages.len(), "{lost} writes are lost");
@@ -176,7 +176,7 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
     with_servers(|d| {
         let (old, new) = (release("1247ca4"), d.program.clone());
         d.program = old.clone();
-        d.lines = ALL
+        d.extra_config = ALL
             .map(|peer| {
                 format!(
                     "sentinel peer {} {}\n",
@@ -202,7 +202,7 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
         d.start_sentinel(0)?;
         d.await_stable();
         d.sentinel_command(1, "SET", &["parallel-syncs", "7"])?;
-        has_syncs(d, "7")?;
+        await_parallel_syncs(d, "7")?;
         let master = d.master()?;
         ALL.into_iter()
             .try_for_each(|sentinel| d.stop_sentinel(sentinel))?;
@@ -216,7 +216,7 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
             status_by_name(d, port, "/metrics")? == "200" && status_by_name(d, port, "/v1/status")? == "403"
         );
         fail_over(d)?;
-        has_syncs(d, "7")
+        await_parallel_syncs(d, "7")
     })
 }
 

@@ -13,9 +13,9 @@ use crate::harness::sentinel::Program;
 
 impl Topology {
     pub(super) fn give_new_ip(&self, sentinel: usize) {
-        let places = &self.network.sentinels;
-        let highest = places.iter().map(|place| place.load(Ordering::SeqCst)).max();
-        places[sentinel].store(highest.unwrap_or(0) + 1, Ordering::SeqCst);
+        let octets = &self.network.sentinels;
+        let highest = octets.iter().map(|octet| octet.load(Ordering::SeqCst)).max();
+        octets[sentinel].store(highest.unwrap_or(0) + 1, Ordering::SeqCst);
     }
 
     /// Starts a sentinel with an empty volume at a new IP. Its file names `master`.
@@ -188,10 +188,10 @@ pub(super) fn move_to_new_ips(d: &mut Topology) -> Result<()> {
 
 pub(super) fn swap_ips(d: &mut Topology) -> Result<()> {
     d.kill_all_sentinels();
-    let places = &d.network.sentinels[..ALL.len()];
-    let mut previous = places[2].load(Ordering::SeqCst);
-    for place in places {
-        previous = place.swap(previous, Ordering::SeqCst);
+    let octets = &d.network.sentinels[..ALL.len()];
+    let mut previous = octets[2].load(Ordering::SeqCst);
+    for octet in octets {
+        previous = octet.swap(previous, Ordering::SeqCst);
     }
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_sentinel(sentinel))

@@ -32,11 +32,11 @@ fn survives(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
         d.sentinel_command(0, "SET", &["parallel-syncs", "7"])?;
         steps(d)?;
         fail_over(d)?;
-        has_syncs(d, "7")
+        await_parallel_syncs(d, "7")
     })
 }
 
-pub(super) fn has_syncs(d: &Topology, value: &str) -> Result<()> {
+pub(super) fn await_parallel_syncs(d: &Topology, value: &str) -> Result<()> {
     d.wait("all have the setting", || {
         d.running_sentinels().try_for_each(|sentinel| {
             let master = d.network.ask(sentinel, "MASTER", &[])?.pairs()?;
@@ -82,7 +82,7 @@ fn rolling_replacements_end_with_three_voters() -> Result<()> {
     survives(|d| {
         for round in 0..runs(2, 10) {
             d.replace_sentinels(0, round % 2 == 0, (2..6).contains(&round))?;
-            has_syncs(d, "7")?;
+            await_parallel_syncs(d, "7")?;
             fail_over(d)?;
         }
         // The replaced sentinels must not keep a new master from being failed over.
@@ -226,7 +226,7 @@ fn damaged_sentinels_wait_for_a_manual_bootstrap() -> Result<()> {
 }
 
 /// Waits until `status`, `members`, `check`, `why` and `CKQUORUM` all fail, and the first four suggest `remedy`.
-fn all_say(d: &Topology, remedy: &str) -> Result<()> {
+fn await_remedy(d: &Topology, remedy: &str) -> Result<()> {
     d.wait("all agree", || {
         for verb in ["status", "members", "check", "why"] {
             let text = d.cli(0, &[verb], 2)?;
@@ -241,16 +241,16 @@ fn all_say(d: &Topology, remedy: &str) -> Result<()> {
 fn all_commands_agree_and_their_remedies_work() -> Result<()> {
     survives(|d| {
         d.cli(0, &["pause", GROUP], 0)?;
-        all_say(d, &format!("SENTINEL RESUME {GROUP}"))?;
+        await_remedy(d, &format!("SENTINEL RESUME {GROUP}"))?;
         d.sentinel_command(0, "RESUME", &[])?;
         d.cli(0, &["auto", "off", GROUP], 0)?;
-        all_say(d, &format!("SENTINEL SET {GROUP} auto-failover yes"))?;
+        await_remedy(d, &format!("SENTINEL SET {GROUP} auto-failover yes"))?;
         d.sentinel_command(0, "SET", &["auto-failover", "yes"])?;
         ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
-        all_say(d, &format!("SENTINEL SET {GROUP} quorum N"))?;
+        await_remedy(d, &format!("SENTINEL SET {GROUP} quorum N"))?;
         d.sentinel_command(0, "SET", &["quorum", "2"])?;
         d.kill_sentinels(&[1, 2]);
-        all_say(d, "start the missing sentinels")?;
+        await_remedy(d, "start the missing sentinels")?;
         d.start_sentinel(1)?;
         d.wait("all agree again", || {
             ["status", "members", "why"]
@@ -262,9 +262,9 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
 
 /// Sentinel 0 is the survivor. Two new sentinels join it, and then the old two return.
 fn recover(d: &mut Topology, master: usize, last_epoch: u64) -> Result<()> {
-    d.tell(master, &["SET", "kept", "1"])?;
+    d.exec(master, &["SET", "kept", "1"])?;
     d.start_fresh(3, 0)?;
-    all_say(d, "'sentinel-node recover'")?;
+    await_remedy(d, "'sentinel-node recover'")?;
     ensure!(d.cli(0, &["export"], 0)?.contains("parallel-syncs"));
     ensure!(
         d.cli(0, &["recover", "--dry-run"], 0)?
@@ -318,7 +318,7 @@ fn a_recovery_between_two_masters_pauses_until_the_operator_chooses() -> Result<
     survives(|d| {
         d.kill_sentinels(&[1, 2]);
         for server in [1, 2] {
-            d.tell(server, &["REPLICAOF", "NO", "ONE"])?;
+            d.exec(server, &["REPLICAOF", "NO", "ONE"])?;
         }
         d.wait("it would pause", || {
             ensure!(
@@ -369,7 +369,7 @@ fn settings_made_before_joining_are_merged() -> Result<()> {
         d.start_sentinels()?;
         d.sentinel_command(0, "SET", &["failover-timeout", "12000"])?;
         d.start_sentinel(3)?;
-        has_syncs(d, "7")?;
+        await_parallel_syncs(d, "7")?;
         ensure!(d.network.ask(3, "MASTER", &[])?.pairs()?["failover-timeout"] == "12000");
         d.wait("it warns", || {
             ensure!(
@@ -385,9 +385,9 @@ fn settings_made_before_joining_are_merged() -> Result<()> {
 fn a_single_sentinel_needs_no_hellos() -> Result<()> {
     with_servers(|d| {
         ALL.into_iter()
-            .try_for_each(|server| d.tell(server, &["ACL", "SETUSER", "default", "resetchannels"]))?;
+            .try_for_each(|server| d.exec(server, &["ACL", "SETUSER", "default", "resetchannels"]))?;
         d.start_client();
-        d.lines = "sentinel alone yes\n".to_owned();
+        d.extra_config = "sentinel alone yes\n".to_owned();
         d.start_fresh(0, 0)?;
         d.wait("it is set", || d.sentinel_command(0, "SET", &["quorum", "1"]))?;
         fail_over(d)
@@ -416,7 +416,7 @@ fn an_export_is_a_backup_and_a_file_of_redis_sentinel() -> Result<()> {
                 fs::write(d.file("sentinel", sentinel, "conf"), &stored.stdout)?;
                 d.start_sentinel(sentinel)?;
             }
-            has_syncs(d, "7")?;
+            await_parallel_syncs(d, "7")?;
             ensure!(running_master(d)? == master);
         }
         let again = d.cli(0, &["export"], 0)?;

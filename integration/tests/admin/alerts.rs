@@ -17,9 +17,9 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
-fn shipped(name: &str) -> Result<String> {
+fn shipped_file(name: &str) -> Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../deploy/prometheus")
         .join(name);
@@ -28,7 +28,7 @@ fn shipped(name: &str) -> Result<String> {
 
 /// Writes the shipped rules without their `for:` delays, and a configuration that scrapes all sentinels and the proxy.
 fn write_config(cluster: &Cluster, proxy: u16, folder: &Path) -> Result<()> {
-    let rules = shipped("alerts.yml")?;
+    let rules = shipped_file("alerts.yml")?;
     let rules: Vec<&str> = rules
         .lines()
         .filter(|line| !line.trim_start().starts_with("for:"))
@@ -92,7 +92,7 @@ impl Monitoring {
 
 fn firing(port: u16) -> Result<BTreeSet<String>> {
     // Only the names: Prometheus sends a long reply in chunks, which the harness cannot read.
-    let query = encoded("count by (alertname) (ALERTS)");
+    let query = percent_encode("count by (alertname) (ALERTS)");
     let answer = get_json(port, &format!("/api/v1/query?query={query}"))?;
     let alerts = answer["data"]["result"].as_array().context("no alerts")?;
     Ok(alerts
@@ -102,7 +102,7 @@ fn firing(port: u16) -> Result<BTreeSet<String>> {
         .collect())
 }
 
-fn encoded(text: &str) -> String {
+fn percent_encode(text: &str) -> String {
     text.bytes().fold(String::new(), |mut out, byte| {
         let _ = write!(out, "%{byte:02X}");
         out
@@ -116,7 +116,7 @@ fn needs_sync_or_tls(expression: &str) -> bool {
 
 /// The dashboard expressions that return no data.
 fn empty_panels(port: u16) -> Result<Vec<String>> {
-    let dashboard: Value = serde_json::from_str(&shipped("dashboard.json")?).context("the dashboard")?;
+    let dashboard: Value = serde_json::from_str(&shipped_file("dashboard.json")?).context("the dashboard")?;
     let mut empty = Vec::new();
     for panel in dashboard["panels"].as_array().context("no panels")? {
         for target in panel["targets"].as_array().context("no targets")? {
@@ -142,7 +142,7 @@ fn rules_and_dashboard_use_exported_metrics() {
         cluster.require_ours();
         let monitoring = Monitoring::start(cluster)?;
         let port = monitoring.port();
-        wait_for("a healthy deployment is silent", PATIENCE, || {
+        wait_for("a healthy deployment is silent", TIMEOUT, || {
             let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
             ensure!(has_data(port, scraped)?, "not scraped yet");
             let alerts = firing(port)?;
@@ -152,7 +152,7 @@ fn rules_and_dashboard_use_exported_metrics() {
 
         after_a_failover_every_panel_has_data(cluster, port)?;
         lint_metrics(cluster, monitoring.folder.path())?;
-        a_master_by_hand_is_noticed(cluster, port)?;
+        manual_promotion_fires_alerts(cluster, port)?;
         every_rule_has_data(port)?;
 
         let master = cluster.master_port()?;
@@ -185,8 +185,8 @@ fn rules_and_dashboard_tell_clusters_apart() {
         .status()
         .unwrap();
     assert!(status.success());
-    let rules = shipped("alerts.yml").unwrap();
-    let dashboard = shipped("dashboard.json").unwrap();
+    let rules = shipped_file("alerts.yml").unwrap();
+    let dashboard = shipped_file("dashboard.json").unwrap();
     for line in rules
         .lines()
         .chain(dashboard.lines())
@@ -208,7 +208,7 @@ fn durability_alerts_follow_the_state() {
             cluster.require_ours();
             let monitoring = Monitoring::start(cluster)?;
             let (port, master) = (monitoring.port(), cluster.master_port()?);
-            let replica = cluster.ports_but(master)[0];
+            let replica = cluster.ports_except(master)[0];
             let set_read_only = |cluster: &Cluster, value: &str| {
                 let server = cluster.server_at(replica)?;
                 ensure!(
@@ -234,7 +234,7 @@ fn durability_alerts_follow_the_state() {
             expect_durability(port, &[])?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
             expect_durability(port, &["Degraded"])?;
-            wait_for("the alert names the server and the remedy", PATIENCE, || {
+            wait_for("the alert names the server and the remedy", TIMEOUT, || {
                 let alerts = get_json(port, "/api/v1/alerts")?.to_string();
                 let problem = format!("127.0.0.1:{replica}: this sync replica is unreachable");
                 ensure!(
@@ -251,7 +251,7 @@ fn durability_alerts_follow_the_state() {
 
 /// Waits until exactly these durability alerts fire.
 fn expect_durability(port: u16, states: &[&str]) -> Result<()> {
-    wait_for(&format!("the durability alerts are {states:?}"), PATIENCE, || {
+    wait_for(&format!("the durability alerts are {states:?}"), TIMEOUT, || {
         ensure!(has_data(port, "sentinel_durability_state")?, "not scraped yet");
         let alerts = firing(port)?;
         let found: Vec<&str> = alerts
@@ -264,7 +264,7 @@ fn expect_durability(port: u16, states: &[&str]) -> Result<()> {
 }
 
 fn expect_alert(port: u16, name: &str) -> Result<()> {
-    wait_for(&format!("{name} fires"), PATIENCE, || {
+    wait_for(&format!("{name} fires"), TIMEOUT, || {
         let alerts = firing(port)?;
         ensure!(alerts.contains(name), "{alerts:?}");
         println!("{name} fires: {alerts:?}");
@@ -280,9 +280,9 @@ fn after_a_failover_every_panel_has_data(cluster: &mut Cluster, port: u16) -> Re
             .command(&["SENTINEL", "FAILOVER", GROUP])?
             .is_ok()
     );
-    cluster.wait_new_master(old, PATIENCE)?;
+    cluster.wait_new_master(old, TIMEOUT)?;
     cluster.wait_ready()?;
-    wait_for("every panel has data", PATIENCE, || {
+    wait_for("every panel has data", TIMEOUT, || {
         let empty = empty_panels(port)?;
         ensure!(empty.is_empty(), "no data: {empty:#?}");
         Ok(())
@@ -291,8 +291,8 @@ fn after_a_failover_every_panel_has_data(cluster: &mut Cluster, port: u16) -> Re
 }
 
 fn every_rule_has_data(port: u16) -> Result<()> {
-    wait_for("every rule has data", PATIENCE, || {
-        let rules = shipped("alerts.yml")?;
+    wait_for("every rule has data", TIMEOUT, || {
+        let rules = shipped_file("alerts.yml")?;
         for rule in rules
             .lines()
             .filter_map(|line| line.trim().strip_prefix("expr: "))
@@ -302,7 +302,7 @@ fn every_rule_has_data(port: u16) -> Result<()> {
             for metric in words.filter(|word| word.starts_with("sentinel_")) {
                 ensure!(has_data(port, metric)?, "nothing exports {metric}");
             }
-            let expression = whatever_the_value(rule);
+            let expression = relax_thresholds(rule);
             ensure!(has_data(port, &expression)?, "no data: {expression}");
         }
         Ok(())
@@ -310,19 +310,22 @@ fn every_rule_has_data(port: u16) -> Result<()> {
 }
 
 /// Relaxes the thresholds of a rule, so that it matches whenever its metrics exist.
-fn whatever_the_value(rule: &str) -> String {
+fn relax_thresholds(rule: &str) -> String {
     let conditions = ["== 0", "== 1", "== 2", "> 0.1", "> 0.35", "> 0.6", "> 0", "> 1"];
-    let (own, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
-    let own = own.replace(" < ", " <= ");
+    let (expression, _exception) = rule.split_once(" unless ").unwrap_or((rule, ""));
+    let expression = expression.replace(" < ", " <= ");
     conditions
         .iter()
-        .fold(own, |rule, condition| rule.replace(condition, ">= 0"))
+        .fold(expression, |rule, condition| rule.replace(condition, ">= 0"))
 }
 
 fn has_data(port: u16, expression: &str) -> Result<bool> {
     let answer = get_json(
         port,
-        &format!("/api/v1/query?query={}", encoded(&format!("count({expression})"))),
+        &format!(
+            "/api/v1/query?query={}",
+            percent_encode(&format!("count({expression})"))
+        ),
     )?;
     ensure!(answer["status"] == "success", "{expression}: {answer}");
     Ok(answer["data"]["result"][0].is_object())
@@ -336,17 +339,21 @@ fn lint_metrics(cluster: &Cluster, folder: &Path) -> Result<()> {
     let path = folder.join("page");
     std::fs::write(&path, page)?;
     let mut tool = std::process::Command::new(find_program("promtool").context("promtool")?);
-    let said = tool
+    let output = tool
         .args(["check", "metrics"])
         .stdin(std::fs::File::open(path)?)
         .output()?;
-    ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+    ensure!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     Ok(())
 }
 
-fn a_master_by_hand_is_noticed(cluster: &mut Cluster, port: u16) -> Result<()> {
-    cluster.recorded()?;
-    let replica = cluster.ports_but(cluster.master_port()?)[0];
+fn manual_promotion_fires_alerts(cluster: &mut Cluster, port: u16) -> Result<()> {
+    cluster.wait_recorded()?;
+    let replica = cluster.ports_except(cluster.master_port()?)[0];
     ensure!(
         cluster
             .server_at(replica)?

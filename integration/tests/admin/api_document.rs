@@ -38,7 +38,7 @@ fn the_admin_api_matches_its_openapi_spec() {
             ensure!(output.status.success(), "schemathesis {args:?}: {text}");
             Ok(())
         };
-        let url = document_of(cluster, 0)?;
+        let url = openapi_url(cluster, 0)?;
         let token = format!("Authorization: Bearer {TOKEN}");
         run(&[&url])?;
         run(&[&url, "-H", &token])?;
@@ -46,7 +46,7 @@ fn the_admin_api_matches_its_openapi_spec() {
     });
 }
 
-fn document_of(cluster: &Cluster, node: usize) -> Result<String> {
+fn openapi_url(cluster: &Cluster, node: usize) -> Result<String> {
     let port = cluster.node(node)?.admin_port();
     Ok(format!("http://127.0.0.1:{port}/v1/openapi.json"))
 }

@@ -10,7 +10,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const SECRET: &str = "hunter2-hunter2";
 
 fn audit(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
@@ -19,7 +19,7 @@ fn audit(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
 }
 
 /// The user and the command of each entry.
-fn told(audit: &[Value]) -> Vec<(String, String)> {
+fn users_and_commands(audit: &[Value]) -> Vec<(String, String)> {
     let text = |entry: &Value, field: &str| entry[field].as_str().unwrap_or_default().to_owned();
     let each = audit.iter().map(|entry| (text(entry, "by"), text(entry, "what")));
     each.collect()
@@ -34,9 +34,9 @@ fn set(cluster: &Cluster, node: usize, option: &str, value: &str) -> Result<()> 
 }
 
 /// Waits until changes reach the audit log. A new cluster applies its first changes without attributing them.
-fn wait_signing(cluster: &Cluster) -> Result<()> {
+fn wait_attribution(cluster: &Cluster) -> Result<()> {
     let mut grace = 40_000;
-    wait_for("changes are signed", PATIENCE, || {
+    wait_for("changes are signed", TIMEOUT, || {
         grace += 1;
         set(cluster, 0, "data-grace", &grace.to_string())?;
         ensure!(!audit(cluster, 0)?.is_empty(), "nothing in the audit");
@@ -45,10 +45,10 @@ fn wait_signing(cluster: &Cluster) -> Result<()> {
 }
 
 fn same_everywhere(cluster: &Cluster, expected: &[Value]) -> Result<()> {
-    wait_for("all sentinels have the same audit", PATIENCE, || {
+    wait_for("all sentinels have the same audit", TIMEOUT, || {
         for node in 0..cluster.nodes.len() {
             let found = audit(cluster, node)?;
-            ensure!(found == expected, "node {node}: {:?}", told(&found));
+            ensure!(found == expected, "node {node}: {:?}", users_and_commands(&found));
         }
         Ok(())
     })
@@ -59,7 +59,7 @@ fn all_sentinels_have_the_same_audit_log() {
     let name = "all_sentinels_have_the_same_audit_log";
     scenario(name, options(), |cluster| {
         cluster.require_ours();
-        wait_signing(cluster)?;
+        wait_attribution(cluster)?;
         let before = audit(cluster, 0)?.len();
         set(cluster, 1, "auth-pass", SECRET)?;
         let answer = cli(cluster, 2, &["set", GROUP, "auth-pass=", "parallel-syncs=3"], "")?;
@@ -71,9 +71,9 @@ fn all_sentinels_have_the_same_audit_log() {
         // A command that changes nothing adds no entry.
         set(cluster, 0, "parallel-syncs", "3")?;
 
-        let all = wait_for("the last change is in the audit", PATIENCE, || {
+        let all = wait_for("the last change is in the audit", TIMEOUT, || {
             let all = audit(cluster, 0)?;
-            ensure!(all.len() == before + 4, "{:?}", told(&all));
+            ensure!(all.len() == before + 4, "{:?}", users_and_commands(&all));
             Ok(all)
         })?;
         let expected = [
@@ -85,8 +85,12 @@ fn all_sentinels_have_the_same_audit_log() {
             ("default", format!("SENTINEL PAUSE {GROUP}")),
             ("admin-token", format!("SENTINEL RESUME {GROUP}")),
         ];
-        let expected = expected.map(|(by, what)| (by.to_owned(), what));
-        ensure!(told(&all)[before..] == expected, "{:?}", told(&all));
+        let expected = expected.map(|(by, command)| (by.to_owned(), command));
+        ensure!(
+            users_and_commands(&all)[before..] == expected,
+            "{:?}",
+            users_and_commands(&all)
+        );
         let by_http = &all[before + 1];
         ensure!(by_http["role"] == "admin", "{by_http}");
         ensure!(
@@ -103,7 +107,7 @@ fn all_sentinels_have_the_same_audit_log() {
         ensure!(!format!("{all:?}").contains(SECRET), "a password is in the audit");
         same_everywhere(cluster, &all)?;
 
-        told_to_people_and_clients(cluster)?;
+        check_cli_and_resp_output(cluster)?;
 
         for node in &mut cluster.nodes {
             node.process()?.kill9()?;
@@ -113,11 +117,11 @@ fn all_sentinels_have_the_same_audit_log() {
         }
         same_everywhere(cluster, &all)?;
         cluster.wait_ready()?;
-        taken_back(cluster, &by_http["index"].to_string())
+        check_rollback(cluster, &by_http["index"].to_string())
     });
 }
 
-fn told_to_people_and_clients(cluster: &Cluster) -> Result<()> {
+fn check_cli_and_resp_output(cluster: &Cluster) -> Result<()> {
     let printed = cli(cluster, 0, &["audit", GROUP, "--limit", "1"], "")?;
     ensure!(printed.text.contains("parallel-syncs: 1 -> 3"), "{printed:?}");
     let latest = cluster.node(2)?.command(&["SENTINEL", "RAFT", "AUDIT", "1"])?;
@@ -130,7 +134,7 @@ fn told_to_people_and_clients(cluster: &Cluster) -> Result<()> {
 }
 
 /// Checks that `rollback` restores the options from before entry `index`, except the password, which is not recorded.
-fn taken_back(cluster: &Cluster, index: &str) -> Result<()> {
+fn check_rollback(cluster: &Cluster, index: &str) -> Result<()> {
     let syncs = |expected: &str| -> Result<()> {
         let master = cluster.node(0)?.master()?;
         ensure!(master["parallel-syncs"] == expected, "{master:?}");

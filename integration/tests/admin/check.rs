@@ -11,7 +11,7 @@ use integration::harness::writer::Writer;
 use integration::harness::{Cluster, redis, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
     let found = get_json(cluster.node(0)?.admin_port(), "/v1/check")?;
@@ -19,8 +19,8 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 }
 
 /// Waits until the findings have exactly these codes.
-fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
-    wait_for(&format!("check finds {codes:?}"), PATIENCE, || {
+fn expect_findings(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
+    wait_for(&format!("check finds {codes:?}"), TIMEOUT, || {
         let mut findings = findings(cluster)?;
         // Ignore findings that only repeat the obstacle of `why`: a fault that prevents a failover is reported twice.
         let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
@@ -40,14 +40,14 @@ fn expect(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
 
 /// Waits until `code` is the only finding, and checks that its remedy contains `words`.
 fn expect_remedy(cluster: &Cluster, code: &str, words: &str) -> Result<()> {
-    let findings = expect(cluster, &[code])?;
+    let findings = expect_findings(cluster, &[code])?;
     let remedy = findings[0]["remedy"].as_str().unwrap_or_default();
     println!("{code}: {remedy}");
     ensure!(remedy.contains(words), "{code}: {remedy}");
     Ok(())
 }
 
-fn order(cluster: &Cluster, port: u16, words: &str) -> Result<()> {
+fn server_ok(cluster: &Cluster, port: u16, words: &str) -> Result<()> {
     let words: Vec<&str> = words.split(' ').map(|word| word.trim_matches('"')).collect();
     let reply = cluster.server_at(port)?.command(&words)?;
     ensure!(reply.is_ok(), "{words:?}: {reply}");
@@ -55,10 +55,10 @@ fn order(cluster: &Cluster, port: u16, words: &str) -> Result<()> {
 }
 
 fn set(cluster: &Cluster, [option, value]: &[&str; 2]) -> Result<()> {
-    sentinel(cluster, &["SENTINEL", "SET", GROUP, option, value])
+    sentinel_ok(cluster, &["SENTINEL", "SET", GROUP, option, value])
 }
 
-fn sentinel(cluster: &Cluster, words: &[&str]) -> Result<()> {
+fn sentinel_ok(cluster: &Cluster, words: &[&str]) -> Result<()> {
     let reply = cluster.node(0)?.command(words)?;
     ensure!(reply.is_ok(), "{words:?}: {reply}");
     Ok(())
@@ -69,15 +69,15 @@ fn planted_faults_are_found() {
     scenario("planted_faults_are_found", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
-        let replicas = cluster.ports_but(master);
+        let replicas = cluster.ports_except(master);
         let (first, second) = (replicas[0], replicas[1]);
-        expect(cluster, &["keeps-nothing"])?;
-        order(cluster, master, "CONFIG SET appendonly yes")?;
-        expect(cluster, &[])?;
+        expect_findings(cluster, &["keeps-nothing"])?;
+        server_ok(cluster, master, "CONFIG SET appendonly yes")?;
+        expect_findings(cluster, &[])?;
         ensure!(cli(cluster, 0, &["check"], "")?.status == 0, "all is well");
 
-        rights_are_missed(cluster, second)?;
-        for (port, fault, end, code, remedy) in [
+        check_missing_permissions(cluster, second)?;
+        for (port, fault, fix, code, remedy) in [
             (
                 first,
                 "CONFIG SET min-replicas-to-write 2",
@@ -100,12 +100,12 @@ fn planted_faults_are_found() {
                 "CONFIG SET maxmemory",
             ),
         ] {
-            order(cluster, port, fault)?;
+            server_ok(cluster, port, fault)?;
             expect_remedy(cluster, code, remedy)?;
-            order(cluster, port, end)?;
-            expect(cluster, &[])?;
+            server_ok(cluster, port, fix)?;
+            expect_findings(cluster, &[])?;
         }
-        for (fault, end, code) in [
+        for (fault, fix, code) in [
             (["quorum", "4"], ["quorum", "2"], "quorum"),
             (
                 ["failover-timeout", "500"],
@@ -117,13 +117,13 @@ fn planted_faults_are_found() {
             expect_remedy(
                 cluster,
                 code,
-                &format!("SENTINEL SET {GROUP} {} {}", end[0], end[1]),
+                &format!("SENTINEL SET {GROUP} {} {}", fix[0], fix[1]),
             )?;
-            set(cluster, &end)?;
-            expect(cluster, &[])?;
+            set(cluster, &fix)?;
+            expect_findings(cluster, &[])?;
         }
 
-        outages(cluster, master, first, second)
+        check_runtime_faults(cluster, master, first, second)
     });
 }
 
@@ -134,7 +134,7 @@ fn reads_need_no_backlog() {
         let master = cluster.server_at(cluster.master_port()?)?;
         master.expect_ok(&["CONFIG", "SET", "appendonly", "yes"])?;
         let key = "k".repeat(1_000_000);
-        wait_for("check is silent under heavy reads", PATIENCE, || {
+        wait_for("check is silent under heavy reads", TIMEOUT, || {
             master.command(&["GET", &key])?;
             let input: f64 = master.info("stats")?["instantaneous_input_kbps"].parse()?;
             let found = findings(cluster)?;
@@ -155,11 +155,13 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
             .unwrap();
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         let on_all = |cluster: &Cluster, command: &str| {
-            ports.iter().try_for_each(|port| order(cluster, *port, command))
+            ports
+                .iter()
+                .try_for_each(|port| server_ok(cluster, *port, command))
         };
         on_all(cluster, "CONFIG SET appendonly yes")?;
         on_all(cluster, &format!("ACL SETUSER sentinel {user}"))?;
-        sentinel(
+        sentinel_ok(
             cluster,
             &[
                 "SENTINEL",
@@ -171,12 +173,12 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
                 "SECRET",
             ],
         )?;
-        expect(cluster, &["not-looked-at"; 3])?;
-        let told = cli(cluster, 0, &["check"], "")?;
-        ensure!(told.status == 3, "{told:?}");
+        expect_findings(cluster, &["not-looked-at"; 3])?;
+        let reported = cli(cluster, 0, &["check"], "")?;
+        ensure!(reported.status == 3, "{reported:?}");
         on_all(cluster, "ACL SETUSER sentinel +config|get")?;
         on_all(cluster, "ACL LOG RESET")?;
-        expect(cluster, &[])?;
+        expect_findings(cluster, &[])?;
         for server in &cluster.servers {
             let denied = server.command(&["ACL", "LOG"])?;
             ensure!(denied.array()?.is_empty(), "{denied}");
@@ -186,44 +188,47 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
 }
 
 /// Revokes ACL permissions that a failover or the check itself needs, and expects a finding for each.
-fn rights_are_missed(cluster: &Cluster, port: u16) -> Result<()> {
-    for (right, code) in [
+fn check_missing_permissions(cluster: &Cluster, port: u16) -> Result<()> {
+    for (permission, code) in [
         ("config|rewrite", "no-right"),
         ("failover", "no-right"),
         ("client|list", "no-right"),
         ("config|get", "not-looked-at"),
         ("time", "not-looked-at"),
     ] {
-        order(cluster, port, &format!("ACL SETUSER default -{right}"))?;
-        expect_remedy(cluster, code, &format!("+{right}"))?;
-        order(cluster, port, &format!("ACL SETUSER default +{right}"))?;
-        expect(cluster, &[])?;
+        server_ok(cluster, port, &format!("ACL SETUSER default -{permission}"))?;
+        expect_remedy(cluster, code, &format!("+{permission}"))?;
+        server_ok(cluster, port, &format!("ACL SETUSER default +{permission}"))?;
+        expect_findings(cluster, &[])?;
     }
     Ok(())
 }
 
 /// Faults caused by write load, passwords and dead servers.
-fn outages(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Result<()> {
+fn check_runtime_faults(cluster: &mut Cluster, master: u16, first: u16, second: u16) -> Result<()> {
     for port in [first, second] {
-        order(cluster, port, "CONFIG SET replica-priority 0")?;
+        server_ok(cluster, port, "CONFIG SET replica-priority 0")?;
     }
     expect_remedy(cluster, "no-candidate", "CONFIG SET replica-priority 100")?;
-    order(cluster, first, "CONFIG SET replica-priority 100")?;
+    server_ok(cluster, first, "CONFIG SET replica-priority 100")?;
 
-    order(cluster, second, "CONFIG SET repl-backlog-size 16384")?;
+    server_ok(cluster, second, "CONFIG SET repl-backlog-size 16384")?;
     // Too much for that backlog, but not for the default of the other servers.
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(10), None);
     expect_remedy(cluster, "small-backlog", "CONFIG SET repl-backlog-size")?;
     writer.stop()?;
-    order(cluster, second, "CONFIG SET repl-backlog-size 1048576")?;
+    server_ok(cluster, second, "CONFIG SET repl-backlog-size 1048576")?;
 
-    order(cluster, second, "CONFIG SET requirepass another")?;
+    server_ok(cluster, second, "CONFIG SET requirepass another")?;
     let auth = format!("SENTINEL SET {GROUP} auth-pass");
     expect_remedy(cluster, "credentials", &auth)?;
     cluster.server_at_mut(second)?.process()?.kill9()?;
     expect_remedy(cluster, "unreachable", "start it")?;
-    let told = cli(cluster, 1, &["check", GROUP], "")?;
-    ensure!(told.status == 2 && told.text.contains("what to do"), "{told:?}");
+    let reported = cli(cluster, 1, &["check", GROUP], "")?;
+    ensure!(
+        reported.status == 2 && reported.text.contains("what to do"),
+        "{reported:?}"
+    );
     ensure!(cluster.master_port()? == master, "a check changes nothing");
     ensure!(
         cluster.server_at(first)?.role()? == "slave",
@@ -238,10 +243,10 @@ fn faults_of_the_installation_are_found() {
     scenario("faults_of_the_installation_are_found", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
-        let replicas = cluster.ports_but(master);
+        let replicas = cluster.ports_except(master);
         let (first, second) = (replicas[0], replicas[1]);
-        order(cluster, master, "CONFIG SET appendonly yes")?;
-        expect(cluster, &[])?;
+        server_ok(cluster, master, "CONFIG SET appendonly yes")?;
+        expect_findings(cluster, &[])?;
 
         let server = cluster.server_at_mut(first)?;
         server.process()?.kill9()?;
@@ -259,34 +264,34 @@ fn faults_of_the_installation_are_found() {
         let server = cluster.server_at_mut(first)?;
         server.process()?.kill9()?;
         server.restart()?;
-        expect(cluster, &[])?;
+        expect_findings(cluster, &[])?;
 
         let port = master.to_string();
-        sentinel(
+        sentinel_ok(
             cluster,
             &["SENTINEL", "MONITOR", "renamed", "127.0.0.1", &port, "2"],
         )?;
-        wait_for("both names are told", PATIENCE, || {
+        wait_for("both names are told", TIMEOUT, || {
             let findings = findings(cluster)?;
-            let told = findings.iter().filter(|f| f["code"] == "two-names");
+            let reported = findings.iter().filter(|f| f["code"] == "two-names");
             let remedy = format!("run SENTINEL REMOVE for the outdated name, {GROUP} or renamed");
-            let mut remedies = told.map(|f| f["remedy"].as_str().unwrap_or_default());
+            let mut remedies = reported.map(|f| f["remedy"].as_str().unwrap_or_default());
             ensure!(remedies.any(|own| own == remedy), "{findings:?}");
             Ok(())
         })?;
-        sentinel(cluster, &["SENTINEL", "REMOVE", "renamed"])?;
-        expect(cluster, &[])?;
+        sentinel_ok(cluster, &["SENTINEL", "REMOVE", "renamed"])?;
+        expect_findings(cluster, &[])?;
 
         // The sentinels have the password, but the servers have no `masterauth`.
         set(cluster, &["auth-pass", "secret"])?;
-        order(cluster, first, "CONFIG SET requirepass secret")?;
-        let found = expect(cluster, &["no-masterauth", "no-masterauth"])?;
+        server_ok(cluster, first, "CONFIG SET requirepass secret")?;
+        let found = expect_findings(cluster, &["no-masterauth", "no-masterauth"])?;
         let remedy = found[0]["remedy"].as_str().unwrap_or_default();
         ensure!(remedy.contains("CONFIG SET masterauth"), "{remedy}");
         for port in [master, second] {
-            order(cluster, port, "CONFIG SET masterauth secret")?;
+            server_ok(cluster, port, "CONFIG SET masterauth secret")?;
         }
-        expect(cluster, &[])?;
+        expect_findings(cluster, &[])?;
 
         for port in [first, second] {
             cluster.server_at_mut(port)?.process()?.kill9()?;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::browser::{Browser, Key, chromium};
 use integration::harness::cli::{TOKEN, options};
-use integration::harness::http::{get, get_whole};
+use integration::harness::http::{get, get_with_headers};
 use integration::harness::sentinel::GROUP;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const HEADERS: [&str; 5] = [
     "content-security-policy: default-src 'none'; script-src 'self'; style-src 'self';",
     "frame-ancestors 'none'",
@@ -20,7 +20,7 @@ const HEADERS: [&str; 5] = [
 ];
 
 fn expect_served(port: u16, path: &str, kind: &str) -> Result<String> {
-    let (head, body) = get_whole(port, path)?;
+    let (head, body) = get_with_headers(port, path)?;
     let head = head.to_lowercase();
     ensure!(head.starts_with("http/1.1 200"), "{path}: {head}");
     for wanted in HEADERS.iter().chain([&format!("content-type: {kind}").as_str()]) {
@@ -56,7 +56,7 @@ fn the_page_needs_no_token_where_reads_do() {
 }
 
 /// The directory for screenshots, `target/console`.
-fn folder() -> Result<PathBuf> {
+fn screenshot_dir() -> Result<PathBuf> {
     let own = std::env::current_exe().context("own path")?;
     let folder = own
         .ancestors()
@@ -76,19 +76,19 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
         let mut browser = Browser::start(&program)?;
         browser.open(&format!("http://127.0.0.1:{}/", cluster.node(0)?.admin_port()))?;
         let page = &mut browser;
-        page.wait_text("#verdict", &format!("{GROUP} is healthy"), PATIENCE)?;
-        page.wait_text("#members", "3 voters, 1 may fail", PATIENCE)?;
+        page.wait_text("#verdict", &format!("{GROUP} is healthy"), TIMEOUT)?;
+        page.wait_text("#members", "3 voters, 1 may fail", TIMEOUT)?;
         page.value("window.isTheSamePage = true")?;
 
         let new = see_failover(cluster, page)?;
-        take_pictures(page)?;
+        take_screenshots(page)?;
         switch_over(cluster, page, new)?;
         pause_and_resume(page)?;
         drain(cluster, page)?;
 
         ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
         // The browser logs every refused request, including the dry run of a switchover to the dead server.
-        let mut complaints = page.complaints()?.iter();
+        let mut complaints = page.page_errors()?.iter();
         let complaint = complaints.find(|text| !text.contains("dry_run=true"));
         ensure!(complaint.is_none(), "the page complains: {complaint:?}");
         Ok(())
@@ -98,28 +98,28 @@ fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
 /// Kills the master, checks that the page shows the failover, and returns the new master's port.
 fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
     let old = cluster.master_port()?;
-    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), PATIENCE)?;
-    page.wait_text(".parts", "No failover yet", PATIENCE)?;
+    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{old}"), TIMEOUT)?;
+    page.wait_text(".parts", "No failover yet", TIMEOUT)?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
-    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{new}"), PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
+    page.wait_text(".tree > li > .server", &format!("127.0.0.1:{new}"), TIMEOUT)?;
     let headline = format!("127.0.0.1:{new} took the place of 127.0.0.1:{old}");
-    page.wait_text(".headline", &headline, PATIENCE)?;
-    page.wait_text(".timeline", "clients are told the new address", PATIENCE)?;
-    page.wait_text(".tree .bad", &format!("127.0.0.1:{old}"), PATIENCE)?;
-    page.wait_text("#events", "+switch-master", PATIENCE)?;
+    page.wait_text(".headline", &headline, TIMEOUT)?;
+    page.wait_text(".timeline", "clients are told the new address", TIMEOUT)?;
+    page.wait_text(".tree .bad", &format!("127.0.0.1:{old}"), TIMEOUT)?;
+    page.wait_text("#events", "+switch-master", TIMEOUT)?;
     Ok(new)
 }
 
-fn take_pictures(page: &mut Browser) -> Result<()> {
-    let folder = folder()?;
+fn take_screenshots(page: &mut Browser) -> Result<()> {
+    let folder = screenshot_dir()?;
     for (width, scheme, name) in [
         (1280, "light", "desktop-light.png"),
         (1280, "dark", "desktop-dark.png"),
         (390, "light", "phone-light.png"),
         (390, "dark", "phone-dark.png"),
     ] {
-        page.picture(width, scheme, &folder.join(name))?;
+        page.screenshot(width, scheme, &folder.join(name))?;
         let wide = page.value("document.documentElement.scrollWidth")?;
         ensure!(
             wide == width,
@@ -142,43 +142,43 @@ fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result
     page.focus("#token")?;
     page.type_text(TOKEN)?;
     page.press(Key::Enter)?;
-    page.wait_text("#access", "Signed in as admin", PATIENCE)?;
+    page.wait_text("#access", "Signed in as admin", TIMEOUT)?;
 
-    announce_work(page)?;
+    start_and_end_downtime(page)?;
 
     page.focus("[data-do=switchover]")?;
     page.press(Key::Enter)?;
-    page.wait_text("dialog .refused", "127.0.0.1", PATIENCE)?;
+    page.wait_text("dialog .refused", "127.0.0.1", TIMEOUT)?;
     page.focus("dialog input:enabled")?;
     let next = page.value("document.activeElement.value")?;
     let next = next.as_str().context("no replica can be chosen")?;
     page.press(Key::Space)?;
-    let said = format!("This demotes 127.0.0.1:{master}, and makes {next} the master");
-    page.wait_text("dialog .effect", &said, PATIENCE)?;
-    page.picture(1280, "light", &folder()?.join("switchover.png"))?;
+    let effect = format!("This demotes 127.0.0.1:{master}, and makes {next} the master");
+    page.wait_text("dialog .effect", &effect, TIMEOUT)?;
+    page.screenshot(1280, "light", &screenshot_dir()?.join("switchover.png"))?;
     ensure!(
         cluster.master_port()? == master,
         "it did not wait for the confirmation"
     );
     page.focus("[data-do=confirm]")?;
     page.press(Key::Enter)?;
-    page.wait_text(".tree > li > .server", next, PATIENCE)?;
-    let now = cluster.wait_new_master(master, PATIENCE)?;
+    page.wait_text(".tree > li > .server", next, TIMEOUT)?;
+    let now = cluster.wait_new_master(master, TIMEOUT)?;
     ensure!(next == format!("127.0.0.1:{now}"), "{now} is the master");
-    page.wait_text(".parts", "requested by an operator", PATIENCE)?;
-    page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), PATIENCE)
+    page.wait_text(".parts", "requested by an operator", TIMEOUT)?;
+    page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), TIMEOUT)
 }
 
 /// Starts and ends a downtime for the dead server.
-fn announce_work(page: &mut Browser) -> Result<()> {
+fn start_and_end_downtime(page: &mut Browser) -> Result<()> {
     let dead = ".tree .bad [data-do=downtime]";
     page.focus(dead)?;
     page.press(Key::Enter)?;
-    page.wait_text("dialog .effect", "During the downtime", PATIENCE)?;
+    page.wait_text("dialog .effect", "During the downtime", TIMEOUT)?;
     page.focus("dialog input")?;
     page.press(Key::Space)?;
-    page.wait_text("[data-do=confirm]", "Set for 30 minutes", PATIENCE)?;
-    page.picture(390, "light", &folder()?.join("downtime.png"))?;
+    page.wait_text("[data-do=confirm]", "Set for 30 minutes", TIMEOUT)?;
+    page.screenshot(390, "light", &screenshot_dir()?.join("downtime.png"))?;
     let wide = page.value(
         "Math.max(...[...document.querySelectorAll('.acts')].map((e) => e.getBoundingClientRect().right))",
     )?;
@@ -188,30 +188,30 @@ fn announce_work(page: &mut Browser) -> Result<()> {
     );
     page.focus("[data-do=confirm]")?;
     page.press(Key::Enter)?;
-    page.wait_text(".tree .warn .state", "in downtime until", PATIENCE)?;
-    page.wait_text("#events", "+downtime", PATIENCE)?;
+    page.wait_text(".tree .warn .state", "in downtime until", TIMEOUT)?;
+    page.wait_text("#events", "+downtime", TIMEOUT)?;
     page.focus(".tree .warn [data-do=downtime]")?;
     page.press(Key::Enter)?;
-    page.wait_text("[data-do=confirm]", "End the downtime", PATIENCE)?;
+    page.wait_text("[data-do=confirm]", "End the downtime", TIMEOUT)?;
     page.focus("[data-do=confirm]")?;
     page.press(Key::Enter)?;
-    page.wait_text("#events", "-downtime", PATIENCE)
+    page.wait_text("#events", "-downtime", TIMEOUT)
 }
 
 /// Presses a button, waits for its confirmation dialog, and confirms.
-fn order(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
+fn press_and_confirm(page: &mut Browser, button: &str, confirmation: &str) -> Result<()> {
     page.focus(button)?;
     page.press(Key::Enter)?;
-    page.wait_text("[data-do=confirm]", confirmation, PATIENCE)?;
+    page.wait_text("[data-do=confirm]", confirmation, TIMEOUT)?;
     page.focus("[data-do=confirm]")?;
     page.press(Key::Enter)
 }
 
 fn pause_and_resume(page: &mut Browser) -> Result<()> {
-    order(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
-    page.wait_text("#changes", &format!("SENTINEL PAUSE {GROUP}"), PATIENCE)?;
-    order(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
-    page.wait_text("#changes", &format!("RESUME {GROUP}"), PATIENCE)
+    press_and_confirm(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
+    page.wait_text("#changes", &format!("SENTINEL PAUSE {GROUP}"), TIMEOUT)?;
+    press_and_confirm(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
+    page.wait_text("#changes", &format!("RESUME {GROUP}"), TIMEOUT)
 }
 
 /// Drains the master, so that it can be stopped.
@@ -224,12 +224,12 @@ fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
     }
     cluster.wait_ready()?;
     let button = format!("[data-do=drain][data-server=\"127.0.0.1:{master}\"]");
-    order(
+    press_and_confirm(
         page,
         &button,
         &format!("Take the master role from 127.0.0.1:{master}"),
     )?;
-    page.wait_text("dialog .effect", "it may be stopped", PATIENCE)?;
+    page.wait_text("dialog .effect", "it may be stopped", TIMEOUT)?;
     ensure!(cluster.master_port()? != master, "it is the master yet");
     Ok(())
 }

@@ -8,10 +8,10 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn option(cluster: &Cluster, name: &str, expected: &str) -> Result<()> {
-    wait_for(&format!("{name} is {expected} everywhere"), PATIENCE, || {
+fn expect_option(cluster: &Cluster, name: &str, expected: &str) -> Result<()> {
+    wait_for(&format!("{name} is {expected} everywhere"), TIMEOUT, || {
         for node in &cluster.nodes {
             let value = node.master()?.remove(name).context("no such field")?;
             ensure!(value == expected, "node {}: {value}", node.index());
@@ -45,10 +45,10 @@ fn apply_configures_the_masters_and_can_be_undone() {
 
             let dry = cli(cluster, 0, &["apply", file, "--dry-run"], "")?;
             ensure!(dry.status == 2 && dry.text.contains("-> 77777"), "{dry:?}");
-            option(cluster, "failover-timeout", &before)?;
+            expect_option(cluster, "failover-timeout", &before)?;
             let done = cli(cluster, 1, &["apply", file], "")?;
             ensure!(done.status == 0, "{done:?}");
-            option(cluster, "failover-timeout", "77777")?;
+            expect_option(cluster, "failover-timeout", "77777")?;
             let again = cli(cluster, 2, &["apply", file, "--dry-run"], "")?;
             ensure!(again.status == 0, "{again:?}");
 
@@ -61,7 +61,7 @@ fn apply_configures_the_masters_and_can_be_undone() {
                 let reply = cluster.node(0)?.command(&words)?;
                 ensure!(reply.is_ok(), "{command}: {reply}");
             }
-            option(cluster, "failover-timeout", &before)?;
+            expect_option(cluster, "failover-timeout", &before)?;
             let masters = cluster.node(0)?.command(&["SENTINEL", "MASTERS"])?;
             ensure!(masters.array()?.len() == 1, "{masters}");
 

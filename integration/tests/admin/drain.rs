@@ -9,7 +9,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
@@ -23,8 +23,8 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
         |cluster| {
             cluster.require_ours();
             let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
-            writer.wait_more(100, PATIENCE)?;
-            let copied = full_syncs(cluster)?;
+            writer.wait_more(100, TIMEOUT)?;
+            let syncs_before = full_syncs(cluster)?;
             let mut moments = vec![now()];
             for _ in 0..runs(2, 10) {
                 let old = cluster.master_port()?;
@@ -32,13 +32,16 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
                 let drained = cli(cluster, 0, &["drain", &address(old), "--timeout", "90"], "")?;
                 ensure!(drained.status == 0, "{drained:?}");
                 ensure!(cluster.master_port()? != old, "it is the master yet");
-                writer.wait_more(100, PATIENCE)?;
-                files_follow(cluster, old)?;
+                writer.wait_more(100, TIMEOUT)?;
+                wait_config_files(cluster, old)?;
                 moments.push(now());
             }
-            ensure!(full_syncs(cluster)? == copied, "a server had to copy everything");
+            ensure!(
+                full_syncs(cluster)? == syncs_before,
+                "a server had to copy everything"
+            );
             let stopped = stop_a_replica(cluster)?;
-            writer.wait_more(100, PATIENCE)?;
+            writer.wait_more(100, TIMEOUT)?;
             let master = cluster.master_port()?;
             let written = writer.stop()?;
             let mut gaps = written.longest_gaps(&moments);
@@ -53,9 +56,9 @@ fn a_drained_server_can_be_stopped_without_a_loss() {
             ensure!(missing.is_empty(), "lost: {missing:?}");
 
             // The last replica that could be promoted cannot be drained.
-            let last = cluster.ports_but(master);
+            let last = cluster.ports_except(master);
             let last = last.iter().find(|port| **port != stopped).unwrap().to_string();
-            wait_for("the last replica is needed", PATIENCE, || {
+            wait_for("the last replica is needed", TIMEOUT, || {
                 let reply = cluster
                     .node(1)?
                     .command(&["SENTINEL", "DRAIN", "127.0.0.1", &last])?;
@@ -83,13 +86,13 @@ fn full_syncs(cluster: &Cluster) -> Result<Vec<String>> {
         let line = info.lines().find(|line| line.starts_with("sync_full:"));
         Ok(line.context("no sync_full")?.to_owned())
     };
-    cluster.ports_but(0).into_iter().map(count).collect()
+    cluster.ports_except(0).into_iter().map(count).collect()
 }
 
 /// Waits until the config files of the old and new master have their new roles. They are rewritten after clients have moved.
-fn files_follow(cluster: &Cluster, old: u16) -> Result<()> {
+fn wait_config_files(cluster: &Cluster, old: u16) -> Result<()> {
     let master = cluster.master_port()?;
-    wait_for("the files say the new roles", PATIENCE, || {
+    wait_for("the files say the new roles", TIMEOUT, || {
         let text = |port| anyhow::Ok(std::fs::read_to_string(cluster.server_at(port)?.file())?);
         let (of_new, of_old) = (text(master)?, text(old)?);
         ensure!(!of_new.contains("replicaof "), "{of_new}");
@@ -109,7 +112,7 @@ fn servers_that_drain_at_once_do_not_pass_the_master_around() {
         let master = cluster.master_port()?;
         // The quickest replica stops at once, which leaves two servers that each wait for the other.
         let stopped = stop_a_replica(cluster)?;
-        let (mut ports, cluster) = ([cluster.ports_but(master), vec![master]].concat(), &*cluster);
+        let (mut ports, cluster) = ([cluster.ports_except(master), vec![master]].concat(), &*cluster);
         ports.retain(|port| *port != stopped);
         std::thread::scope(|scope| {
             let drain = |(node, port): (usize, u16)| {
@@ -129,8 +132,8 @@ fn servers_that_drain_at_once_do_not_pass_the_master_around() {
 
 fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {
     let master = cluster.master_port()?;
-    let port = *cluster.ports_but(master).first().unwrap();
-    let other = address(*cluster.ports_but(master).last().unwrap());
+    let port = *cluster.ports_except(master).first().unwrap();
+    let other = address(*cluster.ports_except(master).last().unwrap());
     ensure!(cli(cluster, 0, &["downtime", &other, "1h"], "")?.status == 0);
     let needed = cli(cluster, 0, &["drain", &address(port), "--dry-run", "--json"], "")?;
     let answer: serde_json::Value = serde_json::from_str(&needed.text)?;

@@ -13,7 +13,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit, setrlimit};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The default limit of open files on many systems.
 const DESCRIPTORS: u64 = 1_024;
 /// The number of idle connections to open, which exceeds `DESCRIPTORS`.
@@ -33,7 +33,7 @@ fn connect(port: u16) -> Result<TcpStream> {
 }
 
 /// Raises this process's limit of open files to fit the idle connections. Returns whether the limit suffices.
-fn may_open_many() -> Result<bool> {
+fn raise_file_limit() -> Result<bool> {
     let wanted = u64::try_from(idle_count())? + 200;
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit {
@@ -79,7 +79,7 @@ fn idle_admin_connections_do_not_affect_clients_or_failovers() {
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.require_ours();
         ensure!(
-            may_open_many()?,
+            raise_file_limit()?,
             "this test needs more descriptors: raise ulimit -n"
         );
         let mut idle = Vec::new();
@@ -103,7 +103,7 @@ fn idle_admin_connections_do_not_affect_clients_or_failovers() {
         ensure!(down.is_none(), "probes were held up: {down:?}");
         let (old, killed) = (cluster.master_port()?, now());
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
         let took = ms_since(killed);
         println!(
             "failover {old} -> {new} after {took:.0} ms, beside {} connections",
@@ -117,7 +117,7 @@ fn idle_admin_connections_do_not_affect_clients_or_failovers() {
         )?;
         expect_served(cluster, flooded, "after the failover")?;
         // Connections that were not evicted are eventually closed too.
-        wait_for("idle connections are closed", PATIENCE, || {
+        wait_for("idle connections are closed", TIMEOUT, || {
             let mut last = idle.last().context("none")?;
             last.set_read_timeout(Some(Duration::from_millis(100)))?;
             let mut rest = Vec::new();
@@ -171,7 +171,7 @@ fn large_requests_are_refused_before_they_are_read() {
             ensure!(answer.ends_with(expected), "{answer} instead of {expected}");
         }
         for path in ["/v1/members/found", "/v1/apply"] {
-            is_cut_off(admin, &format!("POST {path} HTTP/1.1\r\n{head}"))?;
+            expect_endless_body_refused(admin, &format!("POST {path} HTTP/1.1\r\n{head}"))?;
         }
         let grown = memory(node)?.saturating_sub(before);
         println!("the node grew by {} kB", grown / 1024);
@@ -181,7 +181,7 @@ fn large_requests_are_refused_before_they_are_read() {
 }
 
 /// Checks that a client that sends an endless chunked body is disconnected.
-fn is_cut_off(admin: u16, head: &str) -> Result<()> {
+fn expect_endless_body_refused(admin: u16, head: &str) -> Result<()> {
     let mut stream = connect(admin)?;
     stream.write_all(format!("{head}Transfer-Encoding: chunked\r\n\r\n").as_bytes())?;
     let chunk = [b"10000\r\n".as_slice(), &vec![b'x'; 0x1_0000], b"\r\n"].concat();

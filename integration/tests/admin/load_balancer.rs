@@ -13,7 +13,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The sample, with the addresses of this deployment.
@@ -33,7 +33,7 @@ fn config(cluster: &Cluster, primary: u16, replicas: u16) -> Result<String> {
         .replace(":6001", &format!(":{replicas}")))
 }
 
-fn through(port: u16, words: &[&str]) -> Result<String> {
+fn query(port: u16, words: &[&str]) -> Result<String> {
     Client::connect(port, TIMEOUT)?.command(words)?.text()
 }
 
@@ -62,29 +62,29 @@ fn haproxy_sends_writes_to_the_master_before_and_after_a_failover() {
             &folder.path().join("log"),
         )?;
 
-        wait_for("a write goes through", PATIENCE, || {
+        wait_for("a write goes through", WAIT_TIMEOUT, || {
             ensure!(
-                through(primary.number(), &["SET", "k", "1"])? == "OK",
+                query(primary.number(), &["SET", "k", "1"])? == "OK",
                 "not written"
             );
             Ok(())
         })?;
-        wait_for("reads go to a replica", PATIENCE, || {
+        wait_for("reads go to a replica", WAIT_TIMEOUT, || {
             let role = role(replicas.number())?;
             ensure!(role == "slave", "{role}");
             Ok(())
         })?;
         let old = cluster.master_port()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
-        wait_for("a write goes through after the failover", PATIENCE, || {
+        let new = cluster.wait_new_master(old, WAIT_TIMEOUT)?;
+        wait_for("a write goes through after the failover", WAIT_TIMEOUT, || {
             ensure!(
-                through(primary.number(), &["SET", "k", "2"])? == "OK",
+                query(primary.number(), &["SET", "k", "2"])? == "OK",
                 "not written"
             );
             Ok(())
         })?;
-        ensure!(through(new, &["GET", "k"])? == "2", "it was written elsewhere");
+        ensure!(query(new, &["GET", "k"])? == "2", "it was written elsewhere");
         // The old master fails the health check, so it gets no writes if it returns.
         let path = format!("/primary/{GROUP}/127.0.0.1:{old}");
         let (status, body) = get(cluster.node(0)?.admin_port(), &path)?;

@@ -96,19 +96,19 @@ fn options() -> String {
         .iter()
         .filter(|option| option.name != QUORUM)
         .map(|option| {
-            let value = match option.takes {
+            let value = match option.kind {
                 ValueKind::Ms(..) => "MS",
                 ValueKind::SyncAsync(_) => "async/sync",
                 ValueKind::Count(_) => "N",
                 ValueKind::YesNo(_) => "yes/no",
-                ValueKind::Word(_) | ValueKind::Secret(_) => "TEXT",
+                ValueKind::Text(_) | ValueKind::Secret(_) => "TEXT",
                 ValueKind::Script(_) => "PATH",
             };
-            let default = option.of(&GroupOptions::with_quorum(1)).value();
+            let default = option.value_in(&GroupOptions::with_quorum(1)).value();
             format!(
                 "| `{} {value}`{} | {default} | {} |\n",
                 option.name,
-                if option.is_ours { "†" } else { "" },
+                if option.is_extension { "†" } else { "" },
                 option.help
             )
         });

@@ -10,12 +10,12 @@ use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Four times what a failover would take here.
 const LEFT_ALONE_MS: f64 = 5_000.0;
 
 fn expect_paused(cluster: &Cluster, paused: bool) -> Result<()> {
-    wait_for(&format!("all sentinels say paused: {paused}"), PATIENCE, || {
+    wait_for(&format!("all sentinels say paused: {paused}"), TIMEOUT, || {
         for node in &cluster.nodes {
             let master = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}"))?;
             ensure!(
@@ -29,7 +29,7 @@ fn expect_paused(cluster: &Cluster, paused: bool) -> Result<()> {
     })
 }
 
-fn is_ready(node: &Daemon) -> Result<()> {
+fn expect_ready(node: &Daemon) -> Result<()> {
     let (status, body) = get(node.admin_port(), "/readyz")?;
     ensure!(status == 200, "{status} {body}");
     Ok(())
@@ -58,9 +58,9 @@ fn a_paused_master_is_left_alone() {
 
             cluster.server_at_mut(old)?.process()?.kill9()?;
             // During an election no sentinel names a dead master, and the restarted sentinel may have been the Raft leader.
-            wait_for("all sentinels name the dead master", PATIENCE, || {
+            wait_for("all sentinels name the dead master", TIMEOUT, || {
                 cluster.nodes.iter().try_for_each(|node| {
-                    is_ready(node)?;
+                    expect_ready(node)?;
                     ensure!(node.master_port()? == old, "another master");
                     Ok(())
                 })
@@ -97,7 +97,7 @@ fn a_paused_master_is_left_alone() {
                 cluster.node(1)?.command(&["SENTINEL", "RESUME", GROUP])?.text()? == "OK",
                 "RESUME"
             );
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             println!("after RESUME: {old} -> {new}");
             expect_paused(cluster, false)
         },

@@ -10,7 +10,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn the_admin_api_reports_state_and_history() {
@@ -24,9 +24,9 @@ fn the_admin_api_reports_state_and_history() {
             }
             let old = cluster.master_port()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             for index in 0..cluster.nodes.len() {
-                wait_for("the history tells the failover", PATIENCE, || {
+                wait_for("the history tells the failover", TIMEOUT, || {
                     expect_history(cluster, index, old, new)
                 })?;
             }
@@ -46,7 +46,7 @@ fn length(value: &Value) -> usize {
 fn expect_healthy(cluster: &Cluster, index: usize) -> Result<()> {
     let node = cluster.node(index)?;
     let admin = node.admin_port();
-    wait_for("/readyz says ok", PATIENCE, || {
+    wait_for("/readyz says ok", TIMEOUT, || {
         let (status, body) = get(admin, "/readyz")?;
         ensure!(status == 200, "/readyz was answered {status}: {body}");
         Ok(())
@@ -78,7 +78,7 @@ fn expect_healthy(cluster: &Cluster, index: usize) -> Result<()> {
         "instances: {}",
         master["instances"]
     );
-    wait_for("the opinions of all sentinels are shown", PATIENCE, || {
+    wait_for("the opinions of all sentinels are shown", TIMEOUT, || {
         let opinions = group(cluster, index)?["opinions"].clone();
         ensure!(length(&opinions) == cluster.nodes.len(), "opinions: {opinions}");
         Ok(())

@@ -12,26 +12,28 @@ use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
 }
 
-fn at(list: &Value, port: u16) -> Option<&Value> {
+fn find_by_port(list: &Value, port: u16) -> Option<&Value> {
     list.as_array()?
         .iter()
         .find(|one| one["address"] == address(port))
 }
 
 /// Waits until sentinel 0 reports, for each sentinel, whether it sees `server` alive. `None` means no report.
-fn expect_column(cluster: &Cluster, server: u16, expected: [Option<bool>; 3]) -> Result<()> {
-    wait_for(&format!("{server} is seen as {expected:?}"), PATIENCE, || {
+fn expect_views(cluster: &Cluster, server: u16, expected: [Option<bool>; 3]) -> Result<()> {
+    wait_for(&format!("{server} is seen as {expected:?}"), TIMEOUT, || {
         let matrix = get_json(
             cluster.node(0)?.admin_port(),
             &format!("/v1/masters/{GROUP}/sight"),
         )?;
-        let cell = |sentinel| Some(at(&at(&matrix, sentinel)?["servers"], server)?["evidence"] == "alive");
+        let cell = |sentinel| {
+            Some(find_by_port(&find_by_port(&matrix, sentinel)?["servers"], server)?["evidence"] == "alive")
+        };
         ensure!(
             cluster.sentinel_ports().into_iter().map(cell).eq(expected),
             "{matrix}"
@@ -41,7 +43,7 @@ fn expect_column(cluster: &Cluster, server: u16, expected: [Option<bool>; 3]) ->
 }
 
 fn expect_finding(cluster: &Cluster, code: &str, about: u16, remedy: &str) -> Result<()> {
-    wait_for(&format!("check finds {code}"), PATIENCE, || {
+    wait_for(&format!("check finds {code}"), TIMEOUT, || {
         let all: Vec<Value> = serde_json::from_str(&cli(cluster, 0, &["check", "--json"], "")?.text)?;
         let found = all
             .iter()
@@ -58,11 +60,11 @@ fn expect_finding(cluster: &Cluster, code: &str, about: u16, remedy: &str) -> Re
 fn one_sentinel_reports_all_views() {
     scenario("one_sentinel_reports_all_views", options(), |cluster| {
         let master = cluster.master_port()?;
-        let replica = cluster.ports_but(master)[0];
+        let replica = cluster.ports_except(master)[0];
         let (yes, no) = (Some(true), Some(false));
-        expect_column(cluster, replica, [yes, yes, yes])?;
+        expect_views(cluster, replica, [yes, yes, yes])?;
         cluster.node_mut(2)?.process()?.kill9()?;
-        expect_column(cluster, replica, [yes, yes, None])?;
+        expect_views(cluster, replica, [yes, yes, None])?;
         expect_finding(
             cluster,
             "sentinel-silent",
@@ -73,8 +75,8 @@ fn one_sentinel_reports_all_views() {
         let mut client = cluster.server_at(replica)?.client()?;
         ensure!(client.command(&["CONFIG", "SET", "maxclients", "1"])?.is_ok());
         cluster.node_mut(2)?.start()?;
-        expect_column(cluster, master, [yes, yes, yes])?;
-        expect_column(cluster, replica, [yes, yes, no])?;
+        expect_views(cluster, master, [yes, yes, yes])?;
+        expect_views(cluster, replica, [yes, yes, no])?;
         let announce = ["SENTINEL", "CONFIG", "SET", "announce-port", "1"];
         ensure!(cluster.node(2)?.command(&announce)?.is_ok());
         expect_finding(cluster, "announced-address", 1, "announce-port")
@@ -97,9 +99,9 @@ fn a_timeline_goes_from_the_first_miss_to_the_first_write() {
         |cluster| {
             let old = cluster.master_port()?;
             write(cluster, old, "before", 100)?;
-            cluster.recorded()?;
+            cluster.wait_recorded()?;
             cluster.server_at_mut(old)?.process()?.freeze()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             holds_for(
                 "what has not happened is not told",
                 Duration::from_secs(2),
@@ -114,7 +116,7 @@ fn a_timeline_goes_from_the_first_miss_to_the_first_write() {
             )?;
             write(cluster, new, "after", 100)?;
             cluster.server_at_mut(old)?.process()?.thaw()?;
-            wait_for("each sentinel tells all of it", PATIENCE, || {
+            wait_for("each sentinel tells all of it", TIMEOUT, || {
                 for node in 0..cluster.nodes.len() {
                     let steps = steps(cluster, node)?.join(" ");
                     let (before, after) = steps.split_once(" switched ").context("not switched")?;

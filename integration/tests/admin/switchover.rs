@@ -8,7 +8,7 @@ use integration::harness::scenario;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
@@ -22,7 +22,7 @@ fn a_switchover_shows_its_effect_and_asks_first() {
         |cluster| {
             cluster.require_ours();
             let old = cluster.master_port()?;
-            let new = *cluster.ports_but(old).last().unwrap();
+            let new = *cluster.ports_except(old).last().unwrap();
             for typed in ["", "\nno\n", "nonsense\n"] {
                 let refused = cli(cluster, 0, &["switchover"], typed)?;
                 ensure!(refused.status == 1, "{typed:?}: {refused:?}");
@@ -39,12 +39,12 @@ fn a_switchover_shows_its_effect_and_asks_first() {
 
             let done = cli(cluster, 1, &["switchover"], &format!("{}\nyes\n", address(new)))?;
             ensure!(done.status == 0, "{done:?}");
-            let told = format!(
+            let effect = format!(
                 "This demotes {}, and makes {} the master",
                 address(old),
                 address(new)
             );
-            ensure!(done.text.contains(&told), "{done:?}");
+            ensure!(done.text.contains(&effect), "{done:?}");
             ensure!(cluster.master_port()? == new, "another one");
             let (_, after) = done.text.rsplit_once(GROUP).unwrap();
             ensure!(after.contains(&format!("{}  master", address(new))), "{after}");
@@ -64,7 +64,7 @@ fn a_switchover_shows_its_effect_and_asks_first() {
             ensure!(cli(cluster, 0, &back, "")?.status == 0, "back again");
             ensure!(cli(cluster, 0, &["topology"], "")?.status == 0, "all is well");
             cluster.server_at_mut(new)?.process()?.kill9()?;
-            wait_for("the tree shows the dead one", PATIENCE, || {
+            wait_for("the tree shows the dead one", TIMEOUT, || {
                 let tree = cli(cluster, 0, &["topology", GROUP], "")?;
                 ensure!(tree.status == 2 && tree.text.contains("DOWN"), "{tree:?}");
                 Ok(())

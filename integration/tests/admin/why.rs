@@ -13,7 +13,7 @@ use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const TOKEN: &str = "operator-of-the-test";
 
 fn options() -> ClusterOptions {
@@ -29,7 +29,7 @@ fn why(cluster: &Cluster, index: usize) -> Result<Value> {
 
 /// Waits until all running sentinels report this obstacle, or no obstacle for `None`.
 fn expect_reason(cluster: &mut Cluster, reason: Option<&str>) -> Result<()> {
-    wait_for(&format!("the reason is {reason:?}"), PATIENCE, || {
+    wait_for(&format!("the reason is {reason:?}"), TIMEOUT, || {
         for index in 0..cluster.nodes.len() {
             if cluster.node_mut(index)?.is_running() {
                 let why = why(cluster, index)?;
@@ -61,7 +61,7 @@ fn cli(cluster: &Cluster, args: &[&str]) -> Result<Output> {
 }
 
 /// Bytes of replication stream for each write of the [`Writer`].
-const BYTES_A_WRITE: u64 = 42;
+const BYTES_PER_WRITE: u64 = 42;
 
 /// The accuracy of the forecasts.
 #[derive(Debug, Default)]
@@ -86,14 +86,14 @@ fn what_is_foretold_is_what_happens() {
         }
         // While the master is healthy, replica priorities are polled only every 10 s.
         let first = format!("127.0.0.1:{}", cluster.servers[1].port());
-        wait_for("the priorities are known", PATIENCE, || {
+        wait_for("the priorities are known", TIMEOUT, || {
             let forecast = agreed_forecast(cluster)?;
             ensure!(forecast["target"] == first, "{forecast}");
             Ok(())
         })?;
         let mut tally = Tally::default();
         for round in 0..runs(2, 50) {
-            foretold(cluster, round % 2 == 0, &mut tally).with_context(|| format!("round {round}"))?;
+            check_forecast(cluster, round % 2 == 0, &mut tally).with_context(|| format!("round {round}"))?;
         }
         println!("{tally:?}");
         ensure!(
@@ -109,17 +109,17 @@ fn what_is_foretold_is_what_happens() {
 }
 
 /// Freezes or kills a master under write load, and compares the failover with the forecast.
-fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()> {
+fn check_forecast(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()> {
     cluster.wait_ready()?;
     expect_reason(cluster, None)?;
     // A server that has just returned does not count until the Raft log has recorded it.
-    cluster.recorded()?;
+    cluster.wait_recorded()?;
     let old = cluster.master_port()?;
     cluster.server_at(old)?.command(&["DEL", "acknowledged"])?;
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
-    writer.wait_more(200, PATIENCE)?;
+    writer.wait_more(200, TIMEOUT)?;
     // A replica can be up but behind: Redis streams to it only after it acknowledges its full sync, up to a second later.
-    wait_for("both replicas receive what is written", PATIENCE, || {
+    wait_for("both replicas receive what is written", TIMEOUT, || {
         let mut client = cluster.server_at(old)?.client()?;
         ensure!(client.command(&["SET", "received", "by all"])?.is_ok());
         let received = client.command(&["WAIT", "2", "1000"])?;
@@ -134,7 +134,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     } else {
         process.kill9()?;
     }
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let took = ms_since(start);
     let written = writer.stop()?;
     let lost = written.missing(new, None)?.len();
@@ -142,7 +142,7 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
     tally.writes_lost += lost;
     tally.targets_right += usize::from(forecast["target"] == format!("127.0.0.1:{new}"));
     match forecast["loss_bytes"].as_u64() {
-        Some(bytes) => tally.losses_within += usize::from(u64::try_from(lost)? * BYTES_A_WRITE <= bytes),
+        Some(bytes) => tally.losses_within += usize::from(u64::try_from(lost)? * BYTES_PER_WRITE <= bytes),
         None => tally.losses_unknown += 1,
     }
     println!("hangs: {hangs}, {old} -> {new} after {took:.0} ms, {lost} writes lost; foretold: {forecast}");
@@ -162,14 +162,14 @@ fn foretold(cluster: &mut Cluster, hangs: bool, tally: &mut Tally) -> Result<()>
 
 /// Waits until all sentinels forecast the same target. The other figures change with each write.
 fn agreed_forecast(cluster: &Cluster) -> Result<Value> {
-    wait_for("all foretell the same", PATIENCE, || {
-        let mut told = Vec::new();
+    wait_for("all foretell the same", TIMEOUT, || {
+        let mut forecasts = Vec::new();
         for index in 0..cluster.nodes.len() {
-            told.push(why(cluster, index)?["forecast"].clone());
+            forecasts.push(why(cluster, index)?["forecast"].clone());
         }
-        let first = told[0].clone();
+        let first = forecasts[0].clone();
         let is_same = |other: &Value| other["target"] == first["target"] && !other["target"].is_null();
-        ensure!(told.iter().all(is_same), "they differ: {told:?}");
+        ensure!(forecasts.iter().all(is_same), "they differ: {forecasts:?}");
         Ok(first)
     })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::harness::cli::options;
-use integration::harness::data::{holds, save, write};
+use integration::harness::data::{save, wait_keys, write};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::pause_ms;
@@ -16,29 +16,29 @@ use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, scenario};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// An action on the deployment. The second argument is the master's port.
-type Act = fn(&mut Cluster, u16) -> Result<()>;
+type Action = fn(&mut Cluster, u16) -> Result<()>;
 
 struct Cause {
     reason: &'static str,
-    begin: Act,
-    end: Act,
+    begin: Action,
+    end: Action,
 }
 
 /// Waits until all running sentinels report this obstacle, or no obstacle for `None`.
 fn expect_reason(cluster: &mut Cluster, reason: Option<&str>) -> Result<Value> {
     let running = cluster.running();
-    let first = wait_for(&format!("the reason is {reason:?}"), PATIENCE, || {
-        let mut told = Vec::new();
+    let first = wait_for(&format!("the reason is {reason:?}"), TIMEOUT, || {
+        let mut reported = Vec::new();
         for index in &running {
             let why = why(cluster, *index)?;
             let given = why["obstacle"]["reason"].as_str();
             ensure!(given == reason, "node {index}: {why}");
-            told.push(why);
+            reported.push(why);
         }
-        told.into_iter().next().context("no sentinel runs")
+        reported.into_iter().next().context("no sentinel runs")
     })?;
     println!("{reason:?}: {} {}", first["summary"], first["obstacle"]["remedy"]);
     ensure!(first["can_fail_over"] == reason.is_none(), "{first}");
@@ -55,40 +55,40 @@ fn why(cluster: &Cluster, index: usize) -> Result<Value> {
 /// Waits until the forecast rejects `replica` for `reason`.
 fn expect_refused(cluster: &mut Cluster, replica: u16, reason: &str) -> Result<()> {
     let address = format!("127.0.0.1:{replica}");
-    wait_for(&format!("{address} is refused: {reason}"), PATIENCE, || {
+    wait_for(&format!("{address} is refused: {reason}"), TIMEOUT, || {
         let why = why(cluster, 0)?;
         let refused = why["forecast"]["refused"].as_array().context("no list")?;
-        let is_it = |r: &Value| r["replica"] == address.as_str() && r["reason"] == reason;
+        let is_match = |r: &Value| r["replica"] == address.as_str() && r["reason"] == reason;
         let found = refused
             .iter()
-            .find(|r| is_it(r))
+            .find(|r| is_match(r))
             .with_context(|| why.to_string())?;
         println!("refused: {found}");
         Ok(())
     })
 }
 
-fn sentinel(cluster: &Cluster, words: &[&str]) -> Result<()> {
+fn sentinel_ok(cluster: &Cluster, words: &[&str]) -> Result<()> {
     let reply = cluster.node(0)?.command(&[&["SENTINEL"], words].concat())?;
     ensure!(reply.is_ok(), "{words:?} was answered {reply}");
     Ok(())
 }
 
 fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
-    sentinel(cluster, &["SET", GROUP, option, value])
+    sentinel_ok(cluster, &["SET", GROUP, option, value])
 }
 
-fn order(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
+fn server_ok(cluster: &Cluster, port: u16, words: &[&str]) -> Result<()> {
     let reply = cluster.server_at(port)?.command(words)?;
     ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
     Ok(())
 }
 
-fn order_replicas(cluster: &Cluster, master: u16, words: &[&str]) -> Result<()> {
+fn replicas_ok(cluster: &Cluster, master: u16, words: &[&str]) -> Result<()> {
     cluster
-        .ports_but(master)
+        .ports_except(master)
         .into_iter()
-        .try_for_each(|port| order(cluster, port, words))
+        .try_for_each(|port| server_ok(cluster, port, words))
 }
 
 fn kill_nodes(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
@@ -97,26 +97,26 @@ fn kill_nodes(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
         .try_for_each(|node| cluster.node_mut(*node)?.process()?.kill9())
 }
 
-fn announce(cluster: &Cluster, port: u16, seconds: &str) -> Result<()> {
-    sentinel(cluster, &["DOWNTIME", "127.0.0.1", &port.to_string(), seconds])
+fn set_downtime(cluster: &Cluster, port: u16, seconds: &str) -> Result<()> {
+    sentinel_ok(cluster, &["DOWNTIME", "127.0.0.1", &port.to_string(), seconds])
 }
 
 /// Sets the priority of one replica and the downtime of the other.
-fn rest_of_replicas(cluster: &Cluster, master: u16, priority: &str, seconds: &str) -> Result<()> {
-    let replicas = cluster.ports_but(master);
-    order(
+fn set_priority_and_downtime(cluster: &Cluster, master: u16, priority: &str, seconds: &str) -> Result<()> {
+    let replicas = cluster.ports_except(master);
+    server_ok(
         cluster,
         replicas[0],
         &["CONFIG", "SET", "replica-priority", priority],
     )?;
-    announce(cluster, replicas[1], seconds)
+    set_downtime(cluster, replicas[1], seconds)
 }
 
 const CAUSES: [Cause; 7] = [
     Cause {
         reason: "paused",
-        begin: |cluster, _| sentinel(cluster, &["PAUSE", GROUP]),
-        end: |cluster, _| sentinel(cluster, &["RESUME", GROUP]),
+        begin: |cluster, _| sentinel_ok(cluster, &["PAUSE", GROUP]),
+        end: |cluster, _| sentinel_ok(cluster, &["RESUME", GROUP]),
     },
     Cause {
         reason: "auto-failover-off",
@@ -125,18 +125,18 @@ const CAUSES: [Cause; 7] = [
     },
     Cause {
         reason: "downtime",
-        begin: |cluster, master| announce(cluster, master, "600"),
-        end: |cluster, master| announce(cluster, master, "0"),
+        begin: |cluster, master| set_downtime(cluster, master, "600"),
+        end: |cluster, master| set_downtime(cluster, master, "0"),
     },
     Cause {
         reason: "downtime",
-        begin: |cluster, master| rest_of_replicas(cluster, master, "0", "600"),
-        end: |cluster, master| rest_of_replicas(cluster, master, "100", "0"),
+        begin: |cluster, master| set_priority_and_downtime(cluster, master, "0", "600"),
+        end: |cluster, master| set_priority_and_downtime(cluster, master, "100", "0"),
     },
     Cause {
         reason: "no-good-replica",
-        begin: |cluster, master| order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"]),
-        end: |cluster, master| order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "100"]),
+        begin: |cluster, master| replicas_ok(cluster, master, &["CONFIG", "SET", "replica-priority", "0"]),
+        end: |cluster, master| replicas_ok(cluster, master, &["CONFIG", "SET", "replica-priority", "100"]),
     },
     Cause {
         reason: "too-few-sentinels",
@@ -166,28 +166,28 @@ fn removing_the_cause_unblocks_failover() {
         for cause in &CAUSES {
             cluster.wait_ready()?;
             expect_reason(cluster, None)?;
-            replaced_after(cluster, cause).with_context(|| format!("cause {}", cause.reason))?;
+            block_then_unblock(cluster, cause).with_context(|| format!("cause {}", cause.reason))?;
         }
         Ok(())
     });
 }
 
-fn replaced_after(cluster: &mut Cluster, cause: &Cause) -> Result<()> {
+fn block_then_unblock(cluster: &mut Cluster, cause: &Cause) -> Result<()> {
     let master = cluster.master_port()?;
     (cause.begin)(cluster, master)?;
-    let told = expect_reason(cluster, Some(cause.reason))?;
-    ensure!(told["state"] == "healthy", "{told}");
+    let reported = expect_reason(cluster, Some(cause.reason))?;
+    ensure!(reported["state"] == "healthy", "{reported}");
     cluster.server_at_mut(master)?.process()?.kill9()?;
-    expect_held(cluster, master, cause.reason)?;
+    expect_blocked(cluster, master, cause.reason)?;
     (cause.end)(cluster, master)?;
-    let new = cluster.wait_new_master(master, PATIENCE)?;
+    let new = cluster.wait_new_master(master, TIMEOUT)?;
     println!("without that cause: {master} -> {new}");
     cluster.server_at_mut(master)?.restart()
 }
 
 /// Checks that the master is down and that `reason` blocks its failover.
-fn expect_held(cluster: &mut Cluster, master: u16, reason: &str) -> Result<()> {
-    wait_for("the sentinels notice", PATIENCE, || {
+fn expect_blocked(cluster: &mut Cluster, master: u16, reason: &str) -> Result<()> {
+    wait_for("the sentinels notice", TIMEOUT, || {
         let state = why(cluster, 0)?["state"].clone();
         ensure!(state == "down" || state == "suspect", "it is {state}");
         Ok(())
@@ -227,9 +227,9 @@ fn a_master_that_only_its_replicas_hear_is_not_replaced() {
                 pause_ms(5);
             }
         });
-        expect_held(cluster, master, "replica-witness")?;
+        expect_blocked(cluster, master, "replica-witness")?;
         cluster.server_at_mut(master)?.process()?.kill9()?;
-        cluster.wait_new_master(master, PATIENCE)?;
+        cluster.wait_new_master(master, TIMEOUT)?;
         writer.join().map_err(|_| anyhow!("the writer panicked"))
     });
 }
@@ -239,27 +239,30 @@ fn a_wait_for_data_is_reported() {
     scenario("a_wait_for_data_is_reported", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
-        let replicas = cluster.ports_but(master);
+        let replicas = cluster.ports_except(master);
         let (full, stale) = (replicas[0], replicas[1]);
         write(cluster, master, "early", 300)?;
-        holds(cluster, stale, 300)?;
+        wait_keys(cluster, stale, 300)?;
         save(cluster, stale)?;
         write(cluster, master, "late", 300)?;
-        holds(cluster, full, 600)?;
+        wait_keys(cluster, full, 600)?;
         save(cluster, full)?;
-        cluster.recorded()?;
+        cluster.wait_recorded()?;
         // Give the sentinels time to observe the last writes before all servers die.
         holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))?;
         for port in [master, full, stale] {
             cluster.server_at_mut(port)?.process()?.kill9()?;
         }
         cluster.server_at_mut(stale)?.restart()?;
-        let told = expect_reason(cluster, Some("awaiting-data"))?;
-        ensure!(told["obstacle"]["until_ms"].as_u64().is_some(), "no end: {told}");
+        let reported = expect_reason(cluster, Some("awaiting-data"))?;
+        ensure!(
+            reported["obstacle"]["until_ms"].as_u64().is_some(),
+            "no end: {reported}"
+        );
         expect_refused(cluster, stale, "awaiting-data")?;
         cluster.server_at_mut(full)?.restart()?;
         ensure!(
-            cluster.wait_new_master(master, PATIENCE)? == full,
+            cluster.wait_new_master(master, TIMEOUT)? == full,
             "the older data won"
         );
         Ok(())
@@ -271,17 +274,17 @@ fn each_refused_replica_has_its_reason() {
     scenario("each_refused_replica_has_its_reason", options(), |cluster| {
         cluster.require_ours();
         let master = cluster.master_port()?;
-        let replica = cluster.ports_but(master)[0];
-        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
+        let replica = cluster.ports_except(master)[0];
+        server_ok(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
         expect_refused(cluster, replica, "ranked-lower")?;
-        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "0"])?;
+        server_ok(cluster, replica, &["CONFIG", "SET", "replica-priority", "0"])?;
         expect_refused(cluster, replica, "priority-zero")?;
-        order(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
-        announce(cluster, replica, "600")?;
+        server_ok(cluster, replica, &["CONFIG", "SET", "replica-priority", "200"])?;
+        set_downtime(cluster, replica, "600")?;
         expect_refused(cluster, replica, "downtime")?;
-        announce(cluster, replica, "0")?;
+        set_downtime(cluster, replica, "0")?;
         // Otherwise the sentinels would point the replica back at the master at once.
-        sentinel(cluster, &["PAUSE", GROUP])?;
+        sentinel_ok(cluster, &["PAUSE", GROUP])?;
         let port = integration::harness::ports::Port::reserve()?;
         let (folder, number) = (tempfile::tempdir()?, port.number().to_string());
         let args = [
@@ -300,21 +303,21 @@ fn each_refused_replica_has_its_reason() {
             folder.path(),
             &folder.path().join("log"),
         )?;
-        order(cluster, replica, &["REPLICAOF", "127.0.0.1", &number])?;
+        server_ok(cluster, replica, &["REPLICAOF", "127.0.0.1", &number])?;
         expect_refused(cluster, replica, "foreign-master")?;
-        sentinel(cluster, &["RESUME", GROUP])?;
+        sentinel_ok(cluster, &["RESUME", GROUP])?;
         expect_refused(cluster, replica, "ranked-lower")?;
         cluster.server_at_mut(replica)?.process()?.kill9()?;
         expect_refused(cluster, replica, "down")?;
 
-        for port in cluster.ports_but(master) {
+        for port in cluster.ports_except(master) {
             if cluster.server_at_mut(port)?.is_running() {
                 cluster.server_at_mut(port)?.process()?.kill9()?;
             }
         }
         expect_reason(cluster, Some("no-good-replica"))?;
         // The master's last list of replicas may add the dead ones again, so repeat the reset as an operator would.
-        wait_for("nobody is listed any more", PATIENCE, || {
+        wait_for("nobody is listed any more", TIMEOUT, || {
             cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
             holds_for("they stay forgotten", Duration::from_millis(1_500), || {
                 let why = why(cluster, 0)?;
@@ -323,7 +326,7 @@ fn each_refused_replica_has_its_reason() {
             })
         })?;
         expect_reason(cluster, Some("no-replica"))?;
-        for port in cluster.ports_but(master) {
+        for port in cluster.ports_except(master) {
             cluster.server_at_mut(port)?.restart()?;
         }
         expect_reason(cluster, None).map(drop)
@@ -353,7 +356,7 @@ fn a_failed_attempt_is_reported_and_retried() {
         let master = cluster.master_port()?;
         let rights = |cluster: &Cluster, sign: &str| {
             let rule = [format!("{sign}slaveof"), format!("{sign}replicaof")];
-            order_replicas(
+            replicas_ok(
                 cluster,
                 master,
                 &["ACL", "SETUSER", "default", &rule[0], &rule[1]],
@@ -361,15 +364,15 @@ fn a_failed_attempt_is_reported_and_retried() {
         };
         rights(cluster, "-")?;
         cluster.server_at_mut(master)?.process()?.kill9()?;
-        wait_for("it is said that an attempt failed", PATIENCE, || {
-            let mut told = Vec::new();
+        wait_for("it is said that an attempt failed", TIMEOUT, || {
+            let mut reported = Vec::new();
             for index in 0..3 {
-                told.push(why(cluster, index)?["obstacle"]["reason"].clone());
+                reported.push(why(cluster, index)?["obstacle"]["reason"].clone());
             }
-            ensure!(told.iter().any(|reason| reason == "backoff"), "{told:?}");
+            ensure!(reported.iter().any(|reason| reason == "backoff"), "{reported:?}");
             Ok(())
         })?;
         rights(cluster, "+")?;
-        cluster.wait_new_master(master, PATIENCE).map(drop)
+        cluster.wait_new_master(master, TIMEOUT).map(drop)
     });
 }

@@ -16,10 +16,10 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngCore, SeedableRng};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const MIB: u64 = 1024 * 1024;
 /// How much a node may grow under any of these inputs.
-const MAY_GROW: u64 = 96 * MIB;
+const MAX_GROWTH: u64 = 96 * MIB;
 
 fn connect(port: u16) -> Result<TcpStream> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
@@ -63,7 +63,7 @@ fn expect_alive(cluster: &mut Cluster, index: usize, before: u64) -> Result<()> 
     let after = resident(cluster, index)?;
     println!("resident {} MiB before, {} MiB after", before / MIB, after / MIB);
     ensure!(
-        after < before + MAY_GROW,
+        after < before + MAX_GROWTH,
         "the node grew from {} to {} MiB",
         before / MIB,
         after / MIB
@@ -76,7 +76,7 @@ fn expect_failover(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
     let old = cluster.master_port()?;
     let killed = now();
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master_at(nodes, old, PATIENCE)?;
+    let new = cluster.wait_new_master_at(nodes, old, TIMEOUT)?;
     let took = ms_since(killed);
     println!("failover meanwhile: {took:.0} ms");
     ensure!(
@@ -88,7 +88,7 @@ fn expect_failover(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
 }
 
 /// Sends random bytes to `ports` until `stop` is set, and counts the connections.
-fn garbage(ports: Vec<u16>, seed: u64, stop: Arc<AtomicBool>, count: Arc<AtomicU64>) {
+fn send_garbage(ports: Vec<u16>, seed: u64, stop: Arc<AtomicBool>, count: Arc<AtomicU64>) {
     let mut rng = StdRng::seed_from_u64(seed);
     while !stop.load(Ordering::Relaxed) {
         for port in &ports {
@@ -123,8 +123,8 @@ fn random_bytes_do_no_harm_and_failover_works_meanwhile() {
             let stop = Arc::new(AtomicBool::new(false));
             let count = Arc::new(AtomicU64::new(0));
             let (stopped, counted, ports) = (Arc::clone(&stop), Arc::clone(&count), cluster.sentinel_ports());
-            let thread = std::thread::spawn(move || garbage(ports, seed, stopped, counted));
-            let outcome = integration::harness::wait::wait_for("some garbage was sent", PATIENCE, || {
+            let thread = std::thread::spawn(move || send_garbage(ports, seed, stopped, counted));
+            let outcome = integration::harness::wait::wait_for("some garbage was sent", TIMEOUT, || {
                 ensure!(count.load(Ordering::Relaxed) > 300, "not yet");
                 Ok(())
             })
@@ -166,13 +166,13 @@ fn oversized_and_deep_frames_are_refused_before_they_are_stored() {
                     [b"*".to_vec(), vec![b'1'; 200_000]].concat(),
                 ),
             ];
-            for (what, bytes) in cases {
+            for (case, bytes) in cases {
                 let answer = send_and_drain(port, &bytes, silence)?;
                 let answer = String::from_utf8_lossy(&answer).into_owned();
-                println!("{what}: {:?}", answer.chars().take(80).collect::<String>());
+                println!("{case}: {:?}", answer.chars().take(80).collect::<String>());
                 ensure!(
                     answer.is_empty() || answer.starts_with('-'),
-                    "{what} was answered {answer:?}"
+                    "{case} was answered {answer:?}"
                 );
             }
             for cut in 1..30 {
@@ -236,7 +236,7 @@ fn ten_thousand_idle_connections_leave_failover_working() {
             );
             drop(idle);
             let new = cluster.master_port()?;
-            integration::harness::wait::wait_for("the node takes clients again and knows", PATIENCE, || {
+            integration::harness::wait::wait_for("the node takes clients again and knows", TIMEOUT, || {
                 let port = cluster.node(1)?.master_port()?;
                 ensure!(port == new, "it names {port}, not {new}");
                 Ok(())
@@ -246,7 +246,7 @@ fn ten_thousand_idle_connections_leave_failover_working() {
 }
 
 /// Asks for far more than any socket buffer holds and never reads it.
-fn greedy(port: u16, first: &[&str], request: &[&str], megabytes: usize) -> Result<Client> {
+fn flood_without_reading(port: u16, first: &[&str], request: &[&str], megabytes: usize) -> Result<Client> {
     let mut client = Client::connect(port, Duration::from_secs(3))?;
     if !first.is_empty() {
         client.send(first)?;
@@ -277,8 +277,8 @@ fn clients_that_never_read_cost_bounded_memory() {
             let port = cluster.node(0)?.port();
             let before = resident(cluster, 0)?;
             let payload = "x".repeat(4096);
-            let subscriber = greedy(port, &["PSUBSCRIBE", "*"], &["PING", &payload], 200)?;
-            let asker = greedy(port, &[], &["SENTINEL", "HELP"], 8)?;
+            let subscriber = flood_without_reading(port, &["PSUBSCRIBE", "*"], &["PING", &payload], 200)?;
+            let asker = flood_without_reading(port, &[], &["SENTINEL", "HELP"], 8)?;
             expect_failover(cluster, &[0, 1, 2])?;
             expect_alive(cluster, 0, before)?;
             drop((subscriber, asker));
@@ -305,6 +305,6 @@ fn names_and_values_that_would_swell_the_log_are_refused() {
         }
         let old = cluster.master_port()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        cluster.wait_new_master(old, PATIENCE).map(drop)
+        cluster.wait_new_master(old, TIMEOUT).map(drop)
     });
 }

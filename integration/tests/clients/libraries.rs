@@ -18,14 +18,14 @@ use integration::harness::time::{ms_since, now, pause_ms};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
 /// How long a library may take to recover. node-redis polls the sentinels only every ten seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A library and its running driver program.
 struct Client {
     library: Library,
     driver: Driver,
     /// Milliseconds until it wrote to the new master, for each failover.
-    back_ms: Vec<f64>,
+    recovery_ms: Vec<f64>,
 }
 
 /// The credentials of the drivers.
@@ -33,14 +33,14 @@ struct Client {
 struct Identity {
     /// Credentials for the sentinels. With `per_library_users`, each library substitutes its own user name.
     sentinel: Option<Credentials>,
-    own_users: bool,
+    per_library_users: bool,
     server: Option<Credentials>,
 }
 
 impl Identity {
-    fn at_sentinels(&self, library: &Library) -> Option<Credentials> {
+    fn sentinel_credentials(&self, library: &Library) -> Option<Credentials> {
         let mut access = self.sentinel.clone();
-        if self.own_users
+        if self.per_library_users
             && let Some(access) = &mut access
         {
             access.user = Some(user_of(library));
@@ -82,8 +82,8 @@ fn start_all(cluster: &Cluster, installed: &[Installed], identity: &Identity) ->
             library: library.package().to_owned(),
             sentinels: cluster.sentinel_ports(),
             master: GROUP.to_owned(),
-            key: format!("written:{}:{}", library.name, identity.own_users),
-            sentinel_access: identity.at_sentinels(library),
+            key: format!("written:{}:{}", library.name, identity.per_library_users),
+            sentinel_access: identity.sentinel_credentials(library),
             access: identity.server.clone(),
             ca: None,
         };
@@ -91,7 +91,7 @@ fn start_all(cluster: &Cluster, installed: &[Installed], identity: &Identity) ->
         clients.push(Client {
             library: *library,
             driver,
-            back_ms: Vec::new(),
+            recovery_ms: Vec::new(),
         });
     }
     Ok(clients)
@@ -106,31 +106,31 @@ fn wait_all(
     let start = now();
     let mut missing: Vec<usize> = (0..clients.len()).collect();
     loop {
-        let mut still = Vec::new();
+        let mut pending = Vec::new();
         for index in missing {
             let Some(client) = clients.get_mut(index) else {
                 continue;
             };
-            let ended = client.driver.listen();
+            let ended = client.driver.poll_output();
             if let Err(reason) = ended {
                 bail!("{}: {reason}\n    {}", client.library.name, client.driver.tail());
             }
             if !done(client, index)? {
-                still.push(index);
+                pending.push(index);
             }
         }
-        if still.is_empty() {
+        if pending.is_empty() {
             return Ok(());
         }
-        if now().saturating_duration_since(start) > PATIENCE {
-            let reports: Vec<String> = still
+        if now().saturating_duration_since(start) > TIMEOUT {
+            let reports: Vec<String> = pending
                 .iter()
                 .filter_map(|index| clients.get(*index))
                 .map(|client| format!("{}:\n    {}", client.library.name, client.driver.tail()))
                 .collect();
             bail!("still not: {what}: {}", reports.join("\n"));
         }
-        missing = still;
+        missing = pending;
         pause_ms(5);
     }
 }
@@ -158,7 +158,7 @@ fn wait_working(clients: &mut [Client]) -> Result<()> {
 /// Waits until all clients write to the new master at `port`.
 fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Instant) -> Result<()> {
     for client in clients.iter_mut() {
-        client.driver.listen().context(client.library.name)?;
+        client.driver.poll_output().context(client.library.name)?;
     }
     let marks: Vec<u64> = clients
         .iter()
@@ -178,7 +178,7 @@ fn wait_moved(cluster: &Cluster, clients: &mut [Client], port: u16, since: Insta
         if has.text()? != "1" {
             return Ok(false);
         }
-        client.back_ms.push(ms_since(since));
+        client.recovery_ms.push(ms_since(since));
         Ok(true)
     })
 }
@@ -188,7 +188,7 @@ fn crash_master(cluster: &mut Cluster, clients: &mut [Client]) -> Result<()> {
     let old = cluster.master_port()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
     let since = now();
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     wait_moved(cluster, clients, new, since)?;
     cluster.server_at_mut(old)?.restart()?;
     cluster.wait_ready()?;
@@ -201,14 +201,14 @@ fn lose_sentinel(cluster: &mut Cluster, clients: &mut [Client], index: usize) ->
     cluster.node_mut(index)?.process()?.kill9()?;
     let old = cluster.master_port()?;
     let other = *cluster.running().first().context("no sentinel is left")?;
-    let reply = integration::harness::wait::wait_for("the failover is accepted", PATIENCE, || {
+    let reply = integration::harness::wait::wait_for("the failover is accepted", TIMEOUT, || {
         let reply = cluster.node(other)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
         ensure!(reply.is_ok(), "SENTINEL FAILOVER was answered {reply}");
         Ok(reply)
     });
     reply?;
     let since = now();
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     wait_moved(cluster, clients, new, since)?;
     cluster.node_mut(index)?.start()?;
     cluster.wait_ready()?;
@@ -226,11 +226,11 @@ fn replica_flags(cluster: &Cluster) -> String {
         });
         Ok(replicas.collect::<Result<Vec<_>>>()?.join("; "))
     };
-    let said = (0..cluster.nodes.len()).map(|index| match flags(index) {
+    let lines = (0..cluster.nodes.len()).map(|index| match flags(index) {
         Ok(flags) => format!("sentinel {index}: {flags}"),
         Err(reason) => format!("sentinel {index}: {reason}"),
     });
-    said.collect::<Vec<_>>().join("\n")
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// The denials in the sentinels' `ACL LOG`.
@@ -253,7 +253,7 @@ fn refusals(cluster: &Cluster) -> String {
 }
 
 /// Acknowledged writes that the master does not have.
-fn lost(cluster: &Cluster, driver: &Driver) -> Result<usize> {
+fn lost_writes(cluster: &Cluster, driver: &Driver) -> Result<usize> {
     let mut master = cluster.master_server()?.client()?;
     let members = master.command(&["SMEMBERS", driver.key()])?;
     let members = members.array()?.iter().map(|member| member.text());
@@ -271,7 +271,7 @@ fn report(cluster: &Cluster, clients: &[Client]) -> Result<()> {
     );
     println!("|---|---|---|---|---|---|");
     for client in clients {
-        let times: Vec<String> = client.back_ms.iter().map(|ms| format!("{ms:.0}")).collect();
+        let times: Vec<String> = client.recovery_ms.iter().map(|ms| format!("{ms:.0}")).collect();
         println!(
             "| {} | {} | {} | {} of {} | {} | {}, {} |",
             client.library.name,
@@ -279,7 +279,7 @@ fn report(cluster: &Cluster, clients: &[Client]) -> Result<()> {
             times.join(", "),
             client.driver.errors(),
             client.driver.written().len() + client.driver.errors(),
-            lost(cluster, &client.driver)?,
+            lost_writes(cluster, &client.driver)?,
             client.driver.reads(),
             client.driver.stray_reads()
         );
@@ -317,12 +317,12 @@ fn clients_authenticate_at_sentinels_and_servers() {
         let user = format!("user {name} on >{secret} {DISCOVERY} {needs}");
         options.settings.extra.push(user.trim_end().to_owned());
     }
-    let identity = |own_users| Identity {
+    let identity = |per_library_users| Identity {
         sentinel: Some(Credentials {
             user: None,
             password: String::from(secret),
         }),
-        own_users,
+        per_library_users,
         server: Access::Acl.credentials(),
     };
     scenario(

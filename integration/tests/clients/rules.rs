@@ -10,7 +10,7 @@ use integration::harness::time::{ms_since, now};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Idle and subscribed connections to each Redis server, which a failover must close.
 struct Bystanders(Vec<(String, Client)>);
@@ -34,7 +34,7 @@ impl Bystanders {
     /// Waits until all connections are closed. Every server is affected: one is demoted, one promoted, and one reconfigured.
     fn wait_closed(&mut self) -> Result<()> {
         for (name, client) in &mut self.0 {
-            wait_for(&format!("{name} is disconnected"), PATIENCE, || {
+            wait_for(&format!("{name} is disconnected"), TIMEOUT, || {
                 let reason = client.read().err().context("a reply")?;
                 let io = reason.root_cause().downcast_ref::<std::io::Error>();
                 let waiting = io.is_some_and(|io| {
@@ -52,7 +52,7 @@ impl Bystanders {
 }
 
 /// Checks that node `index` reports the right master, plain flags and all other sentinels.
-fn says_the_same(cluster: &Cluster, index: usize, master: u16) -> Result<()> {
+fn expect_steady_state(cluster: &Cluster, index: usize, master: u16) -> Result<()> {
     let node = cluster.node(index)?;
     let described = node.master()?;
     let field = |name: &str| described.get(name).map(String::as_str).unwrap_or_default();
@@ -89,19 +89,19 @@ fn one_switch(cluster: &mut Cluster) -> Result<()> {
     let old = cluster.master_port()?;
     let mut events = cluster.events()?;
     let mut bystanders = Bystanders::connect(cluster)?;
-    let mut askers = cluster
+    let mut queriers = cluster
         .nodes
         .iter()
         .map(|node| node.client())
         .collect::<Result<Vec<_>>>()?;
     let reply = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
     ensure!(reply.is_ok(), "SENTINEL FAILOVER was answered {reply}");
-    for (index, asker) in askers.iter_mut().enumerate() {
-        let event = events.wait(&format!("+switch-master of node {index}"), PATIENCE, |event| {
+    for (index, querier) in queriers.iter_mut().enumerate() {
+        let event = events.wait(&format!("+switch-master of node {index}"), TIMEOUT, |event| {
             event.node == index && event.name == "+switch-master"
         })?;
         let words: Vec<&str> = event.payload.split(' ').collect();
-        let answered = master_port(asker)?.to_string();
+        let answered = master_port(querier)?.to_string();
         ensure!(
             words.get(4) == Some(&answered.as_str()),
             "node {index} published {words:?} and answers {answered}"
@@ -114,15 +114,15 @@ fn one_switch(cluster: &mut Cluster) -> Result<()> {
     for index in 0..cluster.nodes.len() {
         wait_for(
             &format!("node {index} shows no trace of the failover"),
-            PATIENCE,
-            || says_the_same(cluster, index, new),
+            TIMEOUT,
+            || expect_steady_state(cluster, index, new),
         )?;
         let switches = events.count_at(index, "+switch-master");
         ensure!(
             switches == 1,
             "node {index} published +switch-master {switches} times"
         );
-        for replica in cluster.ports_but(new) {
+        for replica in cluster.ports_except(new) {
             let payload = format!("slave 127.0.0.1:{replica} 127.0.0.1 {replica} @ {GROUP} 127.0.0.1 {new}");
             ensure!(
                 events

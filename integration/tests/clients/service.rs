@@ -14,9 +14,9 @@ use integration::harness::wait::wait_for;
 use integration::harness::{ClusterOptions, scenario};
 use rustix::process::{Pid, Signal, kill_process};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Long enough for a reply to a client that is not paused.
-const A_MOMENT: Duration = Duration::from_millis(400);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Debian's `sentinel.conf`, used if the installed one is unreadable.
 const STOCK: &str = "protected-mode no\nport 26379\ndaemonize yes\npidfile /run/sentinel/redis-sentinel.pid\n\
@@ -64,12 +64,12 @@ impl Unjoined {
 
     fn plain(lines: &str) -> Result<Self> {
         let program = program()?;
-        let started = |file: &Path, _: &Path| {
+        let launcher = |file: &Path, _: &Path| {
             let mut command = Command::new(program);
             command.arg(file);
             command
         };
-        let mut node = Self::start(started, lines)?;
+        let mut node = Self::start(launcher, lines)?;
         node.wait_ping()?;
         Ok(node)
     }
@@ -79,7 +79,7 @@ impl Unjoined {
     }
 
     fn wait_ping(&mut self) -> Result<()> {
-        wait_for("it answers PING", PATIENCE, || {
+        wait_for("it answers PING", TIMEOUT, || {
             if let Some(status) = self.child.try_wait()? {
                 bail!("it ended: {status}");
             }
@@ -101,8 +101,8 @@ impl Unjoined {
         kill_process(pid, signal).with_context(|| format!("cannot send {signal:?}"))
     }
 
-    fn wait_end(&mut self) -> Result<ExitStatus> {
-        wait_for("it ends", PATIENCE, || self.child.try_wait()?.context("it runs"))
+    fn wait_exit(&mut self) -> Result<ExitStatus> {
+        wait_for("it ends", TIMEOUT, || self.child.try_wait()?.context("it runs"))
     }
 
     fn log(&self) -> String {
@@ -111,7 +111,7 @@ impl Unjoined {
     }
 
     /// Checks that the log has these lines in this order.
-    fn logged(&self, lines: &[&str]) -> Result<()> {
+    fn expect_logged(&self, lines: &[&str]) -> Result<()> {
         let log = self.log();
         let mut rest = log.as_str();
         for line in lines {
@@ -140,12 +140,12 @@ fn run(name: &str, body: impl FnOnce() -> Result<()>) {
     }
 }
 
-const ALONE: &str = "sentinel monitor mymaster 127.0.0.1 6379 2";
+const MONITOR_LINE: &str = "sentinel monitor mymaster 127.0.0.1 6379 2";
 
 #[test]
 fn signals_are_handled_as_in_redis_sentinel() {
     run("signals_are_handled_as_in_redis_sentinel", || {
-        let mut node = Unjoined::plain(ALONE)?;
+        let mut node = Unjoined::plain(MONITOR_LINE)?;
         let pidfile = node.dir.path().join("sentinel.pid");
         ensure!(pidfile.exists(), "there is no pid file");
         node.signal(Signal::HUP)?;
@@ -153,10 +153,10 @@ fn signals_are_handled_as_in_redis_sentinel() {
         let reply = node.client()?.command(&["SENTINEL", "MYID"])?;
         ensure!(reply.text()?.len() == 40, "it was answered {reply}");
         node.signal(Signal::TERM)?;
-        let status = node.wait_end()?;
+        let status = node.wait_exit()?;
         ensure!(status.code() == Some(0), "it ended with {status}");
         ensure!(!pidfile.exists(), "the pid file is still there");
-        node.logged(&[
+        node.expect_logged(&[
             "Received SIGTERM scheduling shutdown...",
             "# User requested shutdown...",
             "* Removing the pid file.",
@@ -170,21 +170,21 @@ fn signals_are_handled_as_in_redis_sentinel() {
 fn a_daemon_redirects_all_standard_descriptors() {
     run("a_daemon_redirects_all_standard_descriptors", || {
         let program = program()?;
-        let started = |file: &Path, _: &Path| {
+        let launcher = |file: &Path, _: &Path| {
             let mut command = Command::new(program);
             command.arg(file);
             command
         };
-        let mut node = Unjoined::start(started, &format!("{ALONE}\ndaemonize yes"))?;
-        let status = node.wait_end()?;
+        let mut node = Unjoined::start(launcher, &format!("{MONITOR_LINE}\ndaemonize yes"))?;
+        let status = node.wait_exit()?;
         ensure!(status.code() == Some(0), "the first process ended with {status}");
-        let pid: i32 = wait_for("there is a pid file", PATIENCE, || {
+        let pid: i32 = wait_for("there is a pid file", TIMEOUT, || {
             let text = std::fs::read_to_string(node.dir.path().join("sentinel.pid"))?;
             text.trim().parse().context("no pid")
         })?;
         let descriptors = (0..3).map(|fd| std::fs::read_link(format!("/proc/{pid}/fd/{fd}")));
         let descriptors: Vec<_> = descriptors.collect();
-        let answered = wait_for("it answers", PATIENCE, || node.info("process_id"));
+        let answered = wait_for("it answers", TIMEOUT, || node.info("process_id"));
         kill_process(Pid::from_raw(pid).context("pid 0")?, Signal::TERM)?;
         let answered = answered?;
         ensure!(answered == pid.to_string(), "{pid} says that it is {answered}");
@@ -192,22 +192,22 @@ fn a_daemon_redirects_all_standard_descriptors() {
             let target = target?;
             ensure!(target == Path::new("/dev/null"), "it holds {}", target.display());
         }
-        wait_for("it ends", PATIENCE, || node.logged(&["bye bye..."]))
+        wait_for("it ends", TIMEOUT, || node.expect_logged(&["bye bye..."]))
     });
 }
 
 #[test]
 fn a_second_signal_exits_at_once() {
     run("a_second_signal_exits_at_once", || {
-        let mut node = Unjoined::plain(ALONE)?;
+        let mut node = Unjoined::plain(MONITOR_LINE)?;
         // Stop the process, so that both signals are pending when it resumes.
         node.signal(Signal::STOP)?;
         node.signal(Signal::TERM)?;
         node.signal(Signal::INT)?;
         node.signal(Signal::CONT)?;
-        let status = node.wait_end()?;
+        let status = node.wait_exit()?;
         ensure!(status.code() == Some(1), "it ended with {status}");
-        node.logged(&["scheduling shutdown...", "# You insist... exiting now."])
+        node.expect_logged(&["scheduling shutdown...", "# You insist... exiting now."])
     });
 }
 
@@ -224,7 +224,7 @@ fn scripts_do_not_learn_how_the_process_was_started() {
         std::fs::write(&script, text)?;
         let mode = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&script, mode)?;
-        let started = |file: &Path, _: &Path| {
+        let launcher = |file: &Path, _: &Path| {
             let mut command = Command::new(program);
             command
                 .arg(file)
@@ -239,9 +239,9 @@ fn scripts_do_not_learn_how_the_process_was_started() {
             dead.number(),
             script.display()
         );
-        let mut node = Unjoined::start(started, &lines)?;
+        let mut node = Unjoined::start(launcher, &lines)?;
         node.wait_ping()?;
-        let environment = wait_for("a script was run", PATIENCE, || {
+        let environment = wait_for("a script was run", TIMEOUT, || {
             Ok(std::fs::read_to_string(&seen)?)
         })?;
         ensure!(environment.contains("KEPT=yes"), "{environment}");
@@ -254,12 +254,12 @@ fn scripts_do_not_learn_how_the_process_was_started() {
 fn shutdown_closes_the_connection_and_exits() {
     run("shutdown_closes_the_connection_and_exits", || {
         for words in [&["SHUTDOWN"][..], &["SHUTDOWN", "SAVE", "NOW", "FORCE"]] {
-            let mut node = Unjoined::plain(ALONE)?;
+            let mut node = Unjoined::plain(MONITOR_LINE)?;
             let reply = node.client()?.command(words);
             ensure!(reply.is_err(), "{words:?} was answered {reply:?}");
-            let status = node.wait_end()?;
+            let status = node.wait_exit()?;
             ensure!(status.code() == Some(0), "it ended with {status}");
-            node.logged(&["# User requested shutdown...", "bye bye..."])?;
+            node.expect_logged(&["# User requested shutdown...", "bye bye..."])?;
         }
         Ok(())
     });
@@ -277,13 +277,13 @@ fn stock_lines() -> String {
 }
 
 /// Waits for a systemd notification with a line that starts with `line`.
-fn told(systemd: &UnixDatagram, line: &str) -> Result<()> {
-    wait_for(&format!("systemd is told {line}"), PATIENCE, || {
+fn wait_notification(systemd: &UnixDatagram, line: &str) -> Result<()> {
+    wait_for(&format!("systemd is told {line}"), TIMEOUT, || {
         let mut bytes = [0; 1024];
         let length = systemd.recv(&mut bytes)?;
         let text = String::from_utf8_lossy(&bytes[..length]).into_owned();
         ensure!(
-            text.lines().any(|told| told.starts_with(line)),
+            text.lines().any(|received| received.starts_with(line)),
             "it was told {text}"
         );
         Ok(())
@@ -299,8 +299,8 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
             let sockets = tempfile::tempdir()?;
             let path = sockets.path().join("notify");
             let systemd = UnixDatagram::bind(&path)?;
-            systemd.set_read_timeout(Some(PATIENCE))?;
-            let started = |file: &Path, dir: &Path| {
+            systemd.set_read_timeout(Some(TIMEOUT))?;
+            let launcher = |file: &Path, dir: &Path| {
                 let link = dir.join("redis-sentinel");
                 std::os::unix::fs::symlink(&program, &link).expect("a link");
                 let mut command = Command::new(link);
@@ -310,8 +310,8 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
                 command.env("NOTIFY_SOCKET", &path).env("WATCHDOG_USEC", "400000");
                 command
             };
-            let mut node = Unjoined::start(started, &stock_lines())?;
-            told(&systemd, "READY=1")?;
+            let mut node = Unjoined::start(launcher, &stock_lines())?;
+            wait_notification(&systemd, "READY=1")?;
             node.wait_ping()?;
             ensure!(
                 node.info("process_supervised")? == "systemd",
@@ -319,11 +319,11 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
             );
             let pid = std::fs::read_to_string(node.dir.path().join("sentinel.pid"))?;
             ensure!(pid.trim() == node.child.id().to_string(), "another process runs");
-            told(
+            wait_notification(
                 &systemd,
                 "STATUS=Ready to accept connections; masters monitored: ",
             )?;
-            told(&systemd, "WATCHDOG=1")?;
+            wait_notification(&systemd, "WATCHDOG=1")?;
             node.signal(Signal::STOP)?;
             // Discard the earlier messages, then expect silence for several watchdog periods.
             systemd.set_nonblocking(true)?;
@@ -336,11 +336,11 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
                 "a stopped process was called alive"
             );
             node.signal(Signal::CONT)?;
-            systemd.set_read_timeout(Some(PATIENCE))?;
-            told(&systemd, "WATCHDOG=1")?;
+            systemd.set_read_timeout(Some(TIMEOUT))?;
+            wait_notification(&systemd, "WATCHDOG=1")?;
             node.signal(Signal::TERM)?;
-            told(&systemd, "STOPPING=1")?;
-            let status = node.wait_end()?;
+            wait_notification(&systemd, "STOPPING=1")?;
+            let status = node.wait_exit()?;
             ensure!(status.code() == Some(0), "it ended with {status}");
             Ok(())
         },
@@ -348,21 +348,21 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
 }
 
 /// Starts a node through a shell that first lowers the limit of open files.
-fn limited(files: u32, lines: &str) -> Result<Unjoined> {
+fn start_with_file_limit(files: u32, lines: &str) -> Result<Unjoined> {
     let program = program()?;
-    let started = |file: &Path, _: &Path| {
+    let launcher = |file: &Path, _: &Path| {
         let mut command = Command::new("sh");
         let script = format!("ulimit -n {files} && exec \"$0\" \"$1\"");
         command.arg("-c").arg(script).arg(program).arg(file);
         command
     };
-    Unjoined::start(started, lines)
+    Unjoined::start(launcher, lines)
 }
 
 #[test]
 fn a_low_limit_of_open_files_lowers_maxclients() {
     run("a_low_limit_of_open_files_lowers_maxclients", || {
-        let mut node = limited(400, ALONE)?;
+        let mut node = start_with_file_limit(400, MONITOR_LINE)?;
         node.wait_ping()?;
         if node
             .log()
@@ -376,25 +376,25 @@ fn a_low_limit_of_open_files_lowers_maxclients() {
             "maxclients {}",
             node.info("maxclients")?
         );
-        node.logged(&[
+        node.expect_logged(&[
             "# You requested maxclients of 10000 requiring at least 10264 max file descriptors.",
             "# Server can't set maximum open files to 10264 because of OS error: Operation not permitted.",
             "# Current maximum open files is 400. maxclients has been reduced to 200 to compensate for low ulimit. If you \
              need higher maxclients increase 'ulimit -n'.",
         ])?;
-        let mut node = limited(25, ALONE)?;
-        let status = node.wait_end()?;
+        let mut node = start_with_file_limit(25, MONITOR_LINE)?;
+        let status = node.wait_exit()?;
         ensure!(status.code() == Some(1), "it ended with {status}");
-        node.logged(&["# Your current 'ulimit -n' of 25 is not enough for the server to start."])
+        node.expect_logged(&["# Your current 'ulimit -n' of 25 is not enough for the server to start."])
     });
 }
 
 #[test]
 fn clients_beyond_maxclients_are_refused() {
     run("clients_beyond_maxclients_are_refused", || {
-        let node = Unjoined::plain(&format!("{ALONE}\nmaxclients 3"))?;
+        let node = Unjoined::plain(&format!("{MONITOR_LINE}\nmaxclients 3"))?;
         let mut first = node.client()?;
-        wait_for("earlier connections are gone", PATIENCE, || {
+        wait_for("earlier connections are gone", TIMEOUT, || {
             let text = first.command(&["INFO", "clients"])?.text()?;
             ensure!(text.contains("connected_clients:1\r\n"), "{text}");
             Ok(())
@@ -430,7 +430,7 @@ fn a_graceful_shutdown_transfers_raft_leadership() {
                 .node(leader)?
                 .log_count("Transferred Raft leadership to ")?;
             ensure!(count == 1, "it did not hand its role over");
-            let next = wait_for("there is another one", PATIENCE, || cluster.raft_leader())?;
+            let next = wait_for("there is another one", TIMEOUT, || cluster.raft_leader())?;
             let after = term(next, cluster)?;
             println!("from term {before} to {after}");
             ensure!(after > before, "still term {after}");
@@ -449,15 +449,15 @@ fn client_pause_does_not_block_a_failover() {
             let mut events = cluster.events()?;
             let mut operator = cluster.node(0)?.client()?;
             operator.command(&["CLIENT", "PAUSE", "120000"])?;
-            let mut client = Client::connect(cluster.node(0)?.port(), A_MOMENT)?;
+            let mut client = Client::connect(cluster.node(0)?.port(), REPLY_TIMEOUT)?;
             ensure!(client.command(&["PING"]).is_err(), "it was answered");
             let admin = cluster.node(0)?.admin_port();
             let (status, _) = integration::harness::http::get(admin, "/v1/status")?;
             ensure!(status == 200, "the admin port answers {status}");
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            cluster.wait_new_master_at(&[1, 2], old, PATIENCE)?;
+            cluster.wait_new_master_at(&[1, 2], old, TIMEOUT)?;
             // The paused sentinel still takes part in the failover and notifies its subscribers.
-            events.wait("node 0 publishes +switch-master", PATIENCE, |event| {
+            events.wait("node 0 publishes +switch-master", TIMEOUT, |event| {
                 event.node == 0 && event.name == "+switch-master"
             })?;
             let reply = operator.command(&["CLIENT", "UNPAUSE"])?;
@@ -482,7 +482,7 @@ fn a_sentinel_with_renamed_commands_stays_in_its_cluster() {
             )?;
             node.start()?;
             let port = node.port();
-            wait_for("it is one of three usable sentinels", PATIENCE, || {
+            wait_for("it is one of three usable sentinels", TIMEOUT, || {
                 let reply = cluster
                     .node(0)?
                     .command(&["SENTINEL", "CKQUORUM", GROUP])?
@@ -498,7 +498,7 @@ fn a_sentinel_with_renamed_commands_stays_in_its_cluster() {
             );
             ensure!(error(&["ROLE"])?.starts_with("-ERR unknown command"), "ROLE");
             let asked = ["GUARD", "GET-MASTER-ADDR-BY-NAME", GROUP];
-            wait_for("it names the master", PATIENCE, || {
+            wait_for("it names the master", TIMEOUT, || {
                 let reply = Client::connect(port, Duration::from_secs(5))?.command(&asked)?;
                 ensure!(reply.array()?.len() == 2, "{reply}");
                 Ok(())

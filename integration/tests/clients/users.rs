@@ -10,7 +10,7 @@ use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Each sentinel has its own user and password, defined on all three.
 fn options() -> ClusterOptions {
@@ -36,7 +36,7 @@ fn ask(cluster: &Cluster, index: usize, words: &[&str]) -> Result<String> {
     Ok(reply.to_string())
 }
 
-fn usable(cluster: &Cluster, index: usize, count: usize) -> Result<()> {
+fn expect_usable(cluster: &Cluster, index: usize, count: usize) -> Result<()> {
     let reply = ask(cluster, index, &["SENTINEL", "CKQUORUM", GROUP])?;
     ensure!(
         reply.contains(&format!("{count} usable Sentinels")),
@@ -45,7 +45,7 @@ fn usable(cluster: &Cluster, index: usize, count: usize) -> Result<()> {
     Ok(())
 }
 
-fn sentinels_prove_themselves() -> Result<()> {
+fn check_peer_authentication() -> Result<()> {
     let options = ClusterOptions {
         program: Some(Program::built_here()?),
         ..options()
@@ -57,7 +57,7 @@ fn sentinels_prove_themselves() -> Result<()> {
         node.launch()?;
     }
     for index in 0..3 {
-        wait_for("all are usable", PATIENCE, || usable(&cluster, index, 3))?;
+        wait_for("all are usable", TIMEOUT, || expect_usable(&cluster, index, 3))?;
     }
     // A sentinel whose user is disabled cannot connect to the others, although they can still connect to it.
     for index in [0, 1] {
@@ -67,10 +67,10 @@ fn sentinels_prove_themselves() -> Result<()> {
     let node = cluster.node_mut(2)?;
     node.process()?.kill9()?;
     node.launch()?;
-    wait_for("it is turned away", PATIENCE, || {
-        let said = cluster.node(2)?.log_messages()?;
-        let said = said.iter().any(|line| line.contains("WRONGPASS"));
-        ensure!(said, "no WRONGPASS in its log");
+    wait_for("it is turned away", TIMEOUT, || {
+        let logged = cluster.node(2)?.log_messages()?;
+        let logged = logged.iter().any(|line| line.contains("WRONGPASS"));
+        ensure!(logged, "no WRONGPASS in its log");
         Ok(())
     })?;
     for index in [0, 1] {
@@ -78,7 +78,9 @@ fn sentinels_prove_themselves() -> Result<()> {
         ensure!(reply.contains("OK"), "{reply}");
     }
     for index in 0..3 {
-        wait_for("all are usable again", PATIENCE, || usable(&cluster, index, 3))?;
+        wait_for("all are usable again", TIMEOUT, || {
+            expect_usable(&cluster, index, 3)
+        })?;
     }
     let log = ask(&cluster, 0, &["ACL", "LOG"])?;
     ensure!(!log.contains("secret"), "passwords are shown: {log}");
@@ -87,7 +89,7 @@ fn sentinels_prove_themselves() -> Result<()> {
 
 #[test]
 fn sentinels_prove_themselves_as_users() {
-    if let Err(error) = sentinels_prove_themselves() {
+    if let Err(error) = check_peer_authentication() {
         eprintln!("FAILED: {error:#}");
         eprintln!(
             "REPRODUCE WITH: cargo test --workspace --test clients users sentinels_prove_themselves_as_users"
@@ -97,7 +99,7 @@ fn sentinels_prove_themselves_as_users() {
 }
 
 /// Checks that the node exits with status 1 on this configuration, and returns its output.
-fn refused(lines: &str, users: Option<&str>) -> Result<String> {
+fn expect_startup_error(lines: &str, users: Option<&str>) -> Result<String> {
     let folder = tempfile::tempdir().context("folder")?;
     let port = Port::reserve()?;
     let config = folder.path().join("sentinel.conf");
@@ -155,7 +157,8 @@ fn invalid_users_prevent_startup() {
              WARNING: ACL errors detected, no change to the previously active ACL rules was performed",
         ),
     ] {
-        let printed = refused(lines, users).unwrap_or_else(|error| panic!("{lines:?}: {error:#}"));
+        let printed =
+            expect_startup_error(lines, users).unwrap_or_else(|error| panic!("{lines:?}: {error:#}"));
         assert!(printed.contains(text), "{lines:?}: no {text:?} in:\n{printed}");
     }
 }

@@ -11,7 +11,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 
 const REFUSED: &str = include_str!("files.txt");
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Options after the file, and whether they are refused.
 const OPTIONS: &[(&[&str], bool)] = &[
@@ -27,7 +27,7 @@ const OPTIONS: &[(&[&str], bool)] = &[
 ];
 
 /// Unusual files that Redis accepts.
-const TAKEN: &[&[u8]] = &[
+const ACCEPTED: &[&[u8]] = &[
     b"sentinel\nsave\nclient-output-buffer-limit\nreplicaof no one\nlua-enable-deprecated-api yes\r\n",
     b"# a comment in Latin-1: \xe9\n\t # \xff\nsentinel monitor m 127.1 1 99999999999",
     b"tls-protocols x\ntls-ciphers x\ntls-ciphersuites x\ntls-dh-params-file /missing\ntls-cert-file /missing\n",
@@ -66,7 +66,7 @@ impl Run {
 
     /// The number and text of the rejected line, and the reason.
     fn refusal(&self) -> Result<String> {
-        let status = self.start()?.wait_exit(PATIENCE)?;
+        let status = self.start()?.wait_exit(TIMEOUT)?;
         let printed = tail(&self.folder.path().join("out"), 50);
         ensure!(status.code() == Some(1), "it ended with {status}:\n{printed}");
         let (_, report) = printed
@@ -78,7 +78,7 @@ impl Run {
 
     fn runs(&self) -> Result<()> {
         let mut process = self.start()?;
-        wait_for("it answers", PATIENCE, || {
+        wait_for("it answers", TIMEOUT, || {
             if let Some(status) = process.exit_status() {
                 let printed = tail(&self.folder.path().join("out"), 10);
                 bail!("it ended with {status}:\n{printed}");
@@ -111,9 +111,9 @@ fn compare() -> Result<()> {
             )),
         }
     }
-    let taken = TAKEN.iter().map(|text| (*text, &[][..]));
+    let accepted = ACCEPTED.iter().map(|text| (*text, &[][..]));
     let options = OPTIONS.iter().filter(|(_, refused)| !refused);
-    for (text, options) in taken.chain(options.map(|(words, _)| (&b""[..], *words))) {
+    for (text, options) in accepted.chain(options.map(|(words, _)| (&b""[..], *words))) {
         for program in [&stock, &ours] {
             if let Err(error) = Run::new(program, text, options)?.runs() {
                 let text = String::from_utf8_lossy(text);
@@ -130,7 +130,7 @@ fn compare() -> Result<()> {
 
 #[test]
 fn files_are_refused_with_the_words_of_redis_sentinel() {
-    super::hold(
+    super::assert_passed(
         "files::files_are_refused_with_the_words_of_redis_sentinel",
         compare(),
     );

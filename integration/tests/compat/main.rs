@@ -24,7 +24,7 @@ use integration::harness::scenario::require;
 use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions};
-use normalize::Names;
+use normalize::Placeholders;
 use sentinel_proto::resp::split_words;
 
 const COMMANDS: &str = include_str!("commands.txt");
@@ -54,7 +54,7 @@ struct List {
     /// Also apply `normalize_acl` to the replies.
     acl: bool,
 }
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A "raw" line: `\r`, `\n`, `\0` and `\\` stand for one byte each.
 fn raw_bytes(text: &str) -> Vec<u8> {
@@ -68,7 +68,7 @@ fn raw_bytes(text: &str) -> Vec<u8> {
 /// One side of the comparison: a deployment, the port of its first sentinel, and the placeholders for its ports.
 struct Side {
     port: u16,
-    names: Names,
+    placeholders: Placeholders,
     cluster: Cluster,
 }
 
@@ -84,7 +84,7 @@ impl Side {
         }
         if locked {
             let node = cluster.node(0)?;
-            wait_for("it takes the password", PATIENCE, || {
+            wait_for("it takes the password", TIMEOUT, || {
                 let reply = node.command(&["AUTH", "hush"])?;
                 ensure!(reply.is_ok(), "AUTH was answered {reply}");
                 Ok(())
@@ -98,7 +98,7 @@ impl Side {
         let servers: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         Ok(Self {
             port: cluster.node(0)?.port(),
-            names: Names::new(&servers, &cluster.sentinel_ports()),
+            placeholders: Placeholders::new(&servers, &cluster.sentinel_ports()),
             cluster,
         })
     }
@@ -115,7 +115,7 @@ impl Side {
                 bytes.extend(encode(&["PING"]));
             }
             None => {
-                for request in self.names.fill(case).split(" | ") {
+                for request in self.placeholders.fill(case).split(" | ") {
                     let words = split_words(request.as_bytes()).context("bad quotes in the list")?;
                     let words: Vec<String> = words
                         .iter()
@@ -126,8 +126,8 @@ impl Side {
             }
         }
         let address = SocketAddr::from(([127, 0, 0, 1], self.port));
-        let mut stream = TcpStream::connect_timeout(&address, PATIENCE).context("connect")?;
-        stream.set_read_timeout(Some(PATIENCE)).context("timeout")?;
+        let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).context("connect")?;
+        stream.set_read_timeout(Some(TIMEOUT)).context("timeout")?;
         stream.write_all(&bytes).context("write")?;
         stream.shutdown(Shutdown::Write).context("shutdown")?;
         let mut answer = Vec::new();
@@ -140,21 +140,21 @@ impl Side {
         let replies = reply::read_all(&answer)
             .with_context(|| format!("{case} was answered {:?}", String::from_utf8_lossy(&answer)))?;
         let normal = |reply| {
-            let reply = self.names.normal(reply);
+            let reply = self.placeholders.normalize(reply);
             if acl {
-                normalize_acl::normal(case, reply)
+                normalize_acl::normalize(case, reply)
             } else {
                 reply
             }
         };
-        Ok(replies.iter().map(|reply| normal(reply).shown()).collect())
+        Ok(replies.iter().map(|reply| normal(reply).render()).collect())
     }
 }
 
 /// Waits until the sentinel has a first report from every instance, because its replies depend on them.
-fn settle(cluster: &Cluster) -> Result<()> {
+fn await_reports(cluster: &Cluster) -> Result<()> {
     let sentinel = cluster.node(0)?;
-    wait_for("every instance has reported", PATIENCE, || {
+    wait_for("every instance has reported", TIMEOUT, || {
         let flags = sentinel.master()?.remove("flags").unwrap_or_default();
         ensure!(!flags.contains("disconnected"), "the master is {flags}");
         for list in ["REPLICAS", "SENTINELS"] {
@@ -198,14 +198,14 @@ fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
         .flat_map(|(_, cases)| *cases)
         .copied()
         .collect();
-    let mut seen = BTreeSet::new();
+    let mut differing = BTreeSet::new();
     let mut failures = Vec::new();
     let mut asked = 0;
     let protocols: &[bool] = if locked { &[false] } else { &[false, true] };
     for resp3 in protocols.iter().copied() {
         if !locked {
-            settle(&stock.cluster)?;
-            settle(&ours.cluster)?;
+            await_reports(&stock.cluster)?;
+            await_reports(&ours.cluster)?;
         }
         for case in cases(list.cases) {
             asked += 1;
@@ -218,15 +218,15 @@ fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
             let (mut theirs, mut mine) = ask()?;
             // Changing credentials makes both sides reconnect, and either may finish first.
             if theirs != mine && (theirs.contains("disconnected") || mine.contains("disconnected")) {
-                settle(&stock.cluster)?;
-                settle(&ours.cluster)?;
+                await_reports(&stock.cluster)?;
+                await_reports(&ours.cluster)?;
                 (theirs, mine) = ask()?;
             }
             if theirs == mine {
                 continue;
             }
             if known.contains(case) {
-                seen.insert(case);
+                differing.insert(case);
                 continue;
             }
             let version = if resp3 { 3 } else { 2 };
@@ -237,11 +237,14 @@ fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
     }
     let stale = cases(list.cases)
         .into_iter()
-        .filter(|case| known.contains(case) && !seen.contains(case));
+        .filter(|case| known.contains(case) && !differing.contains(case));
     for case in stale.collect::<BTreeSet<_>>() {
         failures.push(format!("=== {case}: listed as different, but it is not"));
     }
-    println!("{asked} requests compared, {} explained differences", seen.len());
+    println!(
+        "{asked} requests compared, {} explained differences",
+        differing.len()
+    );
     ensure!(
         failures.is_empty(),
         "{}\n{} of {asked} replies differ",
@@ -252,11 +255,11 @@ fn compare(options: &ClusterOptions, list: &List) -> Result<()> {
 }
 
 fn run(name: &str, options: &ClusterOptions, list: &List) {
-    hold(name, compare(options, list));
+    assert_passed(name, compare(options, list));
 }
 
 /// On an error, fails the test and prints the command that reproduces it.
-fn hold(name: &str, outcome: Result<()>) {
+fn assert_passed(name: &str, outcome: Result<()>) {
     if let Err(error) = outcome {
         eprintln!("FAILED: {error:#}");
         eprintln!("REPRODUCE WITH: cargo test -p integration --test compat -- --exact --nocapture {name}");
@@ -353,7 +356,7 @@ fn info_has_every_line_of_redis_sentinel_in_its_order() {
     options.sentinels = 1;
     options.replicas = 0;
     options.settings.odown_quorum = 1;
-    hold(
+    assert_passed(
         "info_has_every_line_of_redis_sentinel_in_its_order",
         compare_info(&options),
     );

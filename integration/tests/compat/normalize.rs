@@ -40,11 +40,11 @@ const CLIENT_MEASURED: &[&str] = &[
 ];
 
 /// Placeholders for the ports of one deployment.
-pub(crate) struct Names {
+pub(crate) struct Placeholders {
     ports: Vec<(u16, String)>,
 }
 
-impl Names {
+impl Placeholders {
     pub(crate) fn new(servers: &[u16], sentinels: &[u16]) -> Self {
         let named = |kind: &'static str| move |(at, port): (usize, &u16)| (*port, format!("<{kind}-{at}>"));
         let servers = servers.iter().enumerate().map(named("server"));
@@ -62,11 +62,11 @@ impl Names {
     }
 
     /// Replaces the variable values in `reply` with placeholders.
-    pub(crate) fn normal(&self, reply: &Reply) -> Reply {
+    pub(crate) fn normalize(&self, reply: &Reply) -> Reply {
         match reply {
             Reply::Line(kind, text) => Reply::Line(*kind, self.text(text)),
             Reply::Bulk(kind, text) => Reply::Bulk(*kind, self.bulk(text)),
-            Reply::Many(kind, items) => Reply::Many(*kind, self.items(items)),
+            Reply::Aggregate(kind, items) => Reply::Aggregate(*kind, self.items(items)),
         }
     }
 
@@ -85,7 +85,7 @@ impl Names {
                     Reply::Line(b':', String::from("<n>"))
                 }
                 Reply::Bulk(kind, _) if key == "version" => Reply::Bulk(*kind, String::from("<version>")),
-                item => self.normal(item),
+                item => self.normalize(item),
             });
         }
         // INFO-CACHE: an age before its text.
@@ -96,11 +96,11 @@ impl Names {
         }
         // Lists of instances come in the order of a hash table.
         let described = |item: &Reply| {
-            matches!(item, Reply::Many(_, fields)
+            matches!(item, Reply::Aggregate(_, fields)
                 if matches!(fields.first(), Some(Reply::Bulk(_, key)) if key == "name"))
         };
         if normal.iter().all(described) {
-            normal.sort_by_key(Reply::shown);
+            normal.sort_by_key(Reply::render);
         }
         normal
     }

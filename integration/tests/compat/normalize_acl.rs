@@ -24,20 +24,20 @@ const ADDITIONS: &[&str] = &[
 ];
 
 /// Normalizes the reply to a case of `acl.txt`.
-pub(crate) fn normal(case: &str, reply: Reply) -> Reply {
+pub(crate) fn normalize(case: &str, reply: Reply) -> Reply {
     match reply {
         // Lists of commands come in the order of a hash table.
-        Reply::Many(kind, mut items) if case.starts_with("ACL CAT ") => {
+        Reply::Aggregate(kind, mut items) if case.starts_with("ACL CAT ") => {
             let is_addition =
                 |item: &Reply| matches!(item, Reply::Bulk(_, name) if ADDITIONS.contains(&name.as_str()));
             items.retain(|item| !is_addition(item));
-            items.sort_by_key(Reply::shown);
-            Reply::Many(kind, items)
+            items.sort_by_key(Reply::render);
+            Reply::Aggregate(kind, items)
         }
         Reply::Bulk(kind, text) if case.starts_with("ACL GENPASS") && is_hexadecimal(&text) => {
             Reply::Bulk(kind, format!("<{} digits>", text.len()))
         }
-        Reply::Many(kind, items) => Reply::Many(kind, fields(case, items)),
+        Reply::Aggregate(kind, items) => Reply::Aggregate(kind, fields(case, items)),
         Reply::Bulk(kind, text) => Reply::Bulk(kind, refusal(&commands(&text))),
         Reply::Line(kind, text) => Reply::Line(kind, refusal(&text)),
     }
@@ -55,7 +55,7 @@ fn fields(case: &str, items: Vec<Reply>) -> Vec<Reply> {
         all.push(match item {
             Reply::Bulk(kind, _) if is_age => Reply::Bulk(kind, String::from("<age>")),
             Reply::Line(kind, _) if is_age => Reply::Line(kind, String::from("<age>")),
-            item => normal(case, item),
+            item => normalize(case, item),
         });
     }
     all

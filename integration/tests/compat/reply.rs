@@ -10,28 +10,28 @@ pub(crate) enum Reply {
     /// `$` or `=` with its bytes as text.
     Bulk(u8, String),
     /// `*`, `~`, `>` or `%` with its elements; a map's are names and values in turn.
-    Many(u8, Vec<Reply>),
+    Aggregate(u8, Vec<Reply>),
 }
 
 impl Reply {
     /// A readable form with one line per element. Two replies have the same form only if their bytes are equal.
-    pub(crate) fn shown(&self) -> String {
+    pub(crate) fn render(&self) -> String {
         let mut text = String::new();
-        self.show(0, &mut text);
+        self.render_into(0, &mut text);
         text
     }
 
-    fn show(&self, depth: usize, out: &mut String) {
+    fn render_into(&self, depth: usize, out: &mut String) {
         let indent = " ".repeat(depth);
         match self {
             Self::Line(kind, rest) => out.push_str(&format!("{indent}{}{rest}\n", char::from(*kind))),
             Self::Bulk(kind, text) => {
                 out.push_str(&format!("{indent}{} {text:?}\n", char::from(*kind)));
             }
-            Self::Many(kind, items) => {
+            Self::Aggregate(kind, items) => {
                 out.push_str(&format!("{indent}{}{}\n", char::from(*kind), items.len()));
                 for item in items {
-                    item.show(depth + 1, out);
+                    item.render_into(depth + 1, out);
                 }
             }
         }
@@ -75,7 +75,7 @@ fn read(bytes: &mut &[u8]) -> Result<Reply> {
             }
             let count = if kind == b'%' { count * 2 } else { count };
             let items = (0..count).map(|_| read(bytes)).collect::<Result<_>>()?;
-            Ok(Reply::Many(kind, items))
+            Ok(Reply::Aggregate(kind, items))
         }
         b'+' | b'-' | b':' | b'_' | b'#' | b',' | b'(' | b'$' | b'*' => Ok(Reply::Line(kind, rest)),
         _ => bail!("not a reply: {text:?}"),

@@ -8,39 +8,39 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::resp::encode;
 use sentinel_proto::resp::split_words;
 
-use super::normalize::Names;
+use super::normalize::Placeholders;
 use super::reply::{self, Reply};
-use super::{PATIENCE, Side, cases, single};
+use super::{Side, TIMEOUT, cases, single};
 use integration::harness::scenario::require;
 use integration::harness::sentinel::Program;
 
 const CONVERSATIONS: &str = include_str!("several.txt");
 
 /// One client and its unparsed input.
-struct Talker {
+struct Client {
     stream: TcpStream,
     input: Vec<u8>,
     id: String,
     addr: String,
 }
 
-impl Talker {
+impl Client {
     fn connect(port: u16) -> Result<Self> {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        let stream = TcpStream::connect_timeout(&address, PATIENCE).context("connect")?;
-        stream.set_read_timeout(Some(PATIENCE)).context("timeout")?;
+        let stream = TcpStream::connect_timeout(&address, TIMEOUT).context("connect")?;
+        stream.set_read_timeout(Some(TIMEOUT)).context("timeout")?;
         let addr = stream.local_addr().context("address")?.to_string();
-        let mut talker = Self {
+        let mut client = Self {
             stream,
             input: Vec::new(),
             id: String::new(),
             addr,
         };
-        talker.send(&["CLIENT", "ID"])?;
-        if let Some(Reply::Line(b':', id)) = talker.replies(1)?.first() {
-            talker.id.clone_from(id);
+        client.send(&["CLIENT", "ID"])?;
+        if let Some(Reply::Line(b':', id)) = client.replies(1)?.first() {
+            client.id.clone_from(id);
         }
-        Ok(talker)
+        Ok(client)
     }
 
     fn send(&mut self, words: &[&str]) -> Result<()> {
@@ -83,14 +83,14 @@ fn is_closed(error: &std::io::Error) -> bool {
 }
 
 /// Runs one case and returns the normalized replies to both clients.
-fn converse(port: u16, names: &Names, case: &str) -> Result<String> {
-    let mut talkers = BTreeMap::from([("a", Talker::connect(port)?), ("b", Talker::connect(port)?)]);
-    let marks: Vec<(String, String)> = talkers
+fn run_session(port: u16, placeholders: &Placeholders, case: &str) -> Result<String> {
+    let mut clients = BTreeMap::from([("a", Client::connect(port)?), ("b", Client::connect(port)?)]);
+    let marks: Vec<(String, String)> = clients
         .iter()
-        .flat_map(|(name, talker)| {
+        .flat_map(|(name, client)| {
             [
-                (format!("<{name}>"), talker.id.clone()),
-                (format!("<addr-{name}>"), talker.addr.clone()),
+                (format!("<{name}>"), client.id.clone()),
+                (format!("<addr-{name}>"), client.addr.clone()),
             ]
         })
         .collect();
@@ -106,12 +106,15 @@ fn converse(port: u16, names: &Names, case: &str) -> Result<String> {
             .map(|word| String::from_utf8_lossy(word).into_owned())
             .collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
-        let talker = talkers.get_mut(who).context("nobody of that name")?;
-        talker.send(&words)?;
+        let client = clients.get_mut(who).context("nobody of that name")?;
+        client.send(&words)?;
         let confirmations = words[0].ends_with("SUBSCRIBE").then(|| words.len() - 1);
-        for reply in talker.replies(confirmations.unwrap_or(1).max(1))? {
+        for reply in client.replies(confirmations.unwrap_or(1).max(1))? {
             // Redis 7.2 added these fields.
-            let shown = names.normal(&reply).shown().replace(" lib-name= lib-ver=", "");
+            let shown = placeholders
+                .normalize(&reply)
+                .render()
+                .replace(" lib-name= lib-ver=", "");
             let shown = marks.iter().fold(shown, |shown, (mark, number)| {
                 shown.replace(&format!(":{number}\n"), &format!(":{mark}\n"))
             });
@@ -127,8 +130,8 @@ fn compare() -> Result<()> {
     let ours = Side::start(Program::built_here()?, single(&[]), false).context("sentinel-node")?;
     let mut failures = Vec::new();
     for case in cases(CONVERSATIONS) {
-        let theirs = converse(stock.port, &stock.names, case)?;
-        let mine = converse(ours.port, &ours.names, case)?;
+        let theirs = run_session(stock.port, &stock.placeholders, case)?;
+        let mine = run_session(ours.port, &ours.placeholders, case)?;
         if theirs != mine {
             failures.push(format!(
                 "=== {case}\n--- redis-sentinel\n{theirs}--- sentinel-node\n{mine}"
@@ -141,5 +144,5 @@ fn compare() -> Result<()> {
 
 #[test]
 fn two_clients_see_the_same_of_each_other() {
-    super::hold("several::two_clients_see_the_same_of_each_other", compare());
+    super::assert_passed("several::two_clients_see_the_same_of_each_other", compare());
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::harness::cases::alone;
+use integration::harness::cases::run_case;
 use integration::harness::redis::Access;
 use integration::harness::resp::{Client, Credentials};
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, Daemon, Deployment, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 fn login(password: &str) -> Option<Credentials> {
     Some(Credentials {
@@ -26,12 +26,12 @@ fn restart_with(node: &mut Daemon, line: &str) -> Result<()> {
 }
 
 fn accepts(node: &Daemon, password: &str) -> Result<bool> {
-    Ok(Client::connect(node.port(), PATIENCE)?
+    Ok(Client::connect(node.port(), TIMEOUT)?
         .command(&["AUTH", password])?
         .is_ok())
 }
 
-fn tell_all(daemons: &[Daemon], words: &[&str]) -> Result<()> {
+fn send_to_all(daemons: &[Daemon], words: &[&str]) -> Result<()> {
     daemons.iter().try_for_each(|daemon| daemon.expect_ok(words))
 }
 
@@ -39,7 +39,7 @@ fn fails_over(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     cluster.server_at_mut(old)?.kill()?;
-    cluster.wait_new_master(old, PATIENCE).map(drop)
+    cluster.wait_new_master(old, TIMEOUT).map(drop)
 }
 
 #[test]
@@ -53,12 +53,12 @@ fn a_rotated_sentinel_password_survives_a_crash_until_the_file_is_edited() {
                 node.set_credentials(login("old"));
                 restart_with(node, "requirepass old")?;
             }
-            tell_all(&cluster.nodes, &["ACL", "SETUSER", "default", ">new"])?;
-            tell_all(
+            send_to_all(&cluster.nodes, &["ACL", "SETUSER", "default", ">new"])?;
+            send_to_all(
                 &cluster.nodes,
                 &["SENTINEL", "CONFIG", "SET", "sentinel-pass", "new"],
             )?;
-            tell_all(&cluster.nodes, &["ACL", "SETUSER", "default", "<old"])?;
+            send_to_all(&cluster.nodes, &["ACL", "SETUSER", "default", "<old"])?;
             cluster
                 .nodes
                 .iter_mut()
@@ -74,7 +74,7 @@ fn a_rotated_sentinel_password_survives_a_crash_until_the_file_is_edited() {
             node.set_credentials(login("edited"));
             restart_with(node, "requirepass edited")?;
             ensure!(!accepts(node, "new")?);
-            wait_for("the lost change is logged", PATIENCE, || {
+            wait_for("the lost change is logged", TIMEOUT, || {
                 ensure!(node.logged("no longer applies") == 1, "{}", node.log());
                 Ok(())
             })
@@ -92,37 +92,37 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
             cluster
                 .node(0)?
                 .expect_ok(&["SENTINEL", "SET", GROUP, "auth-pass", "old"])?;
-            tell_all(&cluster.servers, &["CONFIG", "SET", "masterauth", "old"])?;
-            tell_all(&cluster.servers, &["CONFIG", "SET", "requirepass", "old"])?;
+            send_to_all(&cluster.servers, &["CONFIG", "SET", "masterauth", "old"])?;
+            send_to_all(&cluster.servers, &["CONFIG", "SET", "requirepass", "old"])?;
             cluster
                 .servers
                 .iter_mut()
                 .for_each(|server| server.set_credentials(login("old")));
             let changes = |cluster: &Cluster| anyhow::Ok(cluster.node(1)?.logged(" auth-pass ***"));
-            let before = wait_for("the first password is applied", PATIENCE, || {
+            let before = wait_for("the first password is applied", TIMEOUT, || {
                 ensure!(changes(cluster)? > 0);
                 changes(cluster)
             })?;
 
             restart_with(cluster.node_mut(0)?, &format!("sentinel auth-pass {GROUP} new"))?;
-            wait_for("the edit is withheld", PATIENCE, || {
+            wait_for("the edit is withheld", TIMEOUT, || {
                 ensure!(cluster.node(0)?.logged("rejects the file's edited") == 1);
                 Ok(())
             })?;
             cluster.wait_ready()?;
             ensure!(changes(cluster)? == before, "the edit was applied");
 
-            tell_all(&cluster.servers, &["ACL", "SETUSER", "default", ">new"])?;
-            wait_for("the edit is applied", PATIENCE, || {
+            send_to_all(&cluster.servers, &["ACL", "SETUSER", "default", ">new"])?;
+            wait_for("the edit is applied", TIMEOUT, || {
                 ensure!(changes(cluster)? > before);
                 Ok(())
             })?;
-            tell_all(&cluster.servers, &["CONFIG", "SET", "masterauth", "new"])?;
+            send_to_all(&cluster.servers, &["CONFIG", "SET", "masterauth", "new"])?;
             cluster
                 .servers
                 .iter_mut()
                 .for_each(|server| server.set_credentials(login("new")));
-            tell_all(&cluster.servers, &["ACL", "SETUSER", "default", "<old"])?;
+            send_to_all(&cluster.servers, &["ACL", "SETUSER", "default", "<old"])?;
             for server in &cluster.servers {
                 server.command(&["CLIENT", "KILL", "TYPE", "normal"])?;
             }
@@ -149,8 +149,8 @@ fn withhold_edits(world: &mut Deployment, count: usize, more: &str) -> Result<()
     };
     world.node(port, |_| file("old"))?;
     world.start_nodes(&[0])?;
-    wait_for("failover is enabled", PATIENCE, || {
-        world.acting(&[0], &format!("m{}", count - 1))
+    wait_for("failover is enabled", TIMEOUT, || {
+        world.check_enabled_on(&[0], &format!("m{}", count - 1))
     })?;
     let node = &mut world.nodes[0];
     node.stop()?;
@@ -170,7 +170,7 @@ fn withhold_edits(world: &mut Deployment, count: usize, more: &str) -> Result<()
 }
 
 fn await_lines(node: &Daemon, text: &str, count: usize) -> Result<()> {
-    wait_for(text, PATIENCE, || {
+    wait_for(text, TIMEOUT, || {
         ensure!(
             node.logged(text) == count,
             "{} of {count} lines",
@@ -182,17 +182,17 @@ fn await_lines(node: &Daemon, text: &str, count: usize) -> Result<()> {
 
 #[test]
 fn edited_passwords_of_many_masters_wait_although_connections_are_scarce() {
-    alone("edited_passwords_of_many_masters", &|world| {
+    run_case("edited_passwords_of_many_masters", &|world| {
         withhold_edits(world, 100, "")
     });
 }
 
 #[test]
 fn a_rewritten_file_does_not_drop_a_waiting_edit_silently() {
-    alone("a_rewritten_file_and_a_waiting_edit", &|world| {
+    run_case("a_rewritten_file_and_a_waiting_edit", &|world| {
         withhold_edits(world, 1, "sentinel rewrite-config yes\n")?;
         await_lines(&world.nodes[0], "repeat the edit", 1)?;
-        wait_for("the accepted password is written", PATIENCE, || {
+        wait_for("the accepted password is written", TIMEOUT, || {
             ensure!(world.nodes[0].text()?.contains("auth-pass m0 new"));
             Ok(())
         })
@@ -201,7 +201,7 @@ fn a_rewritten_file_does_not_drop_a_waiting_edit_silently() {
 
 #[test]
 fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
-    alone("an_edit_that_had_to_wait", &|world| {
+    run_case("an_edit_that_had_to_wait", &|world| {
         withhold_edits(world, 1, "")?;
         let node = &mut world.nodes[0];
         await_lines(node, "repeat the edit", 0)?;

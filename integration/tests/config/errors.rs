@@ -70,7 +70,7 @@ fn program() -> Option<std::path::PathBuf> {
 }
 
 /// Runs the node on a file that it must refuse at once.
-fn refused(program: &Path, folder: &Path, config: &Path) -> Output {
+fn run_until_exit(program: &Path, folder: &Path, config: &Path) -> Output {
     let out = folder.join("out");
     let args = [config.display().to_string()];
     let mut process = Process::spawn("node", program, &args, folder, &out).unwrap();
@@ -95,7 +95,7 @@ fn broken_files_are_refused_with_line_and_reason() {
         let config = folder.path().join("sentinel.conf");
         let whole = format!("port {}\n{text}", port.number());
         std::fs::write(&config, &whole).unwrap();
-        let output = refused(&program, folder.path(), &config);
+        let output = run_until_exit(&program, folder.path(), &config);
         let printed = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(1), "{text:?}: {printed}");
         assert!(printed.contains(reason), "{text:?}: no {reason:?} in:\n{printed}");
@@ -121,7 +121,7 @@ fn broken_files_are_refused_with_line_and_reason() {
 fn a_missing_file_is_named() {
     let Some(program) = program() else { return };
     let folder = tempfile::tempdir().unwrap();
-    let output = refused(&program, folder.path(), &folder.path().join("no-such.conf"));
+    let output = run_until_exit(&program, folder.path(), &folder.path().join("no-such.conf"));
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{printed}");
     assert!(printed.contains("no-such.conf"), "{printed}");

@@ -53,7 +53,7 @@ fn every_directive_of_the_installed_server_loads() {
         };
         text.push_str(&format!("{name} {value}\n"));
     }
-    let mut node = Daemon::on_text(folder.path(), &text, port.number()).unwrap_or_else(|error| {
+    let mut node = Daemon::start_with_config(folder.path(), &text, port.number()).unwrap_or_else(|error| {
         panic!("{error:#}\n{text}\nREPRODUCE WITH: cargo test --workspace --test config every_directive")
     });
     node.process().unwrap().terminate().unwrap();

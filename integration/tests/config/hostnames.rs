@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
-use crate::located::{LocatedGroup, Locations, PATIENCE};
+use crate::located::{LocatedGroup, Locations, TIMEOUT};
 use anyhow::{Context, Result, ensure};
 use integration::harness::Daemon;
 use integration::harness::names::PrivateNames;
@@ -63,7 +63,7 @@ impl Deployment {
             0 if !private => "127.0.0.1".to_owned(),
             _ => ip(index),
         };
-        let place = Locations {
+        let locations = Locations {
             servers: (0..3).map(|index| (server_ip(index), port)).collect(),
             nodes: own.iter().map(|port| ("127.0.0.1".to_owned(), *port)).collect(),
         };
@@ -72,7 +72,7 @@ impl Deployment {
             let peers: Vec<u16> = own.iter().copied().filter(|at| *at != own[index]).collect();
             node(index, port, &peers)
         };
-        let group = LocatedGroup::start(GROUP, &place, deployment, names.as_ref(), (&server, &node))?;
+        let group = LocatedGroup::start(GROUP, &locations, deployment, names.as_ref(), (&server, &node))?;
         Ok(Self { group, names, port })
     }
 
@@ -141,11 +141,11 @@ fn named_node(index: usize, port: u16, peers: &[u16]) -> String {
 }
 
 /// Runs a scenario with a private hosts file and resolver.
-fn named(name: &str, scenario: impl FnOnce(&mut Deployment) -> Result<()>) {
-    named_with(name, named_server, scenario);
+fn with_hostnames(name: &str, scenario: impl FnOnce(&mut Deployment) -> Result<()>) {
+    with_hostnames_and(name, named_server, scenario);
 }
 
-fn named_with(
+fn with_hostnames_and(
     name: &str,
     server: impl Fn(usize, u16) -> String,
     scenario: impl FnOnce(&mut Deployment) -> Result<()>,
@@ -202,7 +202,7 @@ fn localhost_is_one_address_in_any_spelling() {
 
 #[test]
 fn names_are_followed_shown_and_announced() {
-    named("names_are_followed_shown_and_announced", |deployment| {
+    with_hostnames("names_are_followed_shown_and_announced", |deployment| {
         deployment.wait_ready()?;
         let port = deployment.port;
         ensure!(deployment.nodes[0].master_address(GROUP)? == format!("127.0.0.11 {port}"));
@@ -212,7 +212,7 @@ fn names_are_followed_shown_and_announced() {
         ensure!(
             deployment.replicas(0, "name")? == [format!("127.0.0.12:{port}"), format!("127.0.0.13:{port}")]
         );
-        wait_for("the names of the sentinels are looked up", PATIENCE, || {
+        wait_for("the names of the sentinels are looked up", TIMEOUT, || {
             let sentinels = deployment.nodes[0].instances("SENTINELS", GROUP)?;
             let resolved = |sentinel: &BTreeMap<String, String>| sentinel["ip"] == "127.0.0.1";
             ensure!(sentinels.iter().all(resolved), "{sentinels:?}");
@@ -248,7 +248,7 @@ fn names_are_followed_shown_and_announced() {
 
 #[test]
 fn a_replica_that_uses_an_alias_of_its_master_is_left_alone() {
-    named(
+    with_hostnames(
         "a_replica_that_uses_an_alias_of_its_master_is_left_alone",
         |deployment| {
             deployment.wait_ready()?;
@@ -298,7 +298,7 @@ fn a_replica_that_uses_an_alias_of_its_master_is_left_alone() {
 #[test]
 fn a_dead_master_whose_name_is_gone_is_replaced_and_found_again_elsewhere() {
     let name = "a_dead_master_whose_name_is_gone_is_replaced_and_found_again_elsewhere";
-    named(name, |deployment| {
+    with_hostnames(name, |deployment| {
         deployment.wait_ready()?;
         let old = format!("127.0.0.11 {}", deployment.port);
         let names = deployment.names.clone().context("private names")?;
@@ -313,7 +313,7 @@ fn a_dead_master_whose_name_is_gone_is_replaced_and_found_again_elsewhere() {
         names.set_hosts(&HOSTS.replace("127.0.0.11 db1", "127.0.0.21 db1"))?;
         deployment.wait_replica_of(0, &ip(master))?;
         deployment.wait_ready()?;
-        wait_for("the new address is shown", PATIENCE, || {
+        wait_for("the new address is shown", TIMEOUT, || {
             let shown = deployment.replicas(0, "ip")?;
             ensure!(shown.contains(&"127.0.0.21".to_owned()), "{shown:?}");
             Ok(())
@@ -323,7 +323,7 @@ fn a_dead_master_whose_name_is_gone_is_replaced_and_found_again_elsewhere() {
 
 #[test]
 fn a_script_may_move_the_masters_name_to_the_new_master() {
-    named(
+    with_hostnames(
         "a_script_may_move_the_masters_name_to_the_new_master",
         |deployment| {
             deployment.wait_ready()?;
@@ -333,7 +333,7 @@ fn a_script_may_move_the_masters_name_to_the_new_master() {
             let master = deployment.server_at(&new)?;
             let names = deployment.names.clone().context("private names")?;
             names.set_hosts(&HOSTS.replace("127.0.0.11 db1", &format!("{} db1", ip(master))))?;
-            wait_for("the old name leads to the new master", PATIENCE, || {
+            wait_for("the old name leads to the new master", TIMEOUT, || {
                 let shown = deployment.replicas(0, "ip")?;
                 // The name shows the new IP only until it is forgotten as an alias of the master.
                 ensure!(!shown.contains(&ip(0)), "{shown:?}");
@@ -354,7 +354,7 @@ fn a_resolver_that_hangs_delays_nothing() {
     // Redis itself blocks on the resolver, so the servers replicate from IPs here.
     let server =
         |index: usize, port: u16| named_server(index, port).replace("replicaof db1", "replicaof 127.0.0.11");
-    named_with("a_resolver_that_hangs_delays_nothing", server, |deployment| {
+    with_hostnames_and("a_resolver_that_hangs_delays_nothing", server, |deployment| {
         deployment.wait_ready()?;
         // Every lookup goes to a resolver that never answers, and takes a minute.
         let silent = UdpSocket::bind("127.0.0.77:53").context("cannot listen at port 53")?;
@@ -367,14 +367,17 @@ fn a_resolver_that_hangs_delays_nothing() {
         let master = deployment.server_at(&new)?;
         deployment.wait_replica_of(3 - master, &ip(master))?;
         let mut asked = [0; 512];
-        silent.set_read_timeout(Some(PATIENCE))?;
+        silent.set_read_timeout(Some(TIMEOUT))?;
         silent.recv(&mut asked).context("the resolver was never asked")?;
         // The node stops without waiting for lookups, and after the restart uses the IPs that it saved.
         deployment.nodes[0].process()?.terminate()?;
         deployment.nodes[0].start()?;
-        wait_for("the restarted node is connected", PATIENCE, || {
-            let seen = deployment.nodes[0].master_of(GROUP)?;
-            ensure!(seen["flags"] == "master" && seen["ip"] == ip(master), "{seen:?}");
+        wait_for("the restarted node is connected", TIMEOUT, || {
+            let fields = deployment.nodes[0].master_of(GROUP)?;
+            ensure!(
+                fields["flags"] == "master" && fields["ip"] == ip(master),
+                "{fields:?}"
+            );
             Ok(())
         })?;
         deployment.servers[master].process()?.kill9()?;

@@ -2,7 +2,7 @@
 
 use std::net::TcpListener;
 
-use crate::located::{LocatedGroup, Locations, PATIENCE};
+use crate::located::{LocatedGroup, Locations, TIMEOUT};
 use anyhow::{Context, Result, ensure};
 use integration::harness::wait::wait_for;
 
@@ -14,14 +14,14 @@ fn start() -> Result<LocatedGroup> {
     let ports = deployment.free_ports(6)?;
     let mut servers: Vec<_> = ports.iter().map(|port| (HOST.to_owned(), *port)).collect();
     let nodes = servers.split_off(3);
-    let place = Locations { servers, nodes };
-    let master = place.servers[0].1;
+    let locations = Locations { servers, nodes };
+    let master = locations.servers[0].1;
     let server = |index: usize| match index {
         0 => String::new(),
         _ => format!("replicaof {HOST} {master}\n"),
     };
     let node = |index: usize| {
-        let others = place
+        let others = locations
             .nodes
             .iter()
             .enumerate()
@@ -34,7 +34,7 @@ fn start() -> Result<LocatedGroup> {
              sentinel failover-timeout {GROUP} 20000\n{peers}"
         )
     };
-    LocatedGroup::start(GROUP, &place, deployment, None, (&server, &node))
+    LocatedGroup::start(GROUP, &locations, deployment, None, (&server, &node))
 }
 
 fn scenario(group: &mut LocatedGroup) -> Result<()> {
@@ -58,7 +58,7 @@ fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
     ensure!(node.master_of(GROUP)?["ip"] == HOST);
     let line = &node.info("sentinel")?["master0"];
     ensure!(line.contains(&format!("address={HOST}:{master},")), "{line}");
-    let replicas = wait_for("the replicas are known", PATIENCE, || {
+    let replicas = wait_for("the replicas are known", TIMEOUT, || {
         let replicas = node.instances("REPLICAS", GROUP)?;
         let known = replicas.iter().filter(|replica| replica["master-host"] != "?");
         ensure!(known.count() == 2, "{replicas:?}");

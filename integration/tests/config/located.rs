@@ -11,7 +11,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Daemon, Deployment};
 
 /// The timeout of every wait.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The addresses of the processes.
 #[derive(Debug, Clone)]
@@ -44,12 +44,12 @@ impl LocatedGroup {
     /// `server` and `node` give the lines of the file of the process with that index.
     pub(crate) fn start(
         name: &'static str,
-        place: &Locations,
+        locations: &Locations,
         mut deployment: Deployment,
         names: Option<&PrivateNames>,
         (server, node): (&dyn Fn(usize) -> String, &dyn Fn(usize) -> String),
     ) -> Result<Self> {
-        for (index, (ip, port)) in place.servers.iter().enumerate() {
+        for (index, (ip, port)) in locations.servers.iter().enumerate() {
             let lines = format!("protected-mode no\n{}", server(index));
             let mut process = Daemon::server(
                 &format!("redis-{index}"),
@@ -62,7 +62,7 @@ impl LocatedGroup {
             process.start()?;
             deployment.servers.push(process);
         }
-        for (index, (ip, port)) in place.nodes.iter().enumerate() {
+        for (index, (ip, port)) in locations.nodes.iter().enumerate() {
             let process = Daemon::prepare(
                 &format!("sentinel-{index}"),
                 deployment.base(),
@@ -75,14 +75,14 @@ impl LocatedGroup {
             ))?;
             deployment.nodes.push(process.with_names(names));
         }
-        deployment.start_nodes(&Vec::from_iter(0..place.nodes.len()))?;
+        deployment.start_nodes(&Vec::from_iter(0..locations.nodes.len()))?;
         Ok(Self { name, deployment })
     }
 
     /// Waits until every sentinel sees two replicas, two other sentinels and a healthy master, and has failover enabled.
     pub(crate) fn wait_ready(&self) -> Result<()> {
         for node in &self.nodes {
-            wait_for("a sentinel sees the whole deployment", PATIENCE, || {
+            wait_for("a sentinel sees the whole deployment", TIMEOUT, || {
                 let master = node.master_of(self.name)?;
                 for (field, wanted) in [
                     ("num-slaves", "2"),
@@ -92,7 +92,7 @@ impl LocatedGroup {
                     let value = master.get(field).context("no field")?;
                     ensure!(value == wanted, "{field} is {value}");
                 }
-                node.members()?.acts_on(self.name)
+                node.members()?.check_enabled(self.name)
             })?;
         }
         Ok(())
@@ -100,7 +100,7 @@ impl LocatedGroup {
 
     /// Waits until all sentinels agree on a master other than `old`, and returns it as `host port`.
     pub(crate) fn wait_new_master(&self, old: &str) -> Result<String> {
-        wait_for("all sentinels name the same new master", PATIENCE, || {
+        wait_for("all sentinels name the same new master", TIMEOUT, || {
             let named = self.nodes.iter().map(|node| node.master_address(self.name));
             let named: Vec<String> = named.collect::<Result<_>>()?;
             ensure!(
@@ -115,12 +115,12 @@ impl LocatedGroup {
     pub(crate) fn wait_replica_of(&self, replica: usize, (host, port): (&str, u16)) -> Result<()> {
         wait_for(
             &format!("server {replica} follows {host} {port}"),
-            PATIENCE,
+            TIMEOUT,
             || {
                 let info = self.servers[replica].info("replication")?;
                 let field = |name: &str| info.get(name).map_or("", String::as_str);
-                let seen = ["master_host", "master_port", "master_link_status"].map(field);
-                ensure!(seen == [host, &port.to_string(), "up"], "{seen:?}");
+                let actual = ["master_host", "master_port", "master_link_status"].map(field);
+                ensure!(actual == [host, &port.to_string(), "up"], "{actual:?}");
                 Ok(())
             },
         )
@@ -129,7 +129,7 @@ impl LocatedGroup {
     /// Waits until every sentinel has logged `text`. A change is visible to clients shortly before its events are logged.
     pub(crate) fn wait_logged(&self, text: &str) -> Result<()> {
         self.nodes.iter().try_for_each(|node| {
-            wait_for(text, PATIENCE, || {
+            wait_for(text, TIMEOUT, || {
                 ensure!(node.log().contains(text), "not in the log");
                 Ok(())
             })

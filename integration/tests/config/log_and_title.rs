@@ -13,9 +13,9 @@ use integration::harness::resp::Client;
 use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-fn text(port: &Port, admin: &Port, more: &str) -> String {
+fn config_text(port: &Port, admin: &Port, more: &str) -> String {
     format!("port {}\nadmin-port {}\n{more}\n", port.number(), admin.number())
 }
 
@@ -34,7 +34,9 @@ fn every_log_line_has_the_configured_format() {
         let folder = tempfile::tempdir().unwrap();
         let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
         let more = format!("log-format {format}\nlog-timestamp-format {timestamps}\nlogfile s.log");
-        let mut node = Daemon::on_text(folder.path(), &text(&port, &admin, &more), port.number()).unwrap();
+        let mut node =
+            Daemon::start_with_config(folder.path(), &config_text(&port, &admin, &more), port.number())
+                .unwrap();
         let pid = node.process().unwrap().id();
         node.process().unwrap().terminate().unwrap();
         let lines = lines(&folder.path().join("s.log"));
@@ -60,14 +62,14 @@ fn every_log_line_has_the_configured_format() {
 fn a_rotated_log_is_recreated() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-    let mut node = Daemon::on_text(
+    let mut node = Daemon::start_with_config(
         folder.path(),
-        &text(&port, &admin, "logfile s.log"),
+        &config_text(&port, &admin, "logfile s.log"),
         port.number(),
     )
     .unwrap();
     let log = folder.path().join("s.log");
-    wait_for("the log is there", PATIENCE, || {
+    wait_for("the log is there", TIMEOUT, || {
         ensure!(lines(&log).len() > 3);
         Ok(())
     })
@@ -86,7 +88,7 @@ fn syslog_gets_messages_even_if_it_starts_late() {
     let more = "logfile s.log\nsyslog-enabled yes\nsyslog-ident my-sentinel\nsyslog-facility local3\n\
                 sentinel monitor m 127.0.0.1 1 1";
     let file = folder.path().join("sentinel.conf");
-    std::fs::write(&file, text(&port, &admin, more)).unwrap();
+    std::fs::write(&file, config_text(&port, &admin, more)).unwrap();
     // The syslog socket does not exist yet, which must not prevent startup.
     let args = [
         format!("SENTINEL_SYSLOG_SOCKET={}", socket.display()),
@@ -96,9 +98,9 @@ fn syslog_gets_messages_even_if_it_starts_late() {
     let env = find_program("env").unwrap();
     let mut node = Daemon::run(&env, &args, folder.path(), file, port.number()).unwrap();
     let daemon = UnixDatagram::bind(&socket).unwrap();
-    daemon.set_read_timeout(Some(PATIENCE)).unwrap();
+    daemon.set_read_timeout(Some(TIMEOUT)).unwrap();
     let pid = node.process().unwrap().id();
-    wait_for("it takes the setting", PATIENCE, || {
+    wait_for("it takes the setting", TIMEOUT, || {
         let answer = node.ask(&["SENTINEL", "SET", "m", "parallel-syncs", "2"])?;
         ensure!(answer == "OK", "{answer}");
         Ok(())
@@ -141,12 +143,10 @@ fn the_process_keeps_the_name_of_the_link_that_started_it() -> Result<()> {
         let (port, admin) = (Port::reserve()?, Port::reserve()?);
         let (link, file) = (folder.path().join("redis-sentinel"), folder.path().join("s.conf"));
         std::os::unix::fs::symlink(Program::ours()?, &link)?;
-        std::fs::write(&file, text(&port, &admin, more))?;
+        std::fs::write(&file, config_text(&port, &admin, more))?;
         let output = folder.path().join("output");
         let _started = Process::spawn("sentinel", &link, &["s.conf".to_owned()], folder.path(), &output)?;
-        let mut client = wait_for("it listens", PATIENCE, || {
-            Client::connect(port.number(), PATIENCE)
-        })?;
+        let mut client = wait_for("it listens", TIMEOUT, || Client::connect(port.number(), TIMEOUT))?;
         let name = std::fs::read_to_string(format!(
             "/proc/{}/comm",
             info_fields(&mut client, "server")?["process_id"]
@@ -173,7 +173,9 @@ fn the_process_has_the_title_of_the_template() {
     ] {
         let folder = tempfile::tempdir().unwrap();
         let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-        let mut node = Daemon::on_text(folder.path(), &text(&port, &admin, more), port.number()).unwrap();
+        let mut node =
+            Daemon::start_with_config(folder.path(), &config_text(&port, &admin, more), port.number())
+                .unwrap();
         let shown = title(node.process().unwrap().id()).unwrap();
         let expected = expected.replace("PORT", &port.number().to_string());
         assert!(

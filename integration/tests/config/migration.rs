@@ -11,7 +11,7 @@ use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn redis_sentinel() -> ClusterOptions {
     ClusterOptions {
@@ -22,14 +22,14 @@ fn redis_sentinel() -> ClusterOptions {
 
 /// The state that must survive the migration.
 #[derive(Debug, PartialEq, Eq)]
-struct Seen {
+struct NodeState {
     myid: String,
     master: u16,
     config_epoch: u64,
     replicas: BTreeSet<u16>,
 }
 
-fn seen(node: &Daemon) -> Result<Seen> {
+fn node_state(node: &Daemon) -> Result<NodeState> {
     let reply = node.command(&["SENTINEL", "REPLICAS", GROUP])?;
     let mut replicas = BTreeSet::new();
     for replica in reply.array()? {
@@ -37,7 +37,7 @@ fn seen(node: &Daemon) -> Result<Seen> {
         replicas.insert(fields.get("port").context("no port")?.parse()?);
     }
     let epoch = node.master()?.get("config-epoch").context("no epoch")?.parse()?;
-    Ok(Seen {
+    Ok(NodeState {
         myid: node.myid()?,
         master: node.master_port()?,
         config_epoch: epoch,
@@ -45,8 +45,8 @@ fn seen(node: &Daemon) -> Result<Seen> {
     })
 }
 
-fn all_seen(cluster: &Cluster) -> Result<Vec<Seen>> {
-    cluster.nodes.iter().map(seen).collect()
+fn node_states(cluster: &Cluster) -> Result<Vec<NodeState>> {
+    cluster.nodes.iter().map(node_state).collect()
 }
 
 /// The number that follows the prefix `line` in the node's config file.
@@ -68,11 +68,11 @@ fn flush(cluster: &Cluster) -> Result<()> {
 /// Kills the master, and waits for a new one with a higher config epoch. Returns the old and new port.
 fn fail_over(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let old = cluster.master_port()?;
-    let before = all_seen(cluster)?;
+    let before = node_states(cluster)?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
-    wait_for("the config epoch is higher", PATIENCE, || {
-        for (before, after) in before.iter().zip(all_seen(cluster)?) {
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
+    wait_for("the config epoch is higher", TIMEOUT, || {
+        for (before, after) in before.iter().zip(node_states(cluster)?) {
             ensure!(
                 after.config_epoch > before.config_epoch,
                 "{} is not above {}",
@@ -123,7 +123,7 @@ fn our_nodes_continue_where_redis_sentinels_stopped() {
         cluster.server_at_mut(old)?.restart()?;
         cluster.wait_ready()?;
         flush(cluster)?;
-        let before = all_seen(cluster)?;
+        let before = node_states(cluster)?;
         stop(cluster)?;
         let epochs: Vec<u64> = cluster
             .nodes
@@ -132,7 +132,7 @@ fn our_nodes_continue_where_redis_sentinels_stopped() {
             .collect::<Result<_>>()?;
         let switched = switches(cluster)?;
 
-        cluster.take_over(&Program::built_here()?)?;
+        cluster.migrate_to(&Program::built_here()?)?;
         // By default these files would be kept up to date. The last step needs them outdated.
         for (node, text) in cluster.nodes.iter().zip(files(cluster)?) {
             std::fs::write(node.file(), text + "sentinel rewrite-config no\n")?;
@@ -140,8 +140,8 @@ fn our_nodes_continue_where_redis_sentinels_stopped() {
         let text = files(cluster)?;
         start(cluster)?;
         cluster.wait_ready()?;
-        wait_for("everything is as it was", PATIENCE, || {
-            let now = all_seen(cluster)?;
+        wait_for("everything is as it was", TIMEOUT, || {
+            let now = node_states(cluster)?;
             ensure!(now == before, "it was {before:?} and is {now:?}");
             Ok(())
         })?;
@@ -152,7 +152,7 @@ fn our_nodes_continue_where_redis_sentinels_stopped() {
 
         let (old, new) = fail_over(cluster)?;
         for (node, used) in cluster.nodes.iter().zip(&epochs) {
-            let now = seen(node)?.config_epoch;
+            let now = node_state(node)?.config_epoch;
             ensure!(
                 now > *used,
                 "epoch {now} was used by the classic sentinels: {used}"
@@ -188,8 +188,8 @@ fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
         flush(cluster)?;
         let stale = std::fs::read(cluster.node(0)?.file())?;
         let (old, new) = fail_over(cluster)?;
-        wait_for("all know the former master as a replica", PATIENCE, || {
-            for node in all_seen(cluster)? {
+        wait_for("all know the former master as a replica", TIMEOUT, || {
+            for node in node_states(cluster)? {
                 ensure!(
                     node.replicas.contains(&old) && node.replicas.len() == 2,
                     "{node:?}"
@@ -198,15 +198,15 @@ fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
             Ok(())
         })?;
         flush(cluster)?;
-        let before = all_seen(cluster)?;
+        let before = node_states(cluster)?;
         stop(cluster)?;
         std::fs::write(cluster.node(0)?.file(), stale)?;
         ensure!(number_in_file(cluster.node(0)?, &format!("sentinel config-epoch {GROUP}"))? == 0);
 
-        cluster.take_over(&Program::built_here()?)?;
+        cluster.migrate_to(&Program::built_here()?)?;
         start(cluster)?;
-        wait_for("all nodes know what the newest file knew", PATIENCE, || {
-            let now = all_seen(cluster)?;
+        wait_for("all nodes know what the newest file knew", TIMEOUT, || {
+            let now = node_states(cluster)?;
             ensure!(now == before, "it was {before:?} and is {now:?}");
             Ok(())
         })?;

@@ -15,7 +15,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn rewriting() -> ClusterOptions {
     let mut options = ClusterOptions::default();
@@ -30,7 +30,7 @@ fn file(node: &Daemon) -> Result<String> {
     std::fs::read_to_string(node.file()).context("no file")
 }
 
-fn has(node: &Daemon, line: &str) -> Result<()> {
+fn expect_line(node: &Daemon, line: &str) -> Result<()> {
     let text = file(node)?;
     ensure!(
         text.lines().any(|found| found == line),
@@ -41,8 +41,8 @@ fn has(node: &Daemon, line: &str) -> Result<()> {
 }
 
 /// Retries until the command succeeds, because a cluster on a busy machine may briefly have no Raft leader.
-fn ask(node: &Daemon, words: &[&str]) -> Result<()> {
-    wait_for("the command is done", PATIENCE, || {
+fn retry_until_ok(node: &Daemon, words: &[&str]) -> Result<()> {
+    wait_for("the command is done", TIMEOUT, || {
         let reply = node.command(words)?;
         ensure!(reply.is_ok(), "{words:?} was answered {reply}");
         Ok(())
@@ -50,24 +50,24 @@ fn ask(node: &Daemon, words: &[&str]) -> Result<()> {
 }
 
 /// Waits until every config file lists this master, these replicas and the other sentinels.
-fn files_say_what_is(cluster: &Cluster, master: u16, replicas: &[u16]) -> Result<()> {
-    wait_for("the files say what is", PATIENCE, || {
+fn wait_files_list(cluster: &Cluster, master: u16, replicas: &[u16]) -> Result<()> {
+    wait_for("the files say what is", TIMEOUT, || {
         for node in &cluster.nodes {
-            has(node, &format!("sentinel monitor {GROUP} 127.0.0.1 {master} 2"))?;
+            expect_line(node, &format!("sentinel monitor {GROUP} 127.0.0.1 {master} 2"))?;
             for replica in replicas {
-                has(
+                expect_line(
                     node,
                     &format!("sentinel known-replica {GROUP} 127.0.0.1 {replica}"),
                 )?;
             }
             let text = file(node)?;
-            let count = |what: &str| text.lines().filter(|line| line.starts_with(what)).count();
+            let count = |prefix: &str| text.lines().filter(|line| line.starts_with(prefix)).count();
             ensure!(
                 count("sentinel known-replica ") == replicas.len(),
                 "other replicas:\n{text}"
             );
             ensure!(count("sentinel known-sentinel ") == 2, "other sentinels:\n{text}");
-            has(node, &format!("sentinel myid {}", node.myid()?))?;
+            expect_line(node, &format!("sentinel myid {}", node.myid()?))?;
         }
         Ok(())
     })
@@ -94,13 +94,13 @@ fn the_file_tracks_the_cluster_and_edits_apply_at_the_next_start() {
         let [first, others @ ..] = &ports[..] else {
             anyhow::bail!("no servers");
         };
-        files_say_what_is(cluster, *first, others)?;
+        wait_files_list(cluster, *first, others)?;
         follows_commands(cluster)?;
 
         cluster.server_at_mut(*first)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(*first, PATIENCE)?;
+        let new = cluster.wait_new_master(*first, TIMEOUT)?;
         let rest: Vec<u16> = ports.iter().copied().filter(|port| *port != new).collect();
-        files_say_what_is(cluster, new, &rest)?;
+        wait_files_list(cluster, new, &rest)?;
         for node in &cluster.nodes {
             let text = file(node)?;
             ensure!(
@@ -132,28 +132,28 @@ fn the_file_tracks_the_cluster_and_edits_apply_at_the_next_start() {
         for node in &mut cluster.nodes {
             node.wait_ping()?;
         }
-        wait_for("the edit counts everywhere", PATIENCE, || {
+        wait_for("the edit counts everywhere", TIMEOUT, || {
             for node in &cluster.nodes {
                 let master = node.master()?;
                 let period = master.get("down-after-milliseconds").context("no field")?;
                 ensure!(period == "1200" && node.master_port()? == new, "{master:?}");
-                has(node, &format!("sentinel {}", edit.1))?;
+                expect_line(node, &format!("sentinel {}", edit.1))?;
             }
             Ok(())
         })?;
-        files_say_what_is(cluster, new, &rest)
+        wait_files_list(cluster, new, &rest)
     });
 }
 
 /// Checks that the files reflect MONITOR, REMOVE, SET, CONFIG SET and FLUSHCONFIG.
 fn follows_commands(cluster: &Cluster) -> Result<()> {
     let node = cluster.node(0)?;
-    ask(
+    retry_until_ok(
         node,
         &["SENTINEL", "SET", GROUP, "down-after-milliseconds", "1500"],
     )?;
-    ask(node, &["SENTINEL", "MONITOR", "added", "127.0.0.1", "1", "2"])?;
-    ask(
+    retry_until_ok(node, &["SENTINEL", "MONITOR", "added", "127.0.0.1", "1", "2"])?;
+    retry_until_ok(
         node,
         &[
             "SENTINEL",
@@ -163,11 +163,11 @@ fn follows_commands(cluster: &Cluster) -> Result<()> {
             &node.port().to_string(),
         ],
     )?;
-    has(node, &format!("sentinel announce-port {}", node.port()))?;
-    wait_for("the files have followed", PATIENCE, || {
+    expect_line(node, &format!("sentinel announce-port {}", node.port()))?;
+    wait_for("the files have followed", TIMEOUT, || {
         for node in &cluster.nodes {
-            has(node, &format!("sentinel down-after-milliseconds {GROUP} 1500"))?;
-            has(node, "sentinel monitor added 127.0.0.1 1 2")?;
+            expect_line(node, &format!("sentinel down-after-milliseconds {GROUP} 1500"))?;
+            expect_line(node, "sentinel monitor added 127.0.0.1 1 2")?;
             ensure!(
                 !file(node)?.contains("down-after-milliseconds added"),
                 "a default was written"
@@ -175,9 +175,9 @@ fn follows_commands(cluster: &Cluster) -> Result<()> {
         }
         Ok(())
     })?;
-    ask(node, &["SENTINEL", "REMOVE", "added"])?;
-    ask(node, &["SENTINEL", "CONFIG", "SET", "announce-port", "0"])?;
-    wait_for("the removed master is gone", PATIENCE, || {
+    retry_until_ok(node, &["SENTINEL", "REMOVE", "added"])?;
+    retry_until_ok(node, &["SENTINEL", "CONFIG", "SET", "announce-port", "0"])?;
+    wait_for("the removed master is gone", TIMEOUT, || {
         for node in &cluster.nodes {
             ensure!(!file(node)?.contains(" added "), "{}", file(node)?);
         }
@@ -187,7 +187,7 @@ fn follows_commands(cluster: &Cluster) -> Result<()> {
     // A deleted file is recreated in full.
     let before: BTreeSet<String> = file(node)?.lines().map(str::to_owned).collect();
     std::fs::remove_file(node.file())?;
-    ask(node, &["SENTINEL", "FLUSHCONFIG"])?;
+    retry_until_ok(node, &["SENTINEL", "FLUSHCONFIG"])?;
     let after: BTreeSet<String> = file(node)?.lines().map(str::to_owned).collect();
     ensure!(before == after, "before {before:?}, after {after:?}");
     Ok(())
@@ -198,27 +198,27 @@ fn an_edit_of_a_running_node_is_not_lost_to_a_failover() {
     let name = "an_edit_of_a_running_node_is_not_lost_to_a_failover";
     scenario(name, rewriting(), |cluster| {
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
-        files_say_what_is(cluster, ports[0], &ports[1..])?;
+        wait_files_list(cluster, ports[0], &ports[1..])?;
         let line = |ms: u32| format!("sentinel down-after-milliseconds {GROUP} {ms}");
         cluster.node(0)?.edit(&line(1000), &line(1300))?;
         cluster.server_at_mut(ports[0])?.process()?.kill9()?;
-        let new = cluster.wait_new_master(ports[0], PATIENCE)?;
-        wait_for("the node says that its file was edited", PATIENCE, || {
+        let new = cluster.wait_new_master(ports[0], TIMEOUT)?;
+        wait_for("the node says that its file was edited", TIMEOUT, || {
             let text = cluster.node(0)?.log_messages()?.join("\n");
             ensure!(
                 text.contains("was edited while this sentinel was running"),
                 "it does not"
             );
-            has(cluster.node(0)?, &line(1300))
+            expect_line(cluster.node(0)?, &line(1300))
         })?;
         restart_all(cluster)?;
-        wait_for("the edit counts, the failover stays", PATIENCE, || {
+        wait_for("the edit counts, the failover stays", TIMEOUT, || {
             for node in &cluster.nodes {
                 let master = node.master()?;
                 let period = master.get("down-after-milliseconds").context("no field")?;
                 ensure!(period == "1300" && node.master_port()? == new, "{master:?}");
-                has(node, &line(1300))?;
-                has(node, &format!("sentinel monitor {GROUP} 127.0.0.1 {new} 2"))?;
+                expect_line(node, &line(1300))?;
+                expect_line(node, &format!("sentinel monitor {GROUP} 127.0.0.1 {new} 2"))?;
             }
             Ok(())
         })
@@ -246,7 +246,7 @@ fn comparable(text: &str) -> BTreeSet<String> {
 }
 
 /// A file with many kinds of directive. Its user has one command rule, because `redis-sentinel` writes several in random order.
-fn rich(port: u16, dir: &Path, master: u16) -> String {
+fn varied_config(port: u16, dir: &Path, master: u16) -> String {
     format!(
         "# head\nport {port}\nDIR {}\n\n\n# two blank lines above\nsentinel monitor m 127.0.0.1 {master} 1\n\
          SENTINEL down-after-milliseconds m 30000\nsentinel failover-timeout m 60000\n\
@@ -279,7 +279,7 @@ fn compare(master: u16) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let port = Port::reserve()?;
     let (path, stock_path) = (folder.path().join("ours.conf"), folder.path().join("stock.conf"));
-    let text = rich(port.number(), folder.path(), master);
+    let text = varied_config(port.number(), folder.path(), master);
     std::fs::write(&stock_path, &text)?;
     let admin = Port::reserve()?;
     let own = format!(
@@ -297,7 +297,7 @@ fn compare(master: u16) -> Result<()> {
     let expected = theirs.text()?;
     theirs.process().unwrap().terminate()?;
     let mut node = start(&Program::ours().unwrap(), &path)?;
-    wait_for("our file is complete", PATIENCE, || {
+    wait_for("our file is complete", TIMEOUT, || {
         ensure!(node.ask(&["SENTINEL", "FLUSHCONFIG"])? == "OK");
         let written = node.text()?;
         ensure!(
@@ -382,7 +382,7 @@ fn a_file_that_is_a_mount_point_is_written_in_place() {
     let script = "mount --bind mounted.conf sentinel.conf";
     let mut node = start_mounted(folder.path(), script, &port).unwrap();
     for ms in [5000, 50_000, 7] {
-        wait_for("the setting is taken", PATIENCE, || {
+        wait_for("the setting is taken", TIMEOUT, || {
             let answer = node.ask(&["SENTINEL", "SET", "m", "down-after-milliseconds", &ms.to_string()])?;
             ensure!(answer == "OK", "{answer}");
             Ok(())
@@ -450,7 +450,7 @@ fn included_lines_are_not_repeated_and_a_failed_write_is_reported() {
         .unwrap()
     };
     let mut node = start();
-    wait_for("the file is written", PATIENCE, || {
+    wait_for("the file is written", TIMEOUT, || {
         ensure!(node.ask(&["SENTINEL", "FLUSHCONFIG"])? == "OK");
         ensure!(node.text()?.contains("sentinel myid"), "not yet");
         Ok(())
@@ -466,11 +466,11 @@ fn included_lines_are_not_repeated_and_a_failed_write_is_reported() {
     std::fs::rename(&inner, &away).unwrap();
     let answer = node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap();
     assert_eq!(answer, "-ERR Failed to save config file. Check server logs.");
-    let said =
+    let warning =
         "WARNING: Sentinel was not able to save the new configuration on disk!!!: No such file or directory";
-    wait_for("the log says so", PATIENCE, || {
+    wait_for("the log says so", TIMEOUT, || {
         let log = std::fs::read_to_string(folder.path().join("sentinel.log"))?;
-        ensure!(log.contains(said), "{log}");
+        ensure!(log.contains(warning), "{log}");
         Ok(())
     })
     .unwrap();

@@ -12,7 +12,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Both scripts append their arguments as one line to a file in their working directory, the sentinel's `dir`.
 const NOTIFY: &str = "#!/bin/sh\nprintf '%s|' \"$@\" | sed 's/$/\\n/' >> notified.txt\n";
@@ -52,14 +52,14 @@ fn both_scripts_are_called_on_each_sentinel_through_a_failover() {
         |cluster| {
             let old = cluster.master_port()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             let leaders = each_is_reconfigured_once(cluster, old, new)?;
             ensure!(leaders == 1, "{leaders} leaders");
             for node in &cluster.nodes {
                 notified_as_logged(node, old, new)?;
                 no_descriptor_leaked(node)?;
             }
-            denied(cluster)
+            expect_reconfig_denied(cluster)
         },
     );
 }
@@ -69,7 +69,7 @@ fn each_is_reconfigured_once(cluster: &Cluster, old: u16, new: u16) -> Result<us
     let mut leaders = 0;
     for node in &cluster.nodes {
         let what = format!("the client-reconfig script of node {}", node.index());
-        let calls = wait_for(&what, PATIENCE, || {
+        let calls = wait_for(&what, TIMEOUT, || {
             let calls = lines(node, "reconfigured.txt");
             ensure!(!calls.is_empty(), "not called");
             Ok(calls)
@@ -94,7 +94,7 @@ fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
     if node.log_count("+sdown master")? >= 1 {
         expected.push("+sdown|master ");
     }
-    wait_for(&what, PATIENCE, || {
+    wait_for(&what, TIMEOUT, || {
         let calls = lines(node, "notified.txt");
         for start in &expected {
             ensure!(
@@ -107,9 +107,9 @@ fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
         Ok(())
     })?;
     for call in lines(node, "notified.txt") {
-        let noticed = ["+slave", "+sentinel|", "+tilt", "-script", "+script"];
+        let not_notified = ["+slave", "+sentinel|", "+tilt", "-script", "+script"];
         ensure!(
-            !noticed.iter().any(|name| call.starts_with(name)),
+            !not_notified.iter().any(|name| call.starts_with(name)),
             "{what} was called for {call}"
         );
         let (name, payload) = call.split_once('|').context("no payload")?;
@@ -126,7 +126,7 @@ fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
 /// descriptors, its own file, and whatever the test itself inherited.
 fn no_descriptor_leaked(node: &Daemon) -> Result<()> {
     let path = node.dir().join("descriptors.txt");
-    let text = wait_for("descriptors.txt", PATIENCE, || {
+    let text = wait_for("descriptors.txt", TIMEOUT, || {
         std::fs::read_to_string(&path).context("not written")
     })?;
     ensure!(
@@ -150,7 +150,7 @@ fn no_descriptor_leaked(node: &Daemon) -> Result<()> {
 }
 
 /// Checks that clients cannot change a script path, and that the paths from the config file remain.
-fn denied(cluster: &Cluster) -> Result<()> {
+fn expect_reconfig_denied(cluster: &Cluster) -> Result<()> {
     let node = cluster.node(0)?;
     for option in ["notification-script", "client-reconfig-script"] {
         let set = node.command(&["SENTINEL", "SET", GROUP, option, "/bin/true"]);
@@ -186,13 +186,13 @@ fn a_path_of_the_group_is_only_run_where_the_file_allows_it() {
         }
         cluster.wait_ready()?;
         let words = ["SENTINEL", "SET", GROUP, "client-reconfig-script", &set];
-        wait_for("SENTINEL SET is accepted", PATIENCE, || {
+        wait_for("SENTINEL SET is accepted", TIMEOUT, || {
             let reply = cluster.node(1)?.command(&words)?;
             ensure!(reply.is_ok(), "it was answered {reply}");
             Ok(())
         })?;
         for (index, path) in [(0, Some(&own)), (1, Some(&set)), (2, None)] {
-            wait_for("SENTINEL MASTER shows what is run", PATIENCE, || {
+            wait_for("SENTINEL MASTER shows what is run", TIMEOUT, || {
                 let master = cluster.node(index)?.master()?;
                 let shown = master.get("client-reconfig-script");
                 ensure!(shown == path, "node {index} shows {shown:?}");
@@ -201,10 +201,10 @@ fn a_path_of_the_group_is_only_run_where_the_file_allows_it() {
         }
         let old = cluster.master_port()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        cluster.wait_new_master(old, PATIENCE)?;
+        cluster.wait_new_master(old, TIMEOUT)?;
         for (index, called) in [(0, "own"), (1, "set")] {
             let node = cluster.node(index)?;
-            wait_for("the script is called", PATIENCE, || {
+            wait_for("the script is called", TIMEOUT, || {
                 let calls = lines(node, "called.txt");
                 ensure!(calls == [called], "node {index}: {calls:?}");
                 Ok(())
@@ -244,7 +244,7 @@ fn a_running_script_is_seen_in_pending_scripts_and_info() {
         options,
         |cluster| {
             let node = cluster.node(0)?;
-            wait_for("+monitor is pending", PATIENCE, || {
+            wait_for("+monitor is pending", TIMEOUT, || {
                 let reply = node.command(&["SENTINEL", "PENDING-SCRIPTS"])?;
                 let job = reply.array()?.first().context("none")?.array()?.to_vec();
                 let word = |index: usize| job.get(index).context("too short")?.text();
@@ -267,7 +267,7 @@ fn a_running_script_is_seen_in_pending_scripts_and_info() {
             };
             ensure!(!info("sentinel_running_scripts:0")? && !info("sentinel_scripts_queue_length:0")?);
             std::fs::write(&go, "").context("go")?;
-            wait_for("the queue is empty", PATIENCE, || {
+            wait_for("the queue is empty", TIMEOUT, || {
                 ensure!(info("sentinel_running_scripts:0")? && info("sentinel_scripts_queue_length:0")?);
                 ensure!(
                     node.command(&["SENTINEL", "PENDING-SCRIPTS"])?

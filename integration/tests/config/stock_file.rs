@@ -13,7 +13,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::wait::wait_for;
 use rustix::process::{Pid, Signal, kill_process};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Debian's `sentinel.conf`, used if the installed one is unreadable.
 const STOCK: &str = "protected-mode no\nport 26379\ndaemonize yes\npidfile /run/sentinel/redis-sentinel.pid\n\
@@ -48,7 +48,7 @@ fn start(program: &Path, dir: &Path, port: u16, admin: u16) -> Result<u32> {
     drop(pipe);
     let status = starter.wait()?;
     ensure!(status.success(), "the starting process ended with {status}");
-    let pid = wait_for("there is a pid file", PATIENCE, || {
+    let pid = wait_for("there is a pid file", TIMEOUT, || {
         let text = std::fs::read_to_string(dir.join("sentinel.pid"))?;
         Ok(text.trim().parse::<u32>()?)
     })?;
@@ -71,8 +71,8 @@ fn session(pid: u32) -> Result<(u32, i32)> {
     ))
 }
 
-fn answers(pid: u32, port: u16) -> Result<()> {
-    wait_for("it answers PING", PATIENCE, || {
+fn expect_daemonized(pid: u32, port: u16) -> Result<()> {
+    wait_for("it answers PING", TIMEOUT, || {
         let reply = Client::connect(port, Duration::from_secs(2))?.command(&["PING"])?;
         ensure!(reply.text()? == "PONG", "PING was answered {reply}");
         Ok(())
@@ -91,10 +91,10 @@ fn answers(pid: u32, port: u16) -> Result<()> {
     Ok(())
 }
 
-fn stops(dir: &Path, pid: u32) -> Result<()> {
+fn stop_and_check(dir: &Path, pid: u32) -> Result<()> {
     let process = Pid::from_raw(i32::try_from(pid)?).context("no process has the number 0")?;
     kill_process(process, Signal::TERM)?;
-    wait_for("it ends and takes its pid file away", PATIENCE, || {
+    wait_for("it ends and takes its pid file away", TIMEOUT, || {
         ensure!(!dir.join("sentinel.pid").exists(), "the pid file is there");
         // The process may remain a zombie until its new parent reaps it.
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -112,8 +112,8 @@ fn the_stock_file_runs_in_the_background() {
     };
     let pid = start(&program, dir.path(), port.number(), admin.number());
     let outcome = pid.and_then(|pid| {
-        let answered = answers(pid, port.number());
-        stops(dir.path(), pid).and(answered)
+        let answered = expect_daemonized(pid, port.number());
+        stop_and_check(dir.path(), pid).and(answered)
     });
     if let Err(reason) = outcome {
         let log = tail(&dir.path().join("sentinel.log"), 30);

@@ -16,7 +16,7 @@ use integration::harness::sentinel::Program;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A small file system in memory, unmounted when dropped.
 struct Tmpfs {
@@ -89,7 +89,7 @@ fn raft_dir(folder: &Path) -> Result<PathBuf> {
 }
 
 /// The last 40 lines of the node's log and of its output.
-fn said(cluster: &Cluster, index: usize) -> Result<String> {
+fn recent_output(cluster: &Cluster, index: usize) -> Result<String> {
     let node = cluster.node(index)?;
     Ok(format!(
         "{}\n{}",
@@ -103,7 +103,7 @@ fn expect_refusal(cluster: &mut Cluster, index: usize, words: &[&str]) -> Result
     let node = cluster.node_mut(index)?;
     node.launch()?;
     let status = node.process()?.wait_exit(Duration::from_secs(15))?;
-    let text = said(cluster, index)?;
+    let text = recent_output(cluster, index)?;
     ensure!(status.code() == Some(1), "it ended with {status}, not 1:\n{text}");
     let lower = text.to_lowercase();
     ensure!(
@@ -170,8 +170,11 @@ fn a_read_only_data_directory_falls_back_to_the_config_folder() -> Result<()> {
         .current_dir(read_only.path())
         .output()?;
     // The service may run in another directory, so this is only a warning.
-    let said = String::from_utf8([checked.stdout, checked.stderr].concat())?;
-    ensure!(checked.status.success() && said.contains("Set 'dir'"), "{said}");
+    let printed = String::from_utf8([checked.stdout, checked.stderr].concat())?;
+    ensure!(
+        checked.status.success() && printed.contains("Set 'dir'"),
+        "{printed}"
+    );
 
     let mut ids = BTreeSet::new();
     let dir_line = |folder: &Path| format!("dir {}\n", folder.display());
@@ -193,11 +196,11 @@ fn a_read_only_data_directory_falls_back_to_the_config_folder() -> Result<()> {
         )?;
         ids.insert(wait_for(
             "it answers, and says where its data is",
-            PATIENCE,
+            TIMEOUT,
             || {
-                let said = tail(output.path(), 40);
-                ensure!(said.contains("beside the configuration file"), "{said}");
-                Client::connect(port.number(), PATIENCE)?
+                let printed = tail(output.path(), 40);
+                ensure!(printed.contains("beside the configuration file"), "{printed}");
+                Client::connect(port.number(), TIMEOUT)?
                     .command(&["SENTINEL", "MYID"])?
                     .text()
             },
@@ -301,7 +304,7 @@ fn a_disk_that_fills_up_does_not_stop_the_cluster() {
         fill(&mounted.path)?;
         let old = cluster.master_port()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master_at(&[1, 2], old, PATIENCE)?;
+        let new = cluster.wait_new_master_at(&[1, 2], old, TIMEOUT)?;
         if cluster.node_mut(0)?.is_running() {
             cluster.node_mut(0)?.process()?.kill9()?;
         }
@@ -360,24 +363,24 @@ fn a_directory_of_another_version_is_refused_with_a_remedy() {
     let name = "a_directory_of_another_version_is_refused_with_a_remedy";
     scenario(name, ClusterOptions::default(), |cluster| {
         cluster.node_mut(0)?.process()?.terminate()?;
-        let place = raft_dir(cluster.node(0)?.dir())?;
-        let file = place.join("identity");
+        let data_dir = raft_dir(cluster.node(0)?.dir())?;
+        let file = data_dir.join("identity");
         let whole = std::fs::read(&file)?;
         let mut other = whole[..whole.len() - 4].to_vec();
         // Magic, kind and length take twelve bytes; then comes the version of the layout.
         other[12] = 1;
         other.extend_from_slice(&crc32(&other).to_le_bytes());
         std::fs::write(&file, other)?;
-        let before = snapshot(&place)?;
+        let before = snapshot(&data_dir)?;
         expect_refusal(
             cluster,
             0,
             &["written by another version of sentinel on raft (layout 1"],
         )?;
-        let text = said(cluster, 0)?;
-        let remedy = format!("move their data directories away (here {})", place.display());
+        let text = recent_output(cluster, 0)?;
+        let remedy = format!("move their data directories away (here {})", data_dir.display());
         ensure!(text.contains(&remedy), "no remedy in:\n{text}");
-        ensure!(snapshot(&place)? == before, "something was written");
+        ensure!(snapshot(&data_dir)? == before, "something was written");
         std::fs::write(&file, whole)?;
         cluster.node_mut(0)?.launch()?;
         cluster.node_mut(0)?.wait_ping()?;
@@ -396,7 +399,7 @@ fn a_node_of_another_cluster_is_kept_out() {
             }
             let mut theirs = Cluster::start(ClusterOptions::default())?;
             theirs.wait_ready()?;
-            let stranger_id = theirs.node(0)?.myid()?;
+            let foreign_id = theirs.node(0)?.myid()?;
             theirs.node_mut(0)?.process()?.terminate()?;
             // Its config file now names our nodes, while its data directory belongs to the other cluster.
             for index in [1, 2] {
@@ -406,8 +409,8 @@ fn a_node_of_another_cluster_is_kept_out() {
             }
             theirs.node_mut(0)?.launch()?;
             // Sentinels that monitor different servers are unrelated, even if their masters have the same name.
-            wait_for("it says that it is not trusted there", PATIENCE, || {
-                let text = said(&theirs, 0)?.to_lowercase();
+            wait_for("it says that it is not trusted there", TIMEOUT, || {
+                let text = recent_output(&theirs, 0)?.to_lowercase();
                 ensure!(
                     text.contains("it is not trusted: set the same requirepass"),
                     "it has not"
@@ -419,7 +422,7 @@ fn a_node_of_another_cluster_is_kept_out() {
                 for node in &ours.nodes {
                     let reply = node.command(&["SENTINEL", "SENTINELS", "redis-master-node"])?;
                     ensure!(
-                        !reply.to_string().contains(&stranger_id),
+                        !reply.to_string().contains(&foreign_id),
                         "node {} lists it",
                         node.index()
                     );
@@ -429,7 +432,7 @@ fn a_node_of_another_cluster_is_kept_out() {
             })?;
             if theirs.node_mut(0)?.is_running() {
                 let id = theirs.node(0)?.myid()?;
-                ensure!(id == stranger_id, "its identity was overwritten");
+                ensure!(id == foreign_id, "its identity was overwritten");
             }
             Ok(())
         },

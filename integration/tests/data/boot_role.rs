@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::boot_role::launch_asking;
+use integration::harness::boot_role::launch_with_boot_role;
 use integration::harness::cases::seed;
 use integration::harness::cli::{cli, options};
-use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::data::{exec, keys, remove_snapshot, save, wait_keys, write};
 use integration::harness::http::get_json;
 use integration::harness::process::Process;
 use integration::harness::sentinel::GROUP;
@@ -19,7 +19,7 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Keys written between snapshots. A difference below 1 KiB does not affect the choice of master (`docs/DATA.md`).
 const STEP: i64 = 100;
 
@@ -28,17 +28,17 @@ fn role(cluster: &Cluster, port: u16) -> Result<Option<Vec<String>>> {
     let server = format!("127.0.0.1:{port}");
     let dir = cluster.server_at(port)?.file().with_file_name("");
     let dir = dir.display().to_string();
-    let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
-    if told.status != 0 {
+    let report = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
+    if report.status != 0 {
         return Ok(None);
     }
-    let words = format!("--{}", told.text);
+    let words = format!("--{}", report.text);
     Ok(Some(words.split_whitespace().map(str::to_owned).collect()))
 }
 
 /// Starts the servers in the given order, each as soon as it gets a role.
 fn start_all(cluster: &mut Cluster, mut waiting: Vec<u16>) -> Result<()> {
-    wait_for("all are told what to be", PATIENCE, || {
+    wait_for("all are told what to be", TIMEOUT, || {
         let mut left = Vec::new();
         for port in &waiting {
             match role(cluster, *port)? {
@@ -63,7 +63,7 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn expect_keys(cluster: &mut Cluster, expected: i64) -> Result<()> {
-    wait_for("all have all keys", PATIENCE, || {
+    wait_for("all have all keys", TIMEOUT, || {
         for server in &cluster.servers {
             let port = server.port();
             let keys = keys(cluster, port)?;
@@ -76,8 +76,8 @@ fn expect_keys(cluster: &mut Cluster, expected: i64) -> Result<()> {
 
 /// Waits until the Raft log has the master's replication ID, which tells a returning server from an unrelated one.
 fn expect_recorded(cluster: &mut Cluster) -> Result<()> {
-    cluster.recorded()?;
-    wait_for("the log knows the master's history", PATIENCE, || {
+    cluster.wait_recorded()?;
+    wait_for("the log knows the master's history", TIMEOUT, || {
         let id = cluster
             .master_server()?
             .info("replication")?
@@ -92,7 +92,7 @@ fn expect_recorded(cluster: &mut Cluster) -> Result<()> {
 
 /// Waits until the Raft log records that all three servers have keys and are persistent.
 fn expect_recorded_keys(cluster: &Cluster) -> Result<()> {
-    wait_for("the log knows who holds data", PATIENCE, || {
+    wait_for("the log knows who holds data", TIMEOUT, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
         let servers = master["lineage"]["servers"].as_array().context("no servers")?;
         let holds = |server: &serde_json::Value| server["keys"] != 0 && server["persists"] == true;
@@ -118,13 +118,13 @@ fn no_replica_copies_an_empty_master() {
         for node in &mut cluster.nodes {
             node.start()?;
         }
-        wait_for("the master has to wait for whoever holds data", PATIENCE, || {
+        wait_for("the master has to wait for whoever holds data", TIMEOUT, || {
             let server = format!("127.0.0.1:{master}");
             let dir = dump.with_file_name("").display().to_string();
-            let told = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
+            let report = cli(cluster, 0, &["boot-role", &server, "--dir", &dir], "")?;
             ensure!(
-                told.status == 2 && told.errors.contains("restart empty"),
-                "{told:?}"
+                report.status == 2 && report.errors.contains("restart empty"),
+                "{report:?}"
             );
             Ok(())
         })?;
@@ -136,8 +136,8 @@ fn no_replica_copies_an_empty_master() {
 }
 
 /// Waits until the used part of `data-grace` is reset to zero. It accumulates over outages in quick succession.
-fn expect_calm(cluster: &Cluster) -> Result<()> {
-    wait_for("the master is back for good", PATIENCE, || {
+fn wait_grace_reset(cluster: &Cluster) -> Result<()> {
+    wait_for("the master is back for good", TIMEOUT, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
         let held = &master["lineage"]["held_ms"];
         ensure!(*held == 0, "held for {held} ms");
@@ -147,24 +147,24 @@ fn expect_calm(cluster: &Cluster) -> Result<()> {
 
 /// A server's persistence mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Keeps {
+enum Persistence {
     Snapshots,
     AppendOnlyFile,
 }
 
 /// Kills all processes and restarts them in random order. Servers use `boot-role`, as in the shipped systemd unit.
-fn cold_starts(name: &str, keeps: &[Keeps]) {
+fn cold_starts(name: &str, persistence: &[Persistence]) {
     scenario(name, options(), |cluster| {
         cluster.require_ours();
         let seed = seed();
         let mut rng = StdRng::seed_from_u64(seed);
         let mut expected = 0;
         let mut took = Vec::new();
-        let kept = configure(cluster, keeps, &mut rng)?;
+        let modes = configure(cluster, persistence, &mut rng)?;
         expect_recorded(cluster)?;
         for round in 0..runs(2, 100) {
-            let told = format!("seed {seed}, round {round}, {kept:?}");
-            took.push(cold_start(cluster, &kept, round, &mut expected, &mut rng).context(told)?);
+            let report = format!("seed {seed}, round {round}, {modes:?}");
+            took.push(cold_start(cluster, &modes, round, &mut expected, &mut rng).context(report)?);
         }
         took.sort_by(f64::total_cmp);
         println!(
@@ -177,51 +177,51 @@ fn cold_starts(name: &str, keeps: &[Keeps]) {
     });
 }
 
-fn configure(cluster: &Cluster, keeps: &[Keeps], rng: &mut StdRng) -> Result<Vec<Keeps>> {
-    let mut kept = Vec::new();
+fn configure(cluster: &Cluster, persistence: &[Persistence], rng: &mut StdRng) -> Result<Vec<Persistence>> {
+    let mut modes = Vec::new();
     for server in &cluster.servers {
-        let own = *keeps.choose(rng).context("no way to keep data")?;
-        if own == Keeps::AppendOnlyFile {
+        let mode = *persistence.choose(rng).context("no way to keep data")?;
+        if mode == Persistence::AppendOnlyFile {
             append_only(cluster, server.port())?;
         }
-        kept.push(own);
+        modes.push(mode);
     }
-    Ok(kept)
+    Ok(modes)
 }
 
 fn append_only(cluster: &Cluster, port: u16) -> Result<()> {
-    tell(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
-    tell(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
-    tell(cluster, port, &["CONFIG", "REWRITE"])
+    exec(cluster, port, &["CONFIG", "SET", "appendfsync", "always"])?;
+    exec(cluster, port, &["CONFIG", "SET", "appendonly", "yes"])?;
+    exec(cluster, port, &["CONFIG", "REWRITE"])
 }
 
 /// Returns the milliseconds from the last start until the group has recovered.
 fn cold_start(
     cluster: &mut Cluster,
-    kept: &[Keeps],
+    modes: &[Persistence],
     round: usize,
     expected: &mut i64,
     rng: &mut StdRng,
 ) -> Result<f64> {
-    let mut servers: Vec<(u16, Keeps)> = cluster
+    let mut servers: Vec<(u16, Persistence)> = cluster
         .servers
         .iter()
         .map(|server| server.port())
-        .zip(kept.iter().copied())
+        .zip(modes.iter().copied())
         .collect();
     servers.shuffle(rng);
     // Each server saves a newer snapshot than the previous one.
-    for (port, keeps) in &servers {
+    for (port, persistence) in &servers {
         let master = cluster.master_port()?;
         write(cluster, master, &format!("{round}:{port}"), STEP)?;
         *expected += STEP;
-        holds(cluster, *port, *expected)?;
-        if *keeps == Keeps::Snapshots {
+        wait_keys(cluster, *port, *expected)?;
+        if *persistence == Persistence::Snapshots {
             save(cluster, *port)?;
         }
     }
     expect_recorded_keys(cluster)?;
-    expect_calm(cluster)?;
+    wait_grace_reset(cluster)?;
     let old = cluster.master_port()?;
     let mut all: Vec<usize> = (0..cluster.servers.len() + cluster.nodes.len()).collect();
     all.shuffle(rng);
@@ -230,21 +230,21 @@ fn cold_start(
         pause_ms(rng.random_range(0..300));
     }
     let ports: Vec<u16> = servers.iter().map(|(port, _)| *port).collect();
-    let watch = two_masters(ports);
+    let observer = two_masters(ports);
     all.shuffle(rng);
     for index in &all {
         pause_ms(rng.random_range(0..2_000));
         match index.checked_sub(cluster.servers.len()) {
             Some(node) => cluster.node_mut(node)?.launch()?,
-            None => launch_asking(cluster, *index)?,
+            None => launch_with_boot_role(cluster, *index)?,
         }
     }
     let start = now();
     expect_keys(cluster, *expected)?;
     let took = ms_since(start);
     expect_recorded(cluster)?;
-    if let Some(seen) = watch.end() {
-        anyhow::bail!("{seen}");
+    if let Some(violation) = observer.end() {
+        anyhow::bail!("{violation}");
     }
     println!(
         "round {round}: started in the order {all:?}, {old} -> {}, up after {took:.0} ms",
@@ -264,13 +264,13 @@ fn process(cluster: &mut Cluster, index: usize) -> Result<&mut Process> {
 
 #[test]
 fn cold_starts_in_any_order_lose_nothing() {
-    cold_starts("cold_starts_in_any_order_lose_nothing", &[Keeps::Snapshots]);
+    cold_starts("cold_starts_in_any_order_lose_nothing", &[Persistence::Snapshots]);
 }
 
 #[test]
 fn cold_starts_with_append_only_files_lose_nothing() {
-    let keeps = [Keeps::Snapshots, Keeps::AppendOnlyFile];
-    cold_starts("cold_starts_with_append_only_files_lose_nothing", &keeps);
+    let persistence = [Persistence::Snapshots, Persistence::AppendOnlyFile];
+    cold_starts("cold_starts_with_append_only_files_lose_nothing", &persistence);
 }
 
 #[test]
@@ -279,7 +279,7 @@ fn an_empty_master_is_replaced_even_before_any_keys_are_recorded() {
     // The master returns long before it would be considered down.
     scenario(name, ClusterOptions::down_after(60_000), |cluster| {
         let old = cluster.master_port()?;
-        cluster.recorded()?;
+        cluster.wait_recorded()?;
         // Stop the periodic INFO, or the sentinels would see the new keys within ten seconds.
         for period in ["100", "600000"] {
             for node in &cluster.nodes {
@@ -291,17 +291,17 @@ fn an_empty_master_is_replaced_even_before_any_keys_are_recorded() {
             holds_for("the monitors take it", Duration::from_millis(1_200), || Ok(()))?;
         }
         write(cluster, old, "cached", 100)?;
-        wait_for("it would be compared first", PATIENCE, || {
-            let told = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
-            ensure!(told.text.trim() == "replicaof 127.0.0.1 0", "{told:?}");
+        wait_for("it would be compared first", TIMEOUT, || {
+            let report = cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{old}")], "")?;
+            ensure!(report.text.trim() == "replicaof 127.0.0.1 0", "{report:?}");
             Ok(())
         })?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
         remove_snapshot(cluster, old)?;
-        launch_asking(cluster, 0)?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
-        holds(cluster, new, 100)?;
-        holds(cluster, old, 100)
+        launch_with_boot_role(cluster, 0)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
+        wait_keys(cluster, new, 100)?;
+        wait_keys(cluster, old, 100)
     });
 }
 
@@ -310,24 +310,24 @@ fn a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files() {
     let name = "a_recent_snapshot_of_the_master_does_not_replace_later_append_only_files";
     scenario(name, options(), |cluster| {
         let master = cluster.master_port()?;
-        let replicas = cluster.ports_but(master);
+        let replicas = cluster.ports_except(master);
         replicas.iter().try_for_each(|port| append_only(cluster, *port))?;
         write(cluster, master, "recorded", STEP)?;
         save(cluster, master)?;
         expect_recorded_keys(cluster)?;
         // The snapshot includes every write that the Raft log knows of.
-        let nodes = cluster.end_sentinels()?;
+        let nodes = cluster.stop_sentinels()?;
         save(cluster, master)?;
         write(cluster, master, "later", STEP)?;
         replicas
             .iter()
-            .try_for_each(|port| holds(cluster, *port, 2 * STEP))?;
+            .try_for_each(|port| wait_keys(cluster, *port, 2 * STEP))?;
         for server in &mut cluster.servers {
             server.process()?.kill9()?;
         }
         cluster.start_sentinels(&nodes)?;
         for index in 0..cluster.servers.len() {
-            launch_asking(cluster, index)?;
+            launch_with_boot_role(cluster, index)?;
         }
         expect_keys(cluster, 2 * STEP)
     });
@@ -343,16 +343,16 @@ fn time_without_sentinels_does_not_count_toward_data_grace() {
         ensure!(cluster.node(0)?.command(&set)?.is_ok());
         let master = cluster.master_port()?;
         write(cluster, master, "key", STEP)?;
-        for port in cluster.ports_but(0) {
-            holds(cluster, port, STEP)?;
+        for port in cluster.ports_except(0) {
+            wait_keys(cluster, port, STEP)?;
             save(cluster, port)?;
         }
         expect_recorded_keys(cluster)?;
-        let nodes = cluster.end_sentinels()?;
+        let nodes = cluster.stop_sentinels()?;
         for server in &mut cluster.servers {
             server.process()?.kill9()?;
         }
-        launch_asking(cluster, 0)?;
+        launch_with_boot_role(cluster, 0)?;
         let waits = |cluster: &Cluster| {
             ensure!(cluster.server_at(master)?.role().is_err(), "it has started");
             Ok(())
@@ -361,7 +361,7 @@ fn time_without_sentinels_does_not_count_toward_data_grace() {
         holds_for("nobody can tell it anything", longer, || waits(cluster))?;
         cluster.start_sentinels(&nodes)?;
         let port = master.to_string();
-        let told = |cluster: &Cluster, waited_ms: &str| {
+        let report = |cluster: &Cluster, waited_ms: &str| {
             let asked = [
                 "SENTINEL",
                 "BOOT-ROLE",
@@ -373,15 +373,15 @@ fn time_without_sentinels_does_not_count_toward_data_grace() {
             ];
             anyhow::Ok(cluster.node(0)?.command(&asked)?.to_string())
         };
-        wait_for("the sentinels can say it", PATIENCE, || {
+        wait_for("the sentinels can say it", TIMEOUT, || {
             ensure!(cli(cluster, 0, &["boot-role", &format!("127.0.0.1:{port}")], "")?.status == 2);
             Ok(())
         })?;
         holds_for("the replicas are waited for", Duration::from_secs(1), || {
             waits(cluster)
         })?;
-        ensure!(told(cluster, "0")?.contains("wait"), "before data-grace");
-        ensure!(!told(cluster, &grace)?.contains("wait"), "after it");
-        holds(cluster, master, STEP)
+        ensure!(report(cluster, "0")?.contains("wait"), "before data-grace");
+        ensure!(!report(cluster, &grace)?.contains("wait"), "after it");
+        wait_keys(cluster, master, STEP)
     });
 }

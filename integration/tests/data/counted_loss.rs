@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, write};
+use integration::harness::data::{wait_keys, write};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const KEYS: i64 = 200;
 const LOST: i64 = 50;
 /// Tolerance for four 14-byte PINGs in the replication stream.
-const PINGS: u64 = 14 * 4;
+const PING_TOLERANCE: u64 = 14 * 4;
 
-fn number(cluster: &Cluster, port: u16, field: &str) -> Result<u64> {
+fn info_number(cluster: &Cluster, port: u16, field: &str) -> Result<u64> {
     let info = cluster.server_at(port)?.info("replication")?;
     info.get(field)
         .with_context(|| format!("no {field}"))?
@@ -41,11 +41,11 @@ fn the_loss_of_a_hung_master_is_counted_when_it_wakes() {
             cluster.wait_ready()?;
             let old = cluster.master_port()?;
             write(cluster, old, "group", KEYS)?;
-            let replicas = cluster.ports_but(old);
+            let replicas = cluster.ports_except(old);
             for port in &replicas {
-                holds(cluster, *port, KEYS)?;
+                wait_keys(cluster, *port, KEYS)?;
             }
-            cluster.recorded()?;
+            cluster.wait_recorded()?;
             // Cut off the replicas, so that the master acknowledges writes that none of them receives.
             let mut client = cluster.server_at(old)?.client()?;
             for words in [
@@ -55,23 +55,23 @@ fn the_loss_of_a_hung_master_is_counted_when_it_wakes() {
                 let reply = client.command(words)?;
                 ensure!(reply.error().is_none(), "{words:?} was answered {reply}");
             }
-            wait_for("the replicas are gone", PATIENCE, || {
-                ensure!(number(cluster, old, "connected_slaves")? == 0);
+            wait_for("the replicas are gone", TIMEOUT, || {
+                ensure!(info_number(cluster, old, "connected_slaves")? == 0);
                 Ok(())
             })?;
             write(cluster, old, "lost", LOST)?;
-            let end = number(cluster, old, "master_repl_offset")?;
+            let end = info_number(cluster, old, "master_repl_offset")?;
             cluster.server_at_mut(old)?.process()?.freeze()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
-            let fork = number(cluster, new, "second_repl_offset")? - 1;
-            let estimated = wait_for("the failover is over", PATIENCE, || recorded_loss(cluster))?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
+            let fork = info_number(cluster, new, "second_repl_offset")? - 1;
+            let estimated = wait_for("the failover is over", TIMEOUT, || recorded_loss(cluster))?;
             cluster.server_at_mut(old)?.process()?.thaw()?;
-            holds(cluster, old, KEYS)?;
+            wait_keys(cluster, old, KEYS)?;
             let real = end - fork;
             ensure!(real > 0, "nothing was lost");
-            wait_for("the loss is counted", PATIENCE, || {
+            wait_for("the loss is counted", TIMEOUT, || {
                 let recorded = recorded_loss(cluster)?;
-                let exact = recorded.is_some_and(|bytes| (real..=real + PINGS).contains(&bytes));
+                let exact = recorded.is_some_and(|bytes| (real..=real + PING_TOLERANCE).contains(&bytes));
                 ensure!(
                     exact,
                     "{recorded:?} is recorded, {real} bytes were lost; at first {estimated:?}"

@@ -9,7 +9,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: i64 = 100;
 
 #[test]
@@ -42,9 +42,9 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
     // Replicas copy from a restarted master 5 s later by default.
     client.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "5"])?;
     client.command(&["CONFIG", "REWRITE"])?;
-    for port in cluster.ports_but(old) {
+    for port in cluster.ports_except(old) {
         let replica = cluster.server_at(port)?;
-        wait_for("each replica has the data", PATIENCE, || {
+        wait_for("each replica has the data", TIMEOUT, || {
             let size = replica.command(&["DBSIZE"])?;
             ensure!(matches!(size, Value::Int(KEYS)), "{size:?}");
             Ok(())
@@ -57,7 +57,7 @@ fn restart_empty(cluster: &mut Cluster, round: usize) -> Result<()> {
         std::fs::remove_file(dump)?;
     }
     cluster.server_at_mut(old)?.restart()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let size = cluster.server_at(new)?.command(&["DBSIZE"])?;
     ensure!(
         matches!(size, Value::Int(keys) if keys == KEYS),
@@ -73,7 +73,7 @@ fn stop_reading_info(cluster: &mut Cluster) -> Result<()> {
         for period in ["100", "3600000"] {
             client.command(&["SENTINEL", "DEBUG", "INFO-PERIOD", period])?;
         }
-        wait_for("the last INFO is over", PATIENCE, || {
+        wait_for("the last INFO is over", TIMEOUT, || {
             let reply = client.command(&["SENTINEL", "INFO-CACHE", GROUP])?;
             // The name, then age in milliseconds and text of each instance.
             let instances = reply.array()?.get(1).context("no instances")?.array()?;

@@ -12,8 +12,8 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, ports::Port, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-const REQUEST: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const KEYS: i64 = 50;
 
 /// Creates a directory with the snapshot of an unrelated database.
@@ -22,26 +22,26 @@ fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<Pat
     std::fs::create_dir_all(&dir)?;
     let port = Port::reserve()?;
     let mut server = foreign_server(&dir, port.number())?;
-    let mut client = Client::connect(port.number(), REQUEST)?;
+    let mut client = Client::connect(port.number(), REQUEST_TIMEOUT)?;
     for number in 0..KEYS {
         client.command(&["SET", &format!("foreign:{number}"), "precious"])?;
     }
     if with_replica {
         let other = Port::reserve()?;
-        let place = dir.join("replica");
-        std::fs::create_dir_all(&place)?;
-        let mut replica = foreign_server(&place, other.number())?;
-        let mut to = Client::connect(other.number(), REQUEST)?;
-        to.command(&["REPLICAOF", "127.0.0.1", &port.number().to_string()])?;
-        wait_for("the foreign replica is in sync", PATIENCE, || {
-            let size = to.command(&["DBSIZE"])?;
+        let data_dir = dir.join("replica");
+        std::fs::create_dir_all(&data_dir)?;
+        let mut replica = foreign_server(&data_dir, other.number())?;
+        let mut replica_client = Client::connect(other.number(), REQUEST_TIMEOUT)?;
+        replica_client.command(&["REPLICAOF", "127.0.0.1", &port.number().to_string()])?;
+        wait_for("the foreign replica is in sync", TIMEOUT, || {
+            let size = replica_client.command(&["DBSIZE"])?;
             ensure!(matches!(size, Value::Int(KEYS)), "{size:?}");
             Ok(())
         })?;
         replica.kill9()?;
     }
     // SAVE is refused while the child process of the full sync still runs.
-    wait_for("the snapshot is written", PATIENCE, || {
+    wait_for("the snapshot is written", TIMEOUT, || {
         let reply = client.command(&["SAVE"])?;
         ensure!(reply.is_ok(), "SAVE was answered {reply}");
         Ok(())
@@ -52,12 +52,12 @@ fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<Pat
 
 fn foreign_server(dir: &std::path::Path, port: u16) -> Result<Process> {
     let program = integration::harness::redis::program()?;
-    let place = dir.display().to_string();
+    let data_dir = dir.display().to_string();
     let args = [
         "--port",
         &port.to_string(),
         "--dir",
-        &place,
+        &data_dir,
         "--save",
         "",
         "--bind",
@@ -65,16 +65,16 @@ fn foreign_server(dir: &std::path::Path, port: u16) -> Result<Process> {
     ]
     .map(str::to_owned);
     let process = Process::spawn("foreign", &program, &args, dir, &dir.join("output.log"))?;
-    wait_for("the foreign server answers", PATIENCE, || {
-        let reply = Client::connect(port, REQUEST)?.command(&["PING"])?;
+    wait_for("the foreign server answers", TIMEOUT, || {
+        let reply = Client::connect(port, REQUEST_TIMEOUT)?.command(&["PING"])?;
         ensure!(reply.text()? == "PONG", "{reply}");
         Ok(())
     })?;
     Ok(process)
 }
 
-fn untouched(port: u16) -> Result<()> {
-    let mut client = Client::connect(port, REQUEST)?;
+fn expect_untouched(port: u16) -> Result<()> {
+    let mut client = Client::connect(port, REQUEST_TIMEOUT)?;
     let role = client
         .command(&["ROLE"])?
         .array()?
@@ -95,7 +95,7 @@ fn wait_recorded(cluster: &mut Cluster) -> Result<()> {
     for number in 0..KEYS {
         client.command(&["SET", &format!("ours:{number}"), "ours"])?;
     }
-    let ports = cluster.ports_but(master).into_iter().chain([master]);
+    let ports = cluster.ports_except(master).into_iter().chain([master]);
     let mut files = Vec::new();
     for port in ports {
         files.push(info(cluster, port, "server", "config_file")?);
@@ -104,7 +104,7 @@ fn wait_recorded(cluster: &mut Cluster) -> Result<()> {
     let path = format!("/v1/masters/{GROUP}");
     for index in cluster.running() {
         let admin = cluster.node(index)?.admin_port();
-        wait_for("whose data this is is recorded", PATIENCE, || {
+        wait_for("whose data this is is recorded", TIMEOUT, || {
             let lineage = get_json(admin, &path)?["lineage"].clone();
             let knows = |list: &str, text: &String| {
                 let known = lineage[list].as_array();
@@ -147,24 +147,24 @@ fn foreign_replica(cluster: &mut Cluster, with_replica: bool) -> Result<()> {
     wait_recorded(cluster)?;
     let data = foreign_data(cluster, &format!("foreign-{with_replica}"), with_replica)?;
     let master = cluster.master_port()?;
-    let taken = *cluster.ports_but(master).first().context("no replica")?;
+    let taken = *cluster.ports_except(master).first().context("no replica")?;
     let mut events = cluster.events()?;
     cluster.server_at_mut(taken)?.process()?.kill9()?;
     let mut foreign = foreign_server(&data, taken)?;
     for node in cluster.running() {
-        events.wait("+foreign-instance", PATIENCE, |e| {
+        events.wait("+foreign-instance", TIMEOUT, |e| {
             e.node == node && e.name == "+foreign-instance" && e.payload.contains(&format!(":{taken} "))
         })?;
     }
     holds_for("the foreign server is untouched", Duration::from_secs(3), || {
-        untouched(taken)
+        expect_untouched(taken)
     })?;
     // The unrelated server is not promoted, and does not delay the failover.
     cluster.server_at_mut(master)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(master, PATIENCE)?;
+    let new = cluster.wait_new_master(master, TIMEOUT)?;
     ensure!(new != taken, "the foreign server was promoted");
     holds_for("the foreign server is untouched", Duration::from_secs(2), || {
-        untouched(taken)
+        expect_untouched(taken)
     })?;
     // The real replica returns.
     foreign.kill9()?;
@@ -185,20 +185,20 @@ fn an_unrelated_server_at_the_masters_address_is_not_adopted() {
             let old = cluster.master_port()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let mut foreign = foreign_server(&data, old)?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             let size = cluster.server_at(new)?.command(&["EXISTS", "ours:7"])?;
             ensure!(
                 matches!(size, Value::Int(1)),
                 "the data of the group is gone: {size:?}"
             );
             holds_for("the foreign server is untouched", Duration::from_secs(3), || {
-                untouched(old)
+                expect_untouched(old)
             })?;
             let server = cluster.server_at(new)?;
-            let strange = server.command(&["EXISTS", "foreign:7"])?;
+            let foreign_key = server.command(&["EXISTS", "foreign:7"])?;
             ensure!(
-                matches!(strange, Value::Int(0)),
-                "foreign data came in: {strange:?}"
+                matches!(foreign_key, Value::Int(0)),
+                "foreign data came in: {foreign_key:?}"
             );
             foreign.kill9()?;
             cluster.server_at_mut(old)?.restart()?;
@@ -221,7 +221,7 @@ fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
                 ensure!(client.command(&["CONFIG", "SET", name, value])?.is_ok());
             }
             ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
-            wait_for("the append-only file is written", PATIENCE, || {
+            wait_for("the append-only file is written", TIMEOUT, || {
                 let info = cluster.server_at(old)?.info("persistence")?;
                 ensure!(info["aof_rewrite_in_progress"] == "0" && info["aof_rewrite_scheduled"] == "0");
                 Ok(())
@@ -229,7 +229,7 @@ fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
             ensure!(client.command(&["SET", "last", "word"])?.is_ok());
             let before = cluster.server_at(old)?.info("replication")?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.wait_new_master(old, TIMEOUT)?;
             // Restart all sentinels, so that they lose their own observations.
             for node in cluster.running() {
                 cluster.node_mut(node)?.process()?.terminate()?;
@@ -243,7 +243,7 @@ fn an_old_master_with_an_append_only_file_is_demoted_when_it_returns() {
             cluster.server_at_mut(old)?.restart()?;
             let after = cluster.server_at(old)?.info("replication")?;
             ensure!(before["master_replid"] != after["master_replid"]);
-            wait_for("the old master is a replica", PATIENCE, || {
+            wait_for("the old master is a replica", TIMEOUT, || {
                 ensure!(cluster.server_at(old)?.role()? == "slave");
                 Ok(())
             })?;
@@ -260,14 +260,14 @@ fn a_manually_promoted_replica_without_writes_is_reattached() {
         |cluster| {
             wait_recorded(cluster)?;
             let master = cluster.master_port()?;
-            let replica = *cluster.ports_but(master).first().context("no replica")?;
+            let replica = *cluster.ports_except(master).first().context("no replica")?;
             let mut events = cluster.events()?;
             let server = cluster.server_at(replica)?;
             // Write nothing to it, or it would be protected (see `manual_promotion.rs`).
             ensure!(server.command(&["REPLICAOF", "NO", "ONE"])?.is_ok());
             cluster.wait_ready()?;
-            let seen = events.first(|e| e.name == "+foreign-instance");
-            ensure!(seen.is_none(), "{seen:?}");
+            let event = events.first(|e| e.name == "+foreign-instance");
+            ensure!(event.is_none(), "{event:?}");
             ensure!(
                 cluster
                     .node(0)?

@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::alone;
+use integration::harness::cases::run_case;
 use integration::harness::redis::Access;
 use integration::harness::resp::Value;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
 const NAME: &str = "mymaster";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Starts one master, two replicas and three sentinels, and waits until failover is enabled.
-fn acting(world: &mut Deployment, down_after_ms: u64) -> Result<Vec<usize>> {
+fn start_deployment(world: &mut Deployment, down_after_ms: u64) -> Result<Vec<usize>> {
     let master = world.group(Access::Open, 2)?;
     let master = world.servers[master].port();
     let mut nodes = Vec::new();
@@ -31,12 +31,12 @@ fn acting(world: &mut Deployment, down_after_ms: u64) -> Result<Vec<usize>> {
         })?);
     }
     world.start_nodes(&nodes)?;
-    world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
+    world.wait_enabled(&nodes, NAME, now(), TIMEOUT)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", TIMEOUT)?;
     Ok(nodes)
 }
 
-fn nobody_is_missed(world: &Deployment, nodes: &[usize]) -> Result<()> {
+fn expect_all_connected(world: &Deployment, nodes: &[usize]) -> Result<()> {
     for node in nodes {
         let master = world.nodes[*node].master_of(NAME)?;
         ensure!(
@@ -59,28 +59,31 @@ fn nobody_is_missed(world: &Deployment, nodes: &[usize]) -> Result<()> {
 /// `SENTINEL SET auth-pass` for servers without a password only logs a hint, once.
 #[test]
 fn an_unneeded_password_changes_nothing_and_is_logged_once() {
-    alone(
+    run_case(
         "an_unneeded_password_changes_nothing_and_is_logged_once",
         &|world| {
-            let nodes = acting(world, 1_000)?;
-            for word in ["auth-pass", "auth-user"] {
-                world.nodes[nodes[0]].expect_ok(&["SENTINEL", "SET", NAME, word, "s3"])?;
-                wait_for("all are connected again", PATIENCE, || {
-                    nobody_is_missed(world, &nodes)
+            let nodes = start_deployment(world, 1_000)?;
+            for option in ["auth-pass", "auth-user"] {
+                world.nodes[nodes[0]].expect_ok(&["SENTINEL", "SET", NAME, option, "s3"])?;
+                wait_for("all are connected again", TIMEOUT, || {
+                    expect_all_connected(world, &nodes)
                 })?;
                 holds_for("all stay connected", Duration::from_secs(3), || {
-                    nobody_is_missed(world, &nodes)
+                    expect_all_connected(world, &nodes)
                 })?;
             }
             for node in &nodes {
                 for server in &world.servers {
-                    let said = format!(":{} does not accept 'sentinel auth-pass'", server.port());
+                    let message = format!(":{} does not accept 'sentinel auth-pass'", server.port());
                     // Once for the password, and once more for the user, which gets a different error.
-                    let count = world.nodes[*node].logged(&said);
-                    ensure!((1..=2).contains(&count), "node {node} says {count} times {said}");
+                    let count = world.nodes[*node].logged(&message);
+                    ensure!(
+                        (1..=2).contains(&count),
+                        "node {node} says {count} times {message}"
+                    );
                 }
             }
-            world.fail_over(&nodes, NAME, PATIENCE).map(drop)
+            world.fail_over(&nodes, NAME, TIMEOUT).map(drop)
         },
     );
 }
@@ -91,29 +94,29 @@ fn number(instance: &BTreeMap<String, String>, field: &str) -> Result<u64> {
 }
 
 /// Checks the fields that exporters read: for a killed instance, the age of the unanswered PING keeps growing.
-fn is_confirmed_by_status(
+fn expect_ping_age_grows(
     what: &str,
-    mut look: impl FnMut() -> Result<BTreeMap<String, String>>,
+    mut read_fields: impl FnMut() -> Result<BTreeMap<String, String>>,
 ) -> Result<()> {
     let mut last = 0;
     for at_least in [1_000, 3_000, 5_000] {
         let sent = wait_for(
             &format!("{what} has not answered for {at_least} ms"),
-            PATIENCE,
+            TIMEOUT,
             || {
-                let seen = look()?;
-                let sent = number(&seen, "last-ping-sent")?;
+                let fields = read_fields()?;
+                let sent = number(&fields, "last-ping-sent")?;
                 let (acceptable, any) = (
-                    number(&seen, "last-ok-ping-reply")?,
-                    number(&seen, "last-ping-reply")?,
+                    number(&fields, "last-ok-ping-reply")?,
+                    number(&fields, "last-ping-reply")?,
                 );
-                let pending = number(&seen, "link-pending-commands")?;
+                let pending = number(&fields, "link-pending-commands")?;
                 ensure!(
                     sent > last && sent >= at_least && acceptable >= at_least && any >= at_least,
-                    "{seen:?}"
+                    "{fields:?}"
                 );
-                ensure!(acceptable + 200 >= sent && any + 200 >= sent, "{seen:?}");
-                ensure!(pending > 0, "{what} has no pending commands: {seen:?}");
+                ensure!(acceptable + 200 >= sent && any + 200 >= sent, "{fields:?}");
+                ensure!(pending > 0, "{what} has no pending commands: {fields:?}");
                 Ok(sent)
             },
         )?;
@@ -125,9 +128,9 @@ fn is_confirmed_by_status(
 
 #[test]
 fn a_killed_server_shows_an_unanswered_ping() {
-    alone("a_killed_server_shows_an_unanswered_ping", &|world| {
-        let nodes = acting(world, 2_000)?;
-        wait_for("answered PINGs are not pending", PATIENCE, || {
+    run_case("a_killed_server_shows_an_unanswered_ping", &|world| {
+        let nodes = start_deployment(world, 2_000)?;
+        wait_for("answered PINGs are not pending", TIMEOUT, || {
             let master = world.nodes[nodes[0]].master_of(NAME)?;
             ensure!(number(&master, "last-ping-sent")? == 0, "{master:?}");
             ensure!(number(&master, "link-pending-commands")? == 0, "{master:?}");
@@ -139,12 +142,12 @@ fn a_killed_server_shows_an_unanswered_ping() {
         }
         world.nodes[nodes[2]].kill()?;
         let node = &world.nodes[nodes[0]];
-        is_confirmed_by_status("the master", || node.master_of(NAME))?;
-        is_confirmed_by_status("the replica", || {
+        expect_ping_age_grows("the master", || node.master_of(NAME))?;
+        expect_ping_age_grows("the replica", || {
             let mut replicas = node.instances("REPLICAS", NAME)?;
             replicas.pop().context("no replica")
         })?;
-        is_confirmed_by_status("the sentinel", || {
+        expect_ping_age_grows("the sentinel", || {
             let sentinels = node.instances("SENTINELS", NAME)?;
             let killed = |s: &BTreeMap<String, String>| s["flags"].contains("disconnected");
             sentinels.into_iter().find(killed).context("all are connected")
@@ -164,12 +167,12 @@ fn limit_files(pid: u32, limit: &str) -> Result<()> {
 /// On EMFILE, a sentinel logs the fault, marks no server as down, and recovers when descriptors are available again.
 #[test]
 fn a_node_without_descriptors_reports_no_sdown() {
-    alone("a_node_without_descriptors_reports_no_sdown", &|world| {
-        let nodes = acting(world, 1_000)?;
-        let poor = nodes[0];
-        let pid = world.nodes[poor].process()?.id();
+    run_case("a_node_without_descriptors_reports_no_sdown", &|world| {
+        let nodes = start_deployment(world, 1_000)?;
+        let starved = nodes[0];
+        let pid = world.nodes[starved].process()?.id();
         // Connect while that is still possible.
-        let mut client = world.nodes[poor].client()?;
+        let mut client = world.nodes[starved].client()?;
         // Allow only stdin, stdout and stderr, so that a closed connection frees no usable descriptor.
         limit_files(pid, "3")?;
         for server in &world.servers {
@@ -180,7 +183,7 @@ fn a_node_without_descriptors_reports_no_sdown() {
             let master = client.command(&["SENTINEL", "MASTER", NAME])?.pairs()?;
             Ok(master["flags"].clone())
         };
-        wait_for("it has lost the master", PATIENCE, || {
+        wait_for("it has lost the master", TIMEOUT, || {
             let flags = flags()?;
             ensure!(flags == "master,disconnected", "{flags}");
             Ok(())
@@ -191,19 +194,21 @@ fn a_node_without_descriptors_reports_no_sdown() {
             Ok(())
         })?;
         for server in &world.servers {
-            let said = format!(
+            let message = format!(
                 "127.0.0.1:{} is unreachable because of a fault of this host",
                 server.port()
             );
-            let count = world.nodes[poor].logged(&said);
-            ensure!(count == 1, "{count} times: {said}");
+            let count = world.nodes[starved].logged(&message);
+            ensure!(count == 1, "{count} times: {message}");
         }
         ensure!(
-            world.nodes[poor].logged("LimitNOFILE") >= 3,
+            world.nodes[starved].logged("LimitNOFILE") >= 3,
             "the remedy is not said"
         );
         limit_files(pid, "1024")?;
-        wait_for("it watches again", PATIENCE, || nobody_is_missed(world, &nodes))?;
+        wait_for("it watches again", TIMEOUT, || {
+            expect_all_connected(world, &nodes)
+        })?;
         for node in &nodes {
             ensure!(
                 world.nodes[*node].logged("+sdown") == 0,
@@ -217,8 +222,8 @@ fn a_node_without_descriptors_reports_no_sdown() {
 /// A node that is stopped while the others fail over never names the old master again.
 #[test]
 fn a_resumed_node_does_not_return_the_old_master() {
-    alone("a_resumed_node_does_not_return_the_old_master", &|world| {
-        let mut nodes = acting(world, 1_000)?;
+    run_case("a_resumed_node_does_not_return_the_old_master", &|world| {
+        let mut nodes = start_deployment(world, 1_000)?;
         for round in 0..3 {
             let sleeper = nodes.remove(0);
             let mut clients = Vec::new();
@@ -227,10 +232,10 @@ fn a_resumed_node_does_not_return_the_old_master() {
             }
             world.nodes[sleeper].process()?.freeze()?;
             let frozen = now();
-            let (old, new) = world.fail_over(&nodes, NAME, PATIENCE)?;
+            let (old, new) = world.fail_over(&nodes, NAME, TIMEOUT)?;
             // The old master returns before the node wakes, so the node finds it reachable.
-            world.return_as_replica(old, new, PATIENCE)?;
-            wait_for("8 s have passed", PATIENCE, || {
+            world.return_as_replica(old, new, TIMEOUT)?;
+            wait_for("8 s have passed", TIMEOUT, || {
                 ensure!(
                     now().saturating_duration_since(frozen) > Duration::from_secs(8),
                     "not yet"
@@ -243,12 +248,12 @@ fn a_resumed_node_does_not_return_the_old_master() {
             }
             world.nodes[sleeper].process()?.thaw()?;
             for client in &mut clients {
-                is_not(&client.read()?, old)?;
+                port_other_than(&client.read()?, old)?;
             }
             let client = clients.first_mut().context("no client")?;
-            wait_for("it names the new one", PATIENCE, || {
+            wait_for("it names the new one", TIMEOUT, || {
                 let reply = client.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
-                match is_not(&reply, old) {
+                match port_other_than(&reply, old) {
                     Ok(named) => {
                         let status = client.command(&["SENTINEL", "RAFT", "STATUS"])?;
                         ensure!(named == Some(new), "it names {named:?}: {status}");
@@ -260,19 +265,19 @@ fn a_resumed_node_does_not_return_the_old_master() {
             })??;
             holds_for("it stays so", Duration::from_secs(1), || {
                 let reply = client.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME])?;
-                is_not(&reply, old).map(drop)
+                port_other_than(&reply, old).map(drop)
             })?;
             println!("round {round}: from {old} to {new}");
             nodes.push(sleeper);
-            world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
-            world.wait_info(&nodes, NAME, "status=ok,slaves=2", PATIENCE)?;
+            world.wait_enabled(&nodes, NAME, now(), TIMEOUT)?;
+            world.wait_info(&nodes, NAME, "status=ok,slaves=2", TIMEOUT)?;
         }
         Ok(())
     });
 }
 
 /// The port in the reply, if any. Fails if it is `old`.
-fn is_not(reply: &Value, old: u16) -> Result<Option<u16>> {
+fn port_other_than(reply: &Value, old: u16) -> Result<Option<u16>> {
     let Ok(words) = reply.array() else {
         return Ok(None);
     };

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, protected, write};
+use integration::harness::data::{keys, wait_keys, wait_protected, write};
 use integration::harness::events::Events;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const KEYS: i64 = 300;
 
 fn make_master(cluster: &Cluster, port: u16) -> Result<()> {
@@ -28,24 +28,27 @@ fn a_manual_promotion_while_the_master_is_dead_is_adopted() {
             cluster.wait_ready()?;
             let old = cluster.master_port()?;
             write(cluster, old, "group", KEYS)?;
-            let replicas = cluster.ports_but(old);
+            let replicas = cluster.ports_except(old);
             for port in &replicas {
-                holds(cluster, *port, KEYS)?;
+                wait_keys(cluster, *port, KEYS)?;
             }
-            let made = *replicas.first().context("no replica")?;
-            cluster.recorded()?;
+            let promoted = *replicas.first().context("no replica")?;
+            cluster.wait_recorded()?;
             // The sentinels are down, so an operator promotes a replica manually.
-            let nodes = cluster.end_sentinels()?;
+            let nodes = cluster.stop_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            make_master(cluster, made)?;
-            write(cluster, made, "later", KEYS)?;
+            make_master(cluster, promoted)?;
+            write(cluster, promoted, "later", KEYS)?;
             cluster.start_sentinels(&nodes)?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
-            ensure!(new == made, "{new} was promoted, which lacks what {made} holds");
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
+            ensure!(
+                new == promoted,
+                "{new} was promoted, which lacks what {promoted} holds"
+            );
             cluster.server_at_mut(old)?.restart()?;
             cluster.wait_ready()?;
             ensure!(
-                keys(cluster, made)? == 2 * KEYS,
+                keys(cluster, promoted)? == 2 * KEYS,
                 "writes to the new master are gone"
             );
             Ok(())
@@ -62,38 +65,38 @@ fn a_manually_promoted_replica_with_writes_is_protected() {
             cluster.wait_ready()?;
             let master = cluster.master_port()?;
             write(cluster, master, "group", KEYS)?;
-            let made = *cluster.ports_but(master).first().context("no replica")?;
-            holds(cluster, made, KEYS)?;
-            cluster.recorded()?;
+            let promoted = *cluster.ports_except(master).first().context("no replica")?;
+            wait_keys(cluster, promoted, KEYS)?;
+            cluster.wait_recorded()?;
             let mut events = cluster.events()?;
-            make_master(cluster, made)?;
-            write(cluster, made, "own", KEYS)?;
-            events.wait("+data-held", PATIENCE, |e| {
-                e.name == "+data-held" && e.payload.contains(&format!(":{made} "))
+            make_master(cluster, promoted)?;
+            write(cluster, promoted, "own", KEYS)?;
+            events.wait("+data-held", TIMEOUT, |e| {
+                e.name == "+data-held" && e.payload.contains(&format!(":{promoted} "))
             })?;
-            protected(cluster, made)?;
+            wait_protected(cluster, promoted)?;
             // The protection outlasts a restart, also as a master.
-            integration::harness::data::save(cluster, made)?;
-            make_master(cluster, made)?;
-            cluster.server_at(made)?.command(&["CONFIG", "REWRITE"])?;
-            cluster.server_at_mut(made)?.process()?.kill9()?;
-            cluster.server_at_mut(made)?.restart()?;
-            protected(cluster, made)?;
+            integration::harness::data::save(cluster, promoted)?;
+            make_master(cluster, promoted)?;
+            cluster.server_at(promoted)?.command(&["CONFIG", "REWRITE"])?;
+            cluster.server_at_mut(promoted)?.process()?.kill9()?;
+            cluster.server_at_mut(promoted)?.restart()?;
+            wait_protected(cluster, promoted)?;
             holds_for("its writes are there", Duration::from_secs(3), || {
-                ensure!(keys(cluster, made)? == 2 * KEYS);
+                ensure!(keys(cluster, promoted)? == 2 * KEYS);
                 Ok(())
             })?;
             // The operator discards the writes. Unless paused, the sentinels would fence the server again before it has synced.
             ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
-            let server = cluster.server_at(made)?;
+            let server = cluster.server_at(promoted)?;
             server.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
-            wait_for("it has the master's data", PATIENCE, || {
-                ensure!(keys(cluster, made)? == KEYS);
+            wait_for("it has the master's data", TIMEOUT, || {
+                ensure!(keys(cluster, promoted)? == KEYS);
                 Ok(())
             })?;
             ensure!(cluster.node(0)?.command(&["SENTINEL", "RESUME", GROUP])?.is_ok());
             cluster.wait_ready()?;
-            events.wait("-data-held", PATIENCE, |e| e.name == "-data-held")?;
+            events.wait("-data-held", TIMEOUT, |e| e.name == "-data-held")?;
             Ok(())
         },
     );
@@ -109,19 +112,19 @@ fn a_slow_manual_switchover_loses_nothing() {
             cluster.wait_ready()?;
             let old = cluster.master_port()?;
             write(cluster, old, "group", KEYS)?;
-            let made = *cluster.ports_but(old).first().context("no replica")?;
-            holds(cluster, made, KEYS)?;
-            cluster.recorded()?;
-            make_master(cluster, made)?;
-            write(cluster, made, "later", KEYS)?;
+            let promoted = *cluster.ports_except(old).first().context("no replica")?;
+            wait_keys(cluster, promoted, KEYS)?;
+            cluster.wait_recorded()?;
+            make_master(cluster, promoted)?;
+            write(cluster, promoted, "later", KEYS)?;
             holds_for("nobody is in the way", Duration::from_secs(1), || {
-                ensure!(cluster.server_at(made)?.role()? == "master");
+                ensure!(cluster.server_at(promoted)?.role()? == "master");
                 Ok(())
             })?;
             let server = cluster.server_at(old)?;
-            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
-            wait_for("the sentinels name the one made by hand", PATIENCE, || {
-                ensure!(cluster.node(0)?.master_port()? == made);
+            server.command(&["REPLICAOF", "127.0.0.1", &promoted.to_string()])?;
+            wait_for("the sentinels name the one made by hand", TIMEOUT, || {
+                ensure!(cluster.node(0)?.master_port()? == promoted);
                 ensure!(
                     cluster
                         .node(0)?
@@ -132,27 +135,27 @@ fn a_slow_manual_switchover_loses_nothing() {
                 Ok(())
             })?;
             cluster.wait_ready()?;
-            ensure!(keys(cluster, made)? == 2 * KEYS);
+            ensure!(keys(cluster, promoted)? == 2 * KEYS);
             Ok(())
         },
     );
 }
 
 /// Promotes a replica manually, writes to it, and waits until it is protected. Returns the master's port, then its own.
-fn held(cluster: &mut Cluster) -> Result<(u16, u16, Events)> {
+fn promote_until_protected(cluster: &mut Cluster) -> Result<(u16, u16, Events)> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
     write(cluster, master, "group", KEYS)?;
-    let made = *cluster.ports_but(master).first().context("no replica")?;
-    holds(cluster, made, KEYS)?;
-    cluster.recorded()?;
+    let promoted = *cluster.ports_except(master).first().context("no replica")?;
+    wait_keys(cluster, promoted, KEYS)?;
+    cluster.wait_recorded()?;
     let mut events = cluster.events()?;
-    make_master(cluster, made)?;
-    write(cluster, made, "own", KEYS)?;
-    events.wait("+data-held", PATIENCE, |e| {
-        e.name == "+data-held" && e.payload.contains(&format!(":{made} "))
+    make_master(cluster, promoted)?;
+    write(cluster, promoted, "own", KEYS)?;
+    events.wait("+data-held", TIMEOUT, |e| {
+        e.name == "+data-held" && e.payload.contains(&format!(":{promoted} "))
     })?;
-    Ok((master, made, events))
+    Ok((master, promoted, events))
 }
 
 fn accept_loss(cluster: &Cluster, words: &[&str]) -> Result<()> {
@@ -172,19 +175,19 @@ fn accept_loss_overwrites_the_protected_server() {
         "accept_loss_overwrites_the_protected_server",
         ClusterOptions::default(),
         |cluster| {
-            let (master, made, mut events) = held(cluster)?;
+            let (master, promoted, mut events) = promote_until_protected(cluster)?;
             accept_loss(cluster, &[])?;
-            events.wait("+loss-accepted", PATIENCE, |e| e.name == "+loss-accepted")?;
+            events.wait("+loss-accepted", TIMEOUT, |e| e.name == "+loss-accepted")?;
             cluster.wait_ready()?;
             ensure!(cluster.node(0)?.master_port()? == master);
             ensure!(keys(cluster, master)? == KEYS);
-            holds(cluster, made, KEYS)?;
+            wait_keys(cluster, promoted, KEYS)?;
             // ACCEPT-LOSS covers only the data at that time, so a second manual promotion is protected again.
-            cluster.recorded()?;
-            make_master(cluster, made)?;
-            write(cluster, made, "again", KEYS)?;
+            cluster.wait_recorded()?;
+            make_master(cluster, promoted)?;
+            write(cluster, promoted, "again", KEYS)?;
             holds_for("its new writes are there", Duration::from_secs(10), || {
-                ensure!(keys(cluster, made)? == 2 * KEYS);
+                ensure!(keys(cluster, promoted)? == 2 * KEYS);
                 Ok(())
             })
         },
@@ -197,17 +200,17 @@ fn accept_loss_with_an_address_promotes_that_server() {
         "accept_loss_with_an_address_promotes_that_server",
         ClusterOptions::default(),
         |cluster| {
-            let (master, made, _events) = held(cluster)?;
+            let (master, promoted, _events) = promote_until_protected(cluster)?;
             write(cluster, master, "lost", 1)?;
-            accept_loss(cluster, &["127.0.0.1", &made.to_string()])?;
-            wait_for("the one that was named is master", PATIENCE, || {
+            accept_loss(cluster, &["127.0.0.1", &promoted.to_string()])?;
+            wait_for("the one that was named is master", TIMEOUT, || {
                 let named = cluster.node(0)?.master_port()?;
-                ensure!(named == made, "{named}");
+                ensure!(named == promoted, "{named}");
                 Ok(())
             })?;
             cluster.wait_ready()?;
-            ensure!(keys(cluster, made)? == 2 * KEYS);
-            holds(cluster, master, 2 * KEYS)
+            ensure!(keys(cluster, promoted)? == 2 * KEYS);
+            wait_keys(cluster, master, 2 * KEYS)
         },
     );
 }
@@ -225,7 +228,7 @@ fn accept_loss_refuses_a_dead_or_unknown_server() {
                 let reply = cluster.node(0)?.command(words)?;
                 Ok(reply.error().unwrap_or_default().to_owned())
             };
-            wait_for("the dead master is no truth", PATIENCE, || {
+            wait_for("the dead master is no truth", TIMEOUT, || {
                 let error = ask(&["SENTINEL", "ACCEPT-LOSS", GROUP])?;
                 ensure!(error.contains("choose the server to keep"), "{error}");
                 Ok(())
@@ -247,16 +250,16 @@ fn a_planned_failover_keeps_the_writes_of_a_protected_server() {
         "a_planned_failover_keeps_the_writes_of_a_protected_server",
         ClusterOptions::default(),
         |cluster| {
-            let (master, made, _events) = held(cluster)?;
+            let (master, promoted, _events) = promote_until_protected(cluster)?;
             write(cluster, master, "beside", 1)?;
-            wait_for("the writes beside it are seen", PATIENCE, || {
+            wait_for("the writes beside it are seen", TIMEOUT, || {
                 let words = [
                     "SENTINEL",
                     "FAILOVER",
                     GROUP,
                     "TO",
                     "127.0.0.1",
-                    &made.to_string(),
+                    &promoted.to_string(),
                 ];
                 let reply = cluster.node(0)?.command(&words)?;
                 ensure!(
@@ -267,7 +270,7 @@ fn a_planned_failover_keeps_the_writes_of_a_protected_server() {
             })?;
             let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
             holds_for("its writes are there", Duration::from_secs(10), || {
-                ensure!(keys(cluster, made)? == 2 * KEYS);
+                ensure!(keys(cluster, promoted)? == 2 * KEYS);
                 Ok(())
             })
         },
@@ -282,16 +285,16 @@ fn a_hello_after_a_manual_promotion_is_not_a_write() {
         ClusterOptions::default(),
         |cluster| {
             cluster.wait_ready()?;
-            cluster.recorded()?;
+            cluster.wait_recorded()?;
             let master = cluster.master_port()?;
-            let made = *cluster.ports_but(master).first().context("no replica")?;
+            let promoted = *cluster.ports_except(master).first().context("no replica")?;
             // Change the server's write counter from the value that the sentinels last saw.
             write(cluster, master, "group", KEYS)?;
-            holds(cluster, made, KEYS)?;
+            wait_keys(cluster, promoted, KEYS)?;
             let mut events = cluster.events()?;
-            let mut client = cluster.server_at(made)?.client()?;
+            let mut client = cluster.server_at(promoted)?.client()?;
             client.command(&["REPLICAOF", "NO", "ONE"])?;
-            wait_for("all have read its write counter", PATIENCE, || {
+            wait_for("all have read its write counter", TIMEOUT, || {
                 cluster.nodes.iter().try_for_each(|node| {
                     let cached = node.command(&["SENTINEL", "INFO-CACHE", GROUP])?.to_string();
                     ensure!(cached.matches("role:master").count() == 2);
@@ -299,10 +302,10 @@ fn a_hello_after_a_manual_promotion_is_not_a_write() {
                 })
             })?;
             client.command(&["PUBLISH", "__sentinel__:hello", &"a".repeat(150)])?;
-            let said = events.wait("it is judged", PATIENCE, |e| {
+            let event = events.wait("it is judged", TIMEOUT, |e| {
                 ["+data-held", "+convert-to-slave"].contains(&e.name.as_str())
             })?;
-            ensure!(said.name == "+convert-to-slave", "{said:?}");
+            ensure!(event.name == "+convert-to-slave", "{event:?}");
             cluster.wait_attached()
         },
     );
@@ -315,12 +318,15 @@ fn a_target_that_replicates_from_another_server_is_not_caught_up() {
         "a_target_that_replicates_from_another_server_is_not_caught_up",
         ClusterOptions::default(),
         |cluster| {
-            let (master, made, mut events) = held(cluster)?;
-            let others = cluster.ports_but(master);
-            let named = *others.iter().find(|port| **port != made).context("no replica")?;
+            let (master, promoted, mut events) = promote_until_protected(cluster)?;
+            let others = cluster.ports_except(master);
+            let named = *others
+                .iter()
+                .find(|port| **port != promoted)
+                .context("no replica")?;
             let server = cluster.server_at(named)?;
-            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
-            holds(cluster, named, 2 * KEYS)?;
+            server.command(&["REPLICAOF", "127.0.0.1", &promoted.to_string()])?;
+            wait_keys(cluster, named, 2 * KEYS)?;
             write(cluster, master, "later", 1)?;
             let words = [
                 "SENTINEL",
@@ -332,7 +338,7 @@ fn a_target_that_replicates_from_another_server_is_not_caught_up() {
             ];
             let reply = cluster.node(0)?.command(&words)?;
             ensure!(reply.is_ok(), "{reply}");
-            let end = events.wait("the failover ends", PATIENCE, |e| {
+            let end = events.wait("the failover ends", TIMEOUT, |e| {
                 e.name == "+switch-master" || e.name.starts_with("-failover-abort")
             })?;
             ensure!(end.name != "+switch-master", "{end:?}");
@@ -352,24 +358,24 @@ fn a_replica_of_a_manually_promoted_server_keeps_its_copy() {
             cluster.wait_ready()?;
             let master = cluster.master_port()?;
             write(cluster, master, "group", KEYS)?;
-            let [made, copy] = cluster.ports_but(master)[..] else {
+            let [promoted, copy] = cluster.ports_except(master)[..] else {
                 anyhow::bail!("not two replicas");
             };
-            holds(cluster, made, KEYS)?;
-            cluster.recorded()?;
+            wait_keys(cluster, promoted, KEYS)?;
+            cluster.wait_recorded()?;
             let mut events = cluster.events()?;
-            make_master(cluster, made)?;
-            write(cluster, made, "own", KEYS)?;
-            let is_held = |port: u16| format!("slave 127.0.0.1:{port} ");
-            events.wait("+data-held", PATIENCE, |e| {
-                e.name == "+data-held" && e.payload.contains(&is_held(made))
+            make_master(cluster, promoted)?;
+            write(cluster, promoted, "own", KEYS)?;
+            let payload_of = |port: u16| format!("slave 127.0.0.1:{port} ");
+            events.wait("+data-held", TIMEOUT, |e| {
+                e.name == "+data-held" && e.payload.contains(&payload_of(promoted))
             })?;
             let server = cluster.server_at(copy)?;
-            server.command(&["REPLICAOF", "127.0.0.1", &made.to_string()])?;
-            holds(cluster, copy, 2 * KEYS)?;
-            cluster.server_at_mut(made)?.process()?.kill9()?;
-            events.wait("+data-held of the copy", PATIENCE, |e| {
-                e.name == "+data-held" && e.payload.contains(&is_held(copy))
+            server.command(&["REPLICAOF", "127.0.0.1", &promoted.to_string()])?;
+            wait_keys(cluster, copy, 2 * KEYS)?;
+            cluster.server_at_mut(promoted)?.process()?.kill9()?;
+            events.wait("+data-held of the copy", TIMEOUT, |e| {
+                e.name == "+data-held" && e.payload.contains(&payload_of(copy))
             })?;
             holds_for("the copy is there", Duration::from_secs(5), || {
                 ensure!(keys(cluster, copy)? == 2 * KEYS);

@@ -3,43 +3,43 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, remove_snapshot, save, tell, write};
+use integration::harness::data::{exec, keys, remove_snapshot, save, wait_keys, write};
 use integration::harness::redis::info_fields;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS: i64 = 300;
 
 /// A group with `KEYS` keys on each server. Returns the master and its replicas.
-fn filled(cluster: &mut Cluster) -> Result<(u16, Vec<u16>)> {
+fn fill_group(cluster: &mut Cluster) -> Result<(u16, Vec<u16>)> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
     write(cluster, master, "group", KEYS)?;
-    let replicas = cluster.ports_but(master);
+    let replicas = cluster.ports_except(master);
     for port in &replicas {
-        holds(cluster, *port, KEYS)?;
+        wait_keys(cluster, *port, KEYS)?;
     }
-    cluster.recorded()?;
+    cluster.wait_recorded()?;
     Ok((master, replicas))
 }
 
 /// Gives the sentinels time to observe the latest writes.
-fn observed() -> Result<()> {
+fn let_sentinels_observe() -> Result<()> {
     holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))
 }
 
 /// Gives one replica a snapshot of `KEYS` keys and the other one of all `2 * KEYS`. Returns the master and these two.
-fn an_older_and_a_newer(cluster: &mut Cluster) -> Result<(u16, u16, u16)> {
-    let (old, replicas) = filled(cluster)?;
+fn save_old_and_new_snapshots(cluster: &mut Cluster) -> Result<(u16, u16, u16)> {
+    let (old, replicas) = fill_group(cluster)?;
     let stale = *replicas.first().context("no replica")?;
     let best = *replicas.get(1).context("no other replica")?;
     save(cluster, stale)?;
     write(cluster, old, "later", KEYS)?;
-    holds(cluster, best, 2 * KEYS)?;
+    wait_keys(cluster, best, 2 * KEYS)?;
     save(cluster, best)?;
-    observed()?;
+    let_sentinels_observe()?;
     Ok((old, stale, best))
 }
 
@@ -53,7 +53,7 @@ fn a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_maste
         "a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_master",
         ClusterOptions::down_after(10_000),
         |cluster| {
-            let (old, replicas) = filled(cluster)?;
+            let (old, replicas) = fill_group(cluster)?;
             let full = *replicas.first().context("no replica")?;
             save(cluster, full)?;
             for port in replicas.iter().chain([&old]) {
@@ -71,14 +71,14 @@ fn a_master_that_returns_empty_is_replaced_by_a_server_that_came_back_as_a_maste
             std::fs::write(&path, kept)?;
             cluster.server_at_mut(full)?.restart()?;
             cluster.server_at_mut(old)?.restart()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == full, "{new} was promoted");
             holds_for("the data stays", Duration::from_secs(5), || {
                 let found = keys(cluster, full)?;
                 ensure!(found == KEYS, "{found} keys");
                 Ok(())
             })?;
-            holds(cluster, old, KEYS)
+            wait_keys(cluster, old, KEYS)
         },
     );
 }
@@ -89,18 +89,18 @@ fn a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority() {
         "a_replica_that_came_back_empty_is_not_promoted_whatever_its_priority",
         ClusterOptions::default(),
         |cluster| {
-            let (old, replicas) = filled(cluster)?;
-            let blank = *replicas.first().context("no replica")?;
+            let (old, replicas) = fill_group(cluster)?;
+            let empty = *replicas.first().context("no replica")?;
             let full = *replicas.get(1).context("no other replica")?;
-            let server = cluster.server_at(blank)?;
+            let server = cluster.server_at(empty)?;
             server.command(&["CONFIG", "SET", "replica-priority", "1"])?;
             server.command(&["CONFIG", "REWRITE"])?;
-            kill(cluster, blank)?;
-            remove_snapshot(cluster, blank)?;
+            kill(cluster, empty)?;
+            remove_snapshot(cluster, empty)?;
             // Freeze the master, so that the empty replica cannot sync.
             cluster.server_at_mut(old)?.process()?.freeze()?;
-            cluster.server_at_mut(blank)?.restart()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            cluster.server_at_mut(empty)?.restart()?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == full, "the empty one was promoted");
             ensure!(keys(cluster, new)? == KEYS, "the data is gone");
             cluster.server_at_mut(old)?.process()?.thaw()
@@ -114,30 +114,30 @@ fn after_a_power_loss_the_first_to_return_does_not_win_with_an_older_copy() {
         "after_a_power_loss_the_first_to_return_does_not_win_with_an_older_copy",
         ClusterOptions::default(),
         |cluster| {
-            let (old, replicas) = filled(cluster)?;
+            let (old, replicas) = fill_group(cluster)?;
             let stale = *replicas.first().context("no replica")?;
             let best = *replicas.get(1).context("no other replica")?;
             save(cluster, stale)?;
             write(cluster, old, "later", KEYS)?;
             for port in &replicas {
-                holds(cluster, *port, 2 * KEYS)?;
+                wait_keys(cluster, *port, 2 * KEYS)?;
             }
             save(cluster, best)?;
-            observed()?;
+            let_sentinels_observe()?;
             let mut events = cluster.events()?;
             for port in [old, stale, best] {
                 kill(cluster, port)?;
             }
             cluster.server_at_mut(stale)?.restart()?;
-            events.wait("+data-held", PATIENCE, |e| e.name == "+data-held")?;
+            events.wait("+data-held", TIMEOUT, |e| e.name == "+data-held")?;
             holds_for("it is held", Duration::from_secs(5), || {
                 ensure!(cluster.server_at(stale)?.role()? == "slave", "it was promoted");
                 Ok(())
             })?;
             cluster.server_at_mut(best)?.restart()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == best, "the older copy won");
-            holds(cluster, stale, 2 * KEYS)?;
+            wait_keys(cluster, stale, 2 * KEYS)?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.wait_ready()?;
             ensure!(keys(cluster, best)? == 2 * KEYS);
@@ -154,12 +154,12 @@ fn an_older_copy_is_promoted_when_data_grace_expires() {
         "an_older_copy_is_promoted_when_data_grace_expires",
         options,
         |cluster| {
-            let (old, stale, best) = an_older_and_a_newer(cluster)?;
+            let (old, stale, best) = save_old_and_new_snapshots(cluster)?;
             for port in [old, stale, best] {
                 kill(cluster, port)?;
             }
             cluster.server_at_mut(stale)?.restart()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == stale);
             // A server that returns too late keeps its data, so that an operator can still choose it.
             write(cluster, new, "new", 10)?;
@@ -181,32 +181,32 @@ fn a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator() {
         "a_late_replica_that_copied_an_emptied_master_rejoins_without_an_operator",
         options,
         |cluster| {
-            let (old, late, best) = an_older_and_a_newer(cluster)?;
+            let (old, late, best) = save_old_and_new_snapshots(cluster)?;
             for port in [late, best, old] {
                 kill(cluster, port)?;
             }
             let mut events = cluster.events()?;
             cluster.server_at_mut(best)?.restart()?;
-            events.wait("+failover-end", PATIENCE, |e| e.name == "+failover-end")?;
+            events.wait("+failover-end", TIMEOUT, |e| e.name == "+failover-end")?;
             // The pause lets the replica copy the old master before either is reconfigured.
             wait_for(
                 "this sentinel has applied the end of the failover",
-                PATIENCE,
+                TIMEOUT,
                 || cluster.node(0)?.expect_ok(&["SENTINEL", "PAUSE", GROUP]),
             )?;
             remove_snapshot(cluster, old)?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.server_at_mut(late)?.restart()?;
-            holds(cluster, late, 0)?;
-            observed()?;
+            wait_keys(cluster, late, 0)?;
+            let_sentinels_observe()?;
             write(cluster, old, "since", 5)?;
-            holds(cluster, late, 5)?;
-            tell(cluster, late, &["REPLICAOF", "127.0.0.1", "0"])?;
-            tell(cluster, old, &["REPLICAOF", "127.0.0.1", &best.to_string()])?;
-            holds(cluster, old, 2 * KEYS)?;
-            observed()?;
+            wait_keys(cluster, late, 5)?;
+            exec(cluster, late, &["REPLICAOF", "127.0.0.1", "0"])?;
+            exec(cluster, old, &["REPLICAOF", "127.0.0.1", &best.to_string()])?;
+            wait_keys(cluster, old, 2 * KEYS)?;
+            let_sentinels_observe()?;
             ensure!(cluster.node(0)?.command(&["SENTINEL", "RESUME", GROUP])?.is_ok());
-            holds(cluster, late, 2 * KEYS)
+            wait_keys(cluster, late, 2 * KEYS)
         },
     );
 }
@@ -219,18 +219,18 @@ fn after_an_outage_longer_than_data_grace_the_first_to_return_does_not_win() {
         "after_an_outage_longer_than_data_grace_the_first_to_return_does_not_win",
         options,
         |cluster| {
-            let (old, stale, best) = an_older_and_a_newer(cluster)?;
+            let (old, stale, best) = save_old_and_new_snapshots(cluster)?;
             let mut events = cluster.events()?;
             for port in [old, stale, best] {
                 kill(cluster, port)?;
             }
             holds_for("nobody is there", Duration::from_secs(9), || Ok(()))?;
             cluster.server_at_mut(stale)?.restart()?;
-            events.wait("+data-held", PATIENCE, |e| e.name == "+data-held")?;
+            events.wait("+data-held", TIMEOUT, |e| e.name == "+data-held")?;
             cluster.server_at_mut(best)?.restart()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == best, "the older copy won");
-            holds(cluster, stale, 2 * KEYS)
+            wait_keys(cluster, stale, 2 * KEYS)
         },
     );
 }
@@ -241,11 +241,11 @@ fn after_a_long_time_without_sentinels_a_replica_is_promoted() {
         "after_a_long_time_without_sentinels_a_replica_is_promoted",
         ClusterOptions::default(),
         |cluster| {
-            let (old, replicas) = filled(cluster)?;
-            let nodes = cluster.end_sentinels()?;
+            let (old, replicas) = fill_group(cluster)?;
+            let nodes = cluster.stop_sentinels()?;
             kill(cluster, old)?;
             // More than ten times down-after.
-            wait_for("the links have been down for long", PATIENCE, || {
+            wait_for("the links have been down for long", TIMEOUT, || {
                 for port in &replicas {
                     let mut client = cluster.server_at(*port)?.client()?;
                     let info = info_fields(&mut client, "replication")?;
@@ -266,7 +266,7 @@ fn after_a_long_time_without_sentinels_a_replica_is_promoted() {
 fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
     let name = "a_cache_whose_replicas_come_back_empty_gets_a_master";
     scenario(name, ClusterOptions::default(), |cluster| {
-        let (old, replicas) = filled(cluster)?;
+        let (old, replicas) = fill_group(cluster)?;
         for port in replicas.iter().chain([&old]) {
             kill(cluster, *port)?;
             remove_snapshot(cluster, *port)?;
@@ -274,9 +274,9 @@ fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
         for port in &replicas {
             cluster.server_at_mut(*port)?.restart()?;
         }
-        let new = cluster.wait_new_master(old, PATIENCE)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
         write(cluster, new, "anew", 1)?;
-        replicas.iter().try_for_each(|port| holds(cluster, *port, 1))
+        replicas.iter().try_for_each(|port| wait_keys(cluster, *port, 1))
     });
 }
 
@@ -284,11 +284,11 @@ fn a_cache_whose_replicas_come_back_empty_gets_a_master() {
 fn a_chosen_replica_that_restarts_empty_is_not_promoted() {
     let name = "a_chosen_replica_that_restarts_empty_is_not_promoted";
     scenario(name, ClusterOptions::default(), |cluster| {
-        let (old, replicas) = filled(cluster)?;
+        let (old, replicas) = fill_group(cluster)?;
         let (chosen, full) = (replicas[0], replicas[1]);
-        tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
+        exec(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
         let failover_leader = cluster.raft_leader()?;
-        wait_for("the executor knows of that priority", PATIENCE, || {
+        wait_for("the executor knows of that priority", TIMEOUT, || {
             let known = cluster
                 .node(failover_leader)?
                 .command(&["SENTINEL", "REPLICAS", GROUP])?;
@@ -302,16 +302,13 @@ fn a_chosen_replica_that_restarts_empty_is_not_promoted() {
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-choose"];
         ensure!(cluster.node(failover_leader)?.command(&arm)?.is_ok());
         kill(cluster, old)?;
-        cluster
-            .node_mut(failover_leader)?
-            .process()?
-            .wait_exit(PATIENCE)?;
+        cluster.node_mut(failover_leader)?.process()?.wait_exit(TIMEOUT)?;
         kill(cluster, chosen)?;
         remove_snapshot(cluster, chosen)?;
         cluster.server_at_mut(chosen)?.restart()?;
         cluster.start_sentinels(&[away, failover_leader])?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
         ensure!(new == full, "the empty one was promoted");
-        holds(cluster, chosen, KEYS)
+        wait_keys(cluster, chosen, KEYS)
     });
 }

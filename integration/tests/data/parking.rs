@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, save, write};
+use integration::harness::data::{keys, save, wait_keys, write};
 use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS: i64 = 300;
 
 fn parking(grace_ms: u64) -> ClusterOptions {
@@ -30,7 +30,7 @@ fn kill(cluster: &mut Cluster, port: u16) -> Result<()> {
 fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
-    let replicas = cluster.ports_but(old);
+    let replicas = cluster.ports_except(old);
     let (best, third) = (
         *replicas.first().context("no replica")?,
         *replicas.get(1).context("no other replica")?,
@@ -39,25 +39,21 @@ fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
     save(cluster, old)?;
     write(cluster, old, "later", KEYS)?;
     for port in &replicas {
-        holds(cluster, *port, 2 * KEYS)?;
+        wait_keys(cluster, *port, 2 * KEYS)?;
     }
     save(cluster, best)?;
-    cluster.recorded()?;
-    wait_for(
-        "the log knows that it would come back with them",
-        PATIENCE,
-        || {
-            let lineage =
-                get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?["lineage"].clone();
-            let servers = lineage["servers"].as_array().context("no servers")?;
-            let address = format!("127.0.0.1:{best}");
-            let known = servers
-                .iter()
-                .any(|s| s["address"] == address.as_str() && s["persists"] == true);
-            ensure!(known, "{lineage}");
-            Ok(())
-        },
-    )?;
+    cluster.wait_recorded()?;
+    wait_for("the log knows that it would come back with them", TIMEOUT, || {
+        let lineage =
+            get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?["lineage"].clone();
+        let servers = lineage["servers"].as_array().context("no servers")?;
+        let address = format!("127.0.0.1:{best}");
+        let known = servers
+            .iter()
+            .any(|s| s["address"] == address.as_str() && s["persists"] == true);
+        ensure!(known, "{lineage}");
+        Ok(())
+    })?;
     write(cluster, old, "last", last)?;
     holds_for("the sentinels look", Duration::from_secs(2), || Ok(()))?;
     for port in [best, third, old] {
@@ -67,12 +63,12 @@ fn power_loss(cluster: &mut Cluster, last: i64) -> Result<(u16, u16)> {
 }
 
 /// Restarts only the master after a power loss, and waits until it is parked.
-fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
+fn restart_master_only(cluster: &mut Cluster) -> Result<(u16, u16)> {
     let (old, best) = power_loss(cluster, 0)?;
     let mut events = cluster.events()?;
     cluster.server_at_mut(old)?.restart()?;
-    events.wait("+data-parked", PATIENCE, |e| e.name == "+data-parked")?;
-    wait_for("it is read-only", PATIENCE, || {
+    events.wait("+data-parked", TIMEOUT, |e| e.name == "+data-parked")?;
+    wait_for("it is read-only", TIMEOUT, || {
         let refused = refuses_writes(cluster, old)?;
         ensure!(refused, "it takes writes");
         Ok(())
@@ -82,14 +78,14 @@ fn master_is_back(cluster: &mut Cluster) -> Result<(u16, u16)> {
 }
 
 /// After a power loss, restarts the replica with the newer snapshot, and then the master.
-fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
+fn restart_replica_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
     // Save `replicaof` in the config files, as any failover does.
     for server in &cluster.servers {
         ensure!(server.command(&["CONFIG", "REWRITE"])?.is_ok());
     }
     let (old, best) = power_loss(cluster, KEYS)?;
     cluster.server_at_mut(best)?.restart()?;
-    wait_for("it does not look for the master", PATIENCE, || {
+    wait_for("it does not look for the master", TIMEOUT, || {
         let info = cluster.server_at(best)?.info("replication")?;
         let follows = info.get("master_port").context("it is a master")?;
         ensure!(follows == "0", "it follows {follows}");
@@ -100,8 +96,8 @@ fn replica_is_back_first(cluster: &mut Cluster) -> Result<(u16, u16)> {
 }
 
 /// Waits until the remedy for the parked master contains `words`, and runs the command at its end.
-fn do_as_why_says(cluster: &Cluster, words: &str) -> Result<()> {
-    let remedy = wait_for("why says what to do", PATIENCE, || {
+fn apply_remedy(cluster: &Cluster, words: &str) -> Result<()> {
+    let remedy = wait_for("why says what to do", TIMEOUT, || {
         let why = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
         let remark = &why["remarks"][0];
         let remedy = remark["remedy"].as_str().unwrap_or_default();
@@ -128,16 +124,16 @@ fn refuses_writes(cluster: &Cluster, port: u16) -> Result<bool> {
 fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
     let name = "a_replica_that_holds_more_comes_back_and_is_not_wiped";
     scenario(name, parking(30_000), |cluster| {
-        let (old, best) = master_is_back(cluster)?;
+        let (old, best) = restart_master_only(cluster)?;
         holds_for("it waits", Duration::from_secs(3), || {
             ensure!(refuses_writes(cluster, old)?, "it takes writes");
             Ok(())
         })?;
         cluster.server_at_mut(best)?.restart()?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
         ensure!(new == best, "{new} was promoted");
         ensure!(keys(cluster, best)? == 2 * KEYS, "the better copy is gone");
-        holds(cluster, old, 2 * KEYS)
+        wait_keys(cluster, old, 2 * KEYS)
     });
 }
 
@@ -145,10 +141,10 @@ fn a_replica_that_holds_more_comes_back_and_is_not_wiped() {
 /// master's) to the newest. Every snapshot includes all writes that the Raft log knows of.
 fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
     let old = cluster.master_port()?;
-    let replicas = cluster.ports_but(old);
+    let replicas = cluster.ports_except(old);
     let servers = [old, replicas[0], replicas[1]];
     write(cluster, old, "group", KEYS)?;
-    wait_for("the log knows who holds keys", PATIENCE, || {
+    wait_for("the log knows who holds keys", TIMEOUT, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
         let servers = master["lineage"]["servers"].as_array().context("no servers")?;
         ensure!(
@@ -157,9 +153,9 @@ fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
         );
         Ok(())
     })?;
-    let nodes = cluster.end_sentinels()?;
+    let nodes = cluster.stop_sentinels()?;
     for (step, port) in (1..).zip(servers) {
-        holds(cluster, port, step * KEYS)?;
+        wait_keys(cluster, port, step * KEYS)?;
         save(cluster, port)?;
         write(cluster, old, &format!("later:{step}"), KEYS)?;
     }
@@ -170,7 +166,7 @@ fn unseen_power_loss(cluster: &mut Cluster) -> Result<[u16; 3]> {
 
 fn starts_and_is_parked(cluster: &mut Cluster, port: u16) -> Result<()> {
     cluster.server_at_mut(port)?.restart()?;
-    wait_for("it is parked", PATIENCE, || {
+    wait_for("it is parked", TIMEOUT, || {
         let follows = cluster
             .server_at(port)?
             .info("replication")?
@@ -188,8 +184,8 @@ fn a_master_is_parked_even_if_its_snapshot_has_all_recorded_writes() {
         starts_and_is_parked(cluster, old)?;
         cluster.server_at_mut(best)?.restart()?;
         cluster.server_at_mut(second)?.restart()?;
-        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
-        holds(cluster, old, 3 * KEYS)
+        ensure!(cluster.wait_new_master(old, TIMEOUT)? == best, "another one");
+        wait_keys(cluster, old, 3 * KEYS)
     });
 }
 
@@ -205,8 +201,8 @@ fn promotion_waits_for_the_third_server_while_the_master_is_parked() {
             Ok(())
         })?;
         cluster.server_at_mut(best)?.restart()?;
-        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
-        holds(cluster, old, 3 * KEYS)
+        ensure!(cluster.wait_new_master(old, TIMEOUT)? == best, "another one");
+        wait_keys(cluster, old, 3 * KEYS)
     });
 }
 
@@ -214,10 +210,10 @@ fn promotion_waits_for_the_third_server_while_the_master_is_parked() {
 fn a_replica_that_came_back_first_is_not_wiped_either() {
     let name = "a_replica_that_came_back_first_is_not_wiped_either";
     scenario(name, parking(10_000), |cluster| {
-        let (old, best) = replica_is_back_first(cluster)?;
-        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
+        let (old, best) = restart_replica_first(cluster)?;
+        ensure!(cluster.wait_new_master(old, TIMEOUT)? == best, "another one");
         ensure!(keys(cluster, best)? == 2 * KEYS, "the better copy is gone");
-        holds(cluster, old, 2 * KEYS)
+        wait_keys(cluster, old, 2 * KEYS)
     });
 }
 
@@ -225,22 +221,22 @@ fn a_replica_that_came_back_first_is_not_wiped_either() {
 fn a_parked_master_is_released_when_data_grace_expires() {
     let name = "a_parked_master_is_released_when_data_grace_expires";
     scenario(name, parking(8_000), |cluster| {
-        let (old, _) = master_is_back(cluster)?;
+        let (old, _) = restart_master_only(cluster)?;
         // The parking is in the Raft log, so it survives a restart of all sentinels.
-        let nodes = cluster.end_sentinels()?;
+        let nodes = cluster.stop_sentinels()?;
         holds_for("nobody releases it", Duration::from_secs(3), || {
             ensure!(refuses_writes(cluster, old)?, "it takes writes");
             Ok(())
         })?;
         cluster.start_sentinels(&nodes)?;
-        wait_for("it serves again", PATIENCE, || {
+        wait_for("it serves again", TIMEOUT, || {
             ensure!(!refuses_writes(cluster, old)?, "it is read-only");
             Ok(())
         })?;
         ensure!(cluster.master_port()? == old);
-        let third = *cluster.ports_but(old).get(1).context("no third")?;
+        let third = *cluster.ports_except(old).get(1).context("no third")?;
         cluster.server_at_mut(third)?.restart()?;
-        holds(cluster, third, KEYS)
+        wait_keys(cluster, third, KEYS)
     });
 }
 
@@ -248,12 +244,12 @@ fn a_parked_master_is_released_when_data_grace_expires() {
 fn a_parked_master_can_be_released_but_not_removed() {
     let name = "a_parked_master_can_be_released_but_not_removed";
     scenario(name, parking(60_000), |cluster| {
-        let (old, _) = master_is_back(cluster)?;
+        let (old, _) = restart_master_only(cluster)?;
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
         let error = reply.error().context("it was removed")?.to_owned();
         ensure!(error.contains("data-park no"), "{error}");
-        do_as_why_says(cluster, "data-park no")?;
-        wait_for("it serves again", PATIENCE, || {
+        apply_remedy(cluster, "data-park no")?;
+        wait_for("it serves again", TIMEOUT, || {
             ensure!(!refuses_writes(cluster, old)?, "it is read-only");
             Ok(())
         })
@@ -264,9 +260,9 @@ fn a_parked_master_can_be_released_but_not_removed() {
 fn why_recommends_a_failover_to_a_server_with_more_data() {
     let name = "why_recommends_a_failover_to_a_server_with_more_data";
     scenario(name, parking(600_000), |cluster| {
-        let (old, best) = replica_is_back_first(cluster)?;
+        let (old, best) = restart_replica_first(cluster)?;
         // Parking is committed a few milliseconds before it takes effect, and a writable master is not replaced with a loss.
-        wait_for("it is seen to be parked", PATIENCE, || {
+        wait_for("it is seen to be parked", TIMEOUT, || {
             let master = cluster
                 .node(0)?
                 .command(&["SENTINEL", "MASTER", GROUP])?
@@ -274,8 +270,8 @@ fn why_recommends_a_failover_to_a_server_with_more_data() {
             ensure!(master["role-reported"] == "slave", "{master:?}");
             Ok(())
         })?;
-        do_as_why_says(cluster, "FAILOVER")?;
-        ensure!(cluster.wait_new_master(old, PATIENCE)? == best, "another one");
-        holds(cluster, old, 2 * KEYS)
+        apply_remedy(cluster, "FAILOVER")?;
+        ensure!(cluster.wait_new_master(old, TIMEOUT)? == best, "another one");
+        wait_keys(cluster, old, 2 * KEYS)
     });
 }

@@ -10,8 +10,8 @@ use integration::harness::wait::wait_for;
 use integration::harness::writer::{Writer, Written};
 use integration::harness::{Cluster, ClusterOptions, runs};
 
-const PATIENCE: Duration = Duration::from_secs(40);
-const EVERY: Duration = Duration::from_millis(2);
+const TIMEOUT: Duration = Duration::from_secs(40);
+const WRITE_INTERVAL: Duration = Duration::from_millis(2);
 /// Writes are paused for at most 5 s. The rest allows the client to rediscover the master.
 const LONGEST_GAP: Duration = Duration::from_millis(6_500);
 
@@ -97,7 +97,7 @@ fn start(case: &Case) -> Result<Cluster> {
 
 /// Waits until the master has paused writes or has been demoted.
 fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
-    wait_for("writes are held back", PATIENCE, || {
+    wait_for("writes are held back", TIMEOUT, || {
         let blocked = cluster.server_at(master)?.info("clients")?;
         let blocked = blocked
             .get("blocked_clients")
@@ -121,32 +121,32 @@ fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
 fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
-    let target = *cluster.ports_but(old).first().context("no replica")?;
+    let target = *cluster.ports_except(old).first().context("no replica")?;
     let asked = round % cluster.nodes.len();
-    let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-    writer.wait_more(50, PATIENCE)?;
+    let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+    writer.wait_more(50, TIMEOUT)?;
     if case.fault != Fault::None {
         prefer(cluster, old, target)?;
     }
     if case.fault == Fault::TargetRefuses {
-        refuse(cluster, target, true)?;
+        deny_slaveof(cluster, target, true)?;
     }
     // In every second round, prolong the pause: a stalled replica never catches up.
-    let dies = matches!(case.fault, Fault::TargetStops | Fault::FailoverLeaderDies);
-    let stands = dies && round % 2 == 0;
-    if stands {
+    let interrupts = matches!(case.fault, Fault::TargetStops | Fault::FailoverLeaderDies);
+    let stalls = interrupts && round % 2 == 0;
+    if stalls {
         set_paused(cluster, target, true)?;
     }
     let mut words = vec!["SENTINEL", "FAILOVER", GROUP];
     if coordinated {
         words.push("COORDINATED");
     }
-    wait_for("the failover is accepted", PATIENCE, || {
+    wait_for("the failover is accepted", TIMEOUT, || {
         let reply = cluster.node(asked)?.command(&words)?;
         ensure!(reply.is_ok(), "it was answered {reply}");
         Ok(())
     })?;
-    if dies {
+    if interrupts {
         wait_paused(cluster, old)?;
     }
     match case.fault {
@@ -155,16 +155,16 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         Fault::None | Fault::TargetRefuses => {}
     }
     if case.switches {
-        cluster.wait_new_master(old, PATIENCE)?;
+        cluster.wait_new_master(old, TIMEOUT)?;
     }
     let enough = writer.acknowledged() + 300;
-    wait_for("writes go on", PATIENCE, || {
+    wait_for("writes go on", TIMEOUT, || {
         // The target may have caught up before it stalled. It then becomes the master, and this test's pause blocks writes.
-        if stands && case.fault != Fault::TargetStops && cluster.master_port()? == target {
+        if stalls && case.fault != Fault::TargetStops && cluster.master_port()? == target {
             set_paused(cluster, target, false)?;
         }
         // A stop that came after the switch would cause a second, unplanned failover.
-        if case.fault == Fault::TargetStops && !stands && cluster.master_port()? == target {
+        if case.fault == Fault::TargetStops && !stalls && cluster.master_port()? == target {
             cluster.server_at_mut(target)?.process()?.thaw()?;
         }
         let count = writer.acknowledged();
@@ -174,23 +174,23 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     if case.fault == Fault::TargetStops {
         cluster.server_at_mut(target)?.process()?.thaw()?;
     }
-    if stands {
+    if stalls {
         set_paused(cluster, target, false)?;
     }
     match case.fault {
         Fault::FailoverLeaderDies => cluster.node_mut(asked)?.start()?,
-        Fault::TargetRefuses => refuse(cluster, target, false)?,
+        Fault::TargetRefuses => deny_slaveof(cluster, target, false)?,
         Fault::None | Fault::TargetStops => {}
     }
     let written = finish(cluster, writer)?;
     let kind = if coordinated { " coordinated" } else { "" };
     let name = format!("{}{kind}, round {round}", case.name);
-    judge(cluster, &name, old, &written)
+    check_writes(cluster, &name, old, &written)
 }
 
 /// Waits until the failover has ended and the group is healthy, then stops the writer.
 fn finish(cluster: &mut Cluster, writer: Writer) -> Result<Written> {
-    wait_for("the plan is over", PATIENCE, || {
+    wait_for("the plan is over", TIMEOUT, || {
         for node in &cluster.nodes {
             let flags = node.master()?.remove("flags").context("no flags")?;
             ensure!(flags == "master", "{flags}");
@@ -198,11 +198,11 @@ fn finish(cluster: &mut Cluster, writer: Writer) -> Result<Written> {
         Ok(())
     })?;
     cluster.wait_ready()?;
-    writer.wait_more(100, PATIENCE)?;
+    writer.wait_more(100, TIMEOUT)?;
     writer.stop()
 }
 
-fn judge(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<()> {
+fn check_writes(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<()> {
     let master = cluster.master_port()?;
     let missing = written.missing(master, None)?;
     let gap = written.longest_gap();
@@ -224,7 +224,7 @@ fn judge(cluster: &Cluster, name: &str, old: u16, written: &Written) -> Result<(
 
 /// Gives `target` the best replica priority.
 fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
-    for port in cluster.ports_but(master).into_iter().chain([master]) {
+    for port in cluster.ports_except(master).into_iter().chain([master]) {
         let priority = if port == target { "10" } else { "100" };
         let server = cluster.server_at(port)?;
         let reply = server.command(&["CONFIG", "SET", "replica-priority", priority])?;
@@ -233,9 +233,9 @@ fn prefer(cluster: &Cluster, master: u16, target: u16) -> Result<()> {
     Ok(())
 }
 
-fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
+fn set_paused(cluster: &Cluster, replica: u16, paused: bool) -> Result<()> {
     let server = cluster.server_at(replica)?;
-    let reply = match stand {
+    let reply = match paused {
         true => server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?,
         false => server.command(&["CLIENT", "UNPAUSE"])?,
     };
@@ -244,7 +244,7 @@ fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
 }
 
 /// Denies or allows `SLAVEOF` for the default user, which the sentinels use.
-fn refuse(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
+fn deny_slaveof(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
     let server = cluster.server_at(port)?;
     let rule = if refuse { "-slaveof" } else { "+slaveof" };
     let reply = server.command(&["ACL", "SETUSER", "default", rule])?;
@@ -252,7 +252,7 @@ fn refuse(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
     Ok(())
 }
 
-fn all(coordinated: bool) {
+fn run_all_cases(coordinated: bool) {
     let only = std::env::var("SENTINEL_TEST_ONLY").ok();
     for case in cases(coordinated) {
         if only.as_ref().is_some_and(|only| only != case.name) {
@@ -270,10 +270,10 @@ fn all(coordinated: bool) {
 
 #[test]
 fn a_plain_failover_loses_nothing_whatever_is_missing_or_dies() {
-    all(false);
+    run_all_cases(false);
 }
 
 #[test]
 fn a_coordinated_failover_loses_nothing_whatever_is_missing_or_dies() {
-    all(true);
+    run_all_cases(true);
 }

@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, keys, remove_snapshot, save, write};
+use integration::harness::data::{keys, remove_snapshot, save, wait_keys, write};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const KEYS: i64 = 100;
 
 /// The master's full sync settings.
 #[derive(Clone, Copy, Debug)]
-struct Sync {
+struct SyncSettings {
     name: &'static str,
     diskless: &'static str,
     delay_s: &'static str,
@@ -22,20 +22,20 @@ struct Sync {
     is_slow: bool,
 }
 
-const SYNCS: [Sync; 3] = [
-    Sync {
+const SYNCS: [SyncSettings; 3] = [
+    SyncSettings {
         name: "diskless, 5 s delay",
         diskless: "yes",
         delay_s: "5",
         is_slow: true,
     },
-    Sync {
+    SyncSettings {
         name: "diskless, no delay",
         diskless: "yes",
         delay_s: "0",
         is_slow: false,
     },
-    Sync {
+    SyncSettings {
         name: "over the disk",
         diskless: "no",
         delay_s: "5",
@@ -49,7 +49,7 @@ fn replicas_keep_their_keys_if_there_is_time_to_fail_over() {
         "replicas_keep_their_keys_if_there_is_time_to_fail_over",
         ClusterOptions::down_after(5_000),
         |cluster| {
-            let mut written = 0;
+            let mut round = 0;
             for sync in SYNCS {
                 for server in &cluster.servers {
                     for (key, value) in [
@@ -72,7 +72,7 @@ fn replicas_keep_their_keys_if_there_is_time_to_fail_over() {
                         .chain((!sync.is_slow).then_some(true));
                     for is_late in rounds {
                         let case = format!("{}, {how}, replicas late: {is_late}", sync.name);
-                        let kept = restart(cluster, is_empty, is_late, &mut written).context(case.clone())?;
+                        let kept = restart(cluster, is_empty, is_late, &mut round).context(case.clone())?;
                         println!("{case}: data kept: {kept}");
                         ensure!(kept || !sync.is_slow && !is_late, "{case}: data was lost");
                     }
@@ -97,12 +97,12 @@ fn set_masterauth(cluster: &Cluster, ports: &[u16], password: &str) -> Result<()
 }
 
 /// Returns whether all data survived. If not, the group must hold exactly what the master loaded.
-fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i64) -> Result<bool> {
+fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, round: &mut i64) -> Result<bool> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     let before = keys(cluster, old)?;
-    let prefixes = [format!("{written}:a"), format!("{written}:b")];
-    *written += 1;
+    let prefixes = [format!("{round}:a"), format!("{round}:b")];
+    *round += 1;
     let [first, second] = &prefixes;
     write(cluster, old, first, KEYS)?;
     if !is_empty {
@@ -110,11 +110,11 @@ fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i
     }
     write(cluster, old, second, KEYS)?;
     let all = before + 2 * KEYS;
-    for port in cluster.ports_but(old) {
-        holds(cluster, port, all)?;
+    for port in cluster.ports_except(old) {
+        wait_keys(cluster, port, all)?;
     }
-    cluster.recorded()?;
-    let replicas = cluster.ports_but(old);
+    cluster.wait_recorded()?;
+    let replicas = cluster.ports_except(old);
     if is_late {
         set_masterauth(cluster, &replicas, "wrong")?;
     }
@@ -124,13 +124,13 @@ fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i
     }
     cluster.server_at_mut(old)?.restart()?;
     if is_late {
-        cluster.wait_new_master(old, PATIENCE)?;
+        cluster.wait_new_master(old, TIMEOUT)?;
         set_masterauth(cluster, &replicas, "")?;
         for port in replicas {
             ensure!(cluster.server_at(port)?.command(&["CONFIG", "REWRITE"])?.is_ok());
         }
     }
-    wait_for("all have the same data again", PATIENCE, || {
+    wait_for("all have the same data again", TIMEOUT, || {
         let master = cluster.master_server()?;
         let info = master.info("replication")?;
         ensure!(info.get("role").is_some_and(|role| role == "master"), "no master");
@@ -138,22 +138,22 @@ fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, written: &mut i
             info.get("connected_slaves").is_some_and(|count| count == "2"),
             "not all are attached"
         );
-        let held = keys(cluster, master.port())?;
-        for port in cluster.ports_but(master.port()) {
-            ensure!(keys(cluster, port)? == held, "{port} holds something else");
+        let key_count = keys(cluster, master.port())?;
+        for port in cluster.ports_except(master.port()) {
+            ensure!(keys(cluster, port)? == key_count, "{port} holds something else");
         }
         Ok(())
     })?;
-    let held = keys(cluster, cluster.master_port()?)?;
+    let key_count = keys(cluster, cluster.master_port()?)?;
     holds_for("the master keeps what it has", Duration::from_millis(500), || {
         let now = keys(cluster, cluster.master_port()?)?;
-        ensure!(now >= held, "{now} keys, were {held}");
+        ensure!(now >= key_count, "{now} keys, were {key_count}");
         Ok(())
     })?;
     let loaded = if is_empty { 0 } else { before + KEYS };
     ensure!(
-        held == all || held == loaded,
-        "{held} keys: neither all {all}, nor the {loaded} that the master loaded"
+        key_count == all || key_count == loaded,
+        "{key_count} keys: neither all {all}, nor the {loaded} that the master loaded"
     );
-    Ok(held == all)
+    Ok(key_count == all)
 }

@@ -13,7 +13,7 @@ use integration::harness::resp::{Client, Value};
 use integration::harness::wait::wait_for;
 use simulator::data::{ModelServers, Persistence};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The description of a wait during which the model expires its keys.
 const EXPIRED: &str = "they expired";
@@ -29,38 +29,38 @@ trait Servers {
     fn set(&mut self, server: usize, setting: Setting) -> Result<()>;
     fn start(&mut self, server: usize) -> Result<()>;
     fn kill(&mut self, server: usize) -> Result<()>;
-    fn order(&mut self, server: usize, order: Order) -> Result<()>;
+    fn order(&mut self, server: usize, action: Action) -> Result<()>;
     /// The fields of INFO. Fails if the server does not serve it.
     fn info(&mut self, server: usize) -> Result<Fields>;
     /// The error code in the reply to `command`, or "none".
     fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String>;
     /// Waits until the server's INFO satisfies the condition.
-    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields>;
+    fn wait(&mut self, server: usize, what: &str, condition: &dyn Fn(&Fields) -> bool) -> Result<Fields>;
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Setting {
     Persistence(Persistence),
-    Follows(usize),
+    ReplicaOf(usize),
     PingEverySecond,
     BacklogTtlOneSecond,
     /// Diskless load: the replica empties itself before a full sync, and then loads for seconds.
-    LoadsInPlace,
+    DisklessLoad,
     /// Large, uncompressed snapshots.
     Large,
     LoadsSlowly,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Order {
+enum Action {
     /// Writes this many new keys.
     Write(u64),
     /// Writes this many keys with a short TTL.
     Expire(u64),
     Flush,
     Save,
-    NoOne,
-    Follow(usize),
+    ReplicaOfNoOne,
+    ReplicaOf(usize),
     /// Runs an endless Lua script.
     Busy,
 }
@@ -73,10 +73,10 @@ impl Servers for Model {
         let Self(servers, _) = self;
         match setting {
             Setting::Persistence(persistence) => servers.persist(server, persistence),
-            Setting::Follows(master) => servers.file_follows(server, Some(master)),
+            Setting::ReplicaOf(master) => servers.file_follows(server, Some(master)),
             Setting::PingEverySecond => servers.ping_every(server, 1_000),
             Setting::BacklogTtlOneSecond => servers.backlog_ttl(server, 1_000),
-            Setting::LoadsInPlace => servers.load_in_place(server, 10_000),
+            Setting::DisklessLoad => servers.load_in_place(server, 10_000),
             Setting::LoadsSlowly => servers.load_for(server, 3_000),
             Setting::Large => {}
         }
@@ -93,20 +93,20 @@ impl Servers for Model {
         Ok(())
     }
 
-    fn order(&mut self, server: usize, order: Order) -> Result<()> {
+    fn order(&mut self, server: usize, action: Action) -> Result<()> {
         let Self(servers, _) = self;
-        match order {
-            Order::Write(count) => servers.write(server, count),
-            Order::Expire(count) => {
+        match action {
+            Action::Write(count) => servers.write(server, count),
+            Action::Expire(count) => {
                 servers.write(server, count);
                 servers.save(server);
                 self.1 = Some((server, count));
             }
-            Order::Flush => servers.flush(server),
-            Order::Save => servers.save(server),
-            Order::NoOne => servers.no_one(server),
-            Order::Follow(master) => servers.follow(server, master),
-            Order::Busy => servers.busy(server, 60_000),
+            Action::Flush => servers.flush(server),
+            Action::Save => servers.save(server),
+            Action::ReplicaOfNoOne => servers.promote(server),
+            Action::ReplicaOf(master) => servers.follow(server, master),
+            Action::Busy => servers.busy(server, 60_000),
         }
         Ok(())
     }
@@ -121,21 +121,21 @@ impl Servers for Model {
     }
 
     fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String> {
-        let error = self.0.error_to(server, command.first().unwrap_or(&""));
+        let error = self.0.error_for(server, command.first().unwrap_or(&""));
         Ok(error
             .and_then(|e| e.split(' ').next())
             .unwrap_or("none")
             .to_owned())
     }
 
-    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
+    fn wait(&mut self, server: usize, what: &str, condition: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
         if let Some((server, count)) = self.1.take_if(|_| what == EXPIRED) {
             self.0.expire(server, count);
         }
         for _ in 0..12_000 {
-            self.0.pass(5);
+            self.0.advance(5);
             let fields = self.info(server)?;
-            if is(&fields) {
+            if condition(&fields) {
                 return Ok(fields);
             }
         }
@@ -183,7 +183,7 @@ impl Real {
 
     /// Retries, because SAVE fails during a full sync.
     fn save(&self, server: usize) -> Result<()> {
-        wait_for("it is saved", PATIENCE, || {
+        wait_for("it is saved", TIMEOUT, || {
             self.daemons[server].expect_ok(&["SAVE"])
         })
     }
@@ -211,10 +211,10 @@ impl Servers for Real {
                 "save \"\"\nappendonly yes\nappendfsync always".to_owned()
             }
             Setting::Persistence(Persistence::Nothing) => "save \"\"".to_owned(),
-            Setting::Follows(master) => format!("replicaof 127.0.0.1 {}", self.daemons[master].port()),
+            Setting::ReplicaOf(master) => format!("replicaof 127.0.0.1 {}", self.daemons[master].port()),
             Setting::PingEverySecond => "repl-ping-replica-period 1".to_owned(),
             Setting::BacklogTtlOneSecond => "repl-backlog-ttl 1".to_owned(),
-            Setting::LoadsInPlace => "repl-diskless-load on-empty-db\nkey-load-delay 20000\n\
+            Setting::DisklessLoad => "repl-diskless-load on-empty-db\nkey-load-delay 20000\n\
                 loading-process-events-interval-bytes 1024"
                 .to_owned(),
             Setting::LoadsSlowly => {
@@ -236,30 +236,30 @@ impl Servers for Real {
         self.daemons[server].kill()
     }
 
-    fn order(&mut self, server: usize, order: Order) -> Result<()> {
-        match order {
-            Order::Write(count) => return self.write(server, count, &[]),
-            Order::Expire(count) => {
+    fn order(&mut self, server: usize, action: Action) -> Result<()> {
+        match action {
+            Action::Write(count) => return self.write(server, count, &[]),
+            Action::Expire(count) => {
                 self.write(server, count, &["PX", "2000"])?;
                 return self.save(server);
             }
-            Order::Busy => {
+            Action::Busy => {
                 let mut client = self.daemons[server].client()?;
                 client.send(&["EVAL", "while true do end", "0"])?;
                 self.scripts.push(client);
-                return wait_for("it is busy", PATIENCE, || {
+                return wait_for("it is busy", TIMEOUT, || {
                     let answer = self.daemons[server].command(&["PING"])?;
                     ensure!(answer.error().is_some(), "{answer}");
                     Ok(())
                 });
             }
-            Order::Flush | Order::Save | Order::NoOne | Order::Follow(_) => {}
+            Action::Flush | Action::Save | Action::ReplicaOfNoOne | Action::ReplicaOf(_) => {}
         }
         let daemon = &self.daemons[server];
-        match order {
-            Order::Flush => daemon.expect_ok(&["FLUSHALL"]),
-            Order::Save => self.save(server),
-            Order::Follow(master) => {
+        match action {
+            Action::Flush => daemon.expect_ok(&["FLUSHALL"]),
+            Action::Save => self.save(server),
+            Action::ReplicaOf(master) => {
                 let port = self.daemons[master].port().to_string();
                 daemon.expect_ok(&["REPLICAOF", "127.0.0.1", &port])
             }
@@ -273,27 +273,27 @@ impl Servers for Real {
 
     fn error_to(&mut self, server: usize, command: &[&str]) -> Result<String> {
         let answer: Value = self.daemons[server].command(command)?;
-        let word = answer.error().and_then(|e| e.split(' ').next());
-        Ok(word.unwrap_or("none").to_owned())
+        let code = answer.error().and_then(|e| e.split(' ').next());
+        Ok(code.unwrap_or("none").to_owned())
     }
 
-    fn wait(&mut self, server: usize, what: &str, is: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
-        wait_for(what, PATIENCE, || {
+    fn wait(&mut self, server: usize, what: &str, condition: &dyn Fn(&Fields) -> bool) -> Result<Fields> {
+        wait_for(what, TIMEOUT, || {
             let fields = self.info(server)?;
-            ensure!(is(&fields), "{:?}", replication_of(&fields));
+            ensure!(condition(&fields), "{:?}", replication_of(&fields));
             Ok(fields)
         })
     }
 }
 
 fn replication_of(fields: &Fields) -> Vec<(&String, &String)> {
-    let told = |key: &str| key.starts_with("master") || key.contains("repl") || key.starts_with("db");
-    fields.iter().filter(|(key, _)| told(key)).collect()
+    let is_relevant = |key: &str| key.starts_with("master") || key.contains("repl") || key.starts_with("db");
+    fields.iter().filter(|(key, _)| is_relevant(key)).collect()
 }
 
 /// A comparable transcript: replication IDs become letters, and offsets are given relative to the script's marks.
 #[derive(Default)]
-struct Notes {
+struct Transcript {
     ids: Vec<String>,
     marks: Vec<(&'static str, i64)>,
     lines: Vec<String>,
@@ -311,7 +311,7 @@ fn keys_of(fields: &Fields) -> i64 {
     keys.unwrap_or(0)
 }
 
-impl Notes {
+impl Transcript {
     fn mark(&mut self, name: &'static str, fields: &Fields) {
         let offset = number(fields, "master_repl_offset").unwrap_or(-1);
         self.marks.push((name, offset));
@@ -350,7 +350,7 @@ impl Notes {
         marks.collect::<Vec<_>>().join(" ")
     }
 
-    fn look(&mut self, what: &str, fields: &Fields) {
+    fn record(&mut self, what: &str, fields: &Fields) {
         let text = |key: &str| fields.get(key).cloned().unwrap_or_default();
         let id = self.id(&text("master_replid"));
         let former = self.id(&text("master_replid2"));
@@ -392,14 +392,14 @@ fn has_keys(keys: i64) -> impl Fn(&Fields) -> bool {
     move |fields| keys_of(fields) == keys && has_loaded(fields)
 }
 
-type Script = fn(&mut dyn Servers, &mut Notes) -> Result<()>;
+type Script = fn(&mut dyn Servers, &mut Transcript) -> Result<()>;
 
 /// Runs `script` against the model and real servers, and compares the transcripts.
 fn compare(count: usize, script: Script) {
     let lines_of = |servers: &mut dyn Servers| {
-        let mut notes = Notes::default();
-        script(servers, &mut notes).unwrap();
-        notes.lines
+        let mut transcript = Transcript::default();
+        script(servers, &mut transcript).unwrap();
+        transcript.lines
     };
     let model = lines_of(&mut Model(ModelServers::new(count), None));
     let real = lines_of(&mut Real::new(count).unwrap());
@@ -412,10 +412,10 @@ fn compare(count: usize, script: Script) {
 }
 
 /// Starts server 0 as the master and server 1 as its replica.
-fn pair(servers: &mut dyn Servers, persistence: Persistence) -> Result<()> {
+fn start_pair(servers: &mut dyn Servers, persistence: Persistence) -> Result<()> {
     servers.set(0, Setting::Persistence(persistence))?;
     servers.set(1, Setting::Persistence(persistence))?;
-    servers.set(1, Setting::Follows(0))?;
+    servers.set(1, Setting::ReplicaOf(0))?;
     servers.start(0)?;
     servers.start(1)?;
     servers.wait(1, "the link is up", &is_up)?;
@@ -433,215 +433,217 @@ fn caught_up(servers: &mut dyn Servers) -> Result<Fields> {
 
 #[test]
 fn a_master_that_restarts_from_an_older_snapshot_wipes_its_replica() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Rdb)?;
-        servers.order(0, Order::Write(10))?;
-        servers.order(0, Order::Save)?;
-        notes.mark("saved", &servers.info(0)?);
-        servers.order(0, Order::Write(5))?;
-        notes.mark("last", &caught_up(servers)?);
-        notes.look("master", &servers.info(0)?);
-        notes.look("replica", &servers.info(1)?);
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Rdb)?;
+        servers.order(0, Action::Write(10))?;
+        servers.order(0, Action::Save)?;
+        transcript.mark("saved", &servers.info(0)?);
+        servers.order(0, Action::Write(5))?;
+        transcript.mark("last", &caught_up(servers)?);
+        transcript.record("master", &servers.info(0)?);
+        transcript.record("replica", &servers.info(1)?);
         servers.kill(0)?;
-        notes.look("without master", &servers.wait(1, "its link is down", &is_down)?);
+        transcript.record("without master", &servers.wait(1, "its link is down", &is_down)?);
         servers.start(0)?;
-        notes.look("started", &servers.wait(0, "it has loaded", &has_loaded)?);
+        transcript.record("started", &servers.wait(0, "it has loaded", &has_loaded)?);
         servers.wait(1, "it was wiped", &has_keys(10))?;
-        notes.look("wiped", &servers.wait(1, "its link is up", &is_up)?);
+        transcript.record("wiped", &servers.wait(1, "its link is up", &is_up)?);
         Ok(())
     });
 }
 
 #[test]
 fn a_restart_from_an_aof_keeps_keys_but_no_replication_history() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Aof)?;
-        servers.order(0, Order::Write(10))?;
-        notes.mark("last", &caught_up(servers)?);
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Aof)?;
+        servers.order(0, Action::Write(10))?;
+        transcript.mark("last", &caught_up(servers)?);
         servers.kill(0)?;
         servers.wait(1, "its link is down", &is_down)?;
         servers.kill(1)?;
         servers.start(1)?;
-        notes.look("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
+        transcript.record("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
         servers.start(0)?;
-        notes.look("master", &servers.wait(0, "it has loaded", &has_keys(10))?);
-        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
+        transcript.record("master", &servers.wait(0, "it has loaded", &has_keys(10))?);
+        transcript.record("attached", &servers.wait(1, "its link is up", &is_up)?);
         Ok(())
     });
 }
 
 #[test]
 fn a_replica_that_restarts_from_a_snapshot_knows_its_position_and_not_its_age() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Rdb)?;
-        servers.order(0, Order::Write(10))?;
-        notes.mark("saved", &caught_up(servers)?);
-        servers.order(1, Order::Save)?;
-        servers.order(0, Order::Write(5))?;
-        notes.mark("last", &caught_up(servers)?);
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Rdb)?;
+        servers.order(0, Action::Write(10))?;
+        transcript.mark("saved", &caught_up(servers)?);
+        servers.order(1, Action::Save)?;
+        servers.order(0, Action::Write(5))?;
+        transcript.mark("last", &caught_up(servers)?);
         servers.kill(0)?;
         servers.wait(1, "its link is down", &is_down)?;
         servers.kill(1)?;
         servers.start(1)?;
-        notes.look("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
+        transcript.record("replica", &servers.wait(1, "it has loaded", &has_keys(10))?);
         Ok(())
     });
 }
 
 #[test]
 fn a_promoted_replica_gets_a_new_replication_id() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Nothing)?;
-        servers.order(0, Order::Write(10))?;
-        notes.mark("last", &caught_up(servers)?);
-        servers.order(1, Order::NoOne)?;
-        notes.look("promoted", &servers.info(1)?);
-        servers.order(0, Order::Follow(1))?;
-        notes.look("demoted", &servers.wait(0, "its link is up", &is_up)?);
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Nothing)?;
+        servers.order(0, Action::Write(10))?;
+        transcript.mark("last", &caught_up(servers)?);
+        servers.order(1, Action::ReplicaOfNoOne)?;
+        transcript.record("promoted", &servers.info(1)?);
+        servers.order(0, Action::ReplicaOf(1))?;
+        transcript.record("demoted", &servers.wait(0, "its link is up", &is_up)?);
         Ok(())
     });
 }
 
 #[test]
 fn a_replica_of_itself_keeps_its_data_and_serves_no_sync() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Rdb)?;
-        servers.order(0, Order::Write(10))?;
-        notes.mark("last", &caught_up(servers)?);
-        servers.order(1, Order::Save)?;
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Rdb)?;
+        servers.order(0, Action::Write(10))?;
+        transcript.mark("last", &caught_up(servers)?);
+        servers.order(1, Action::Save)?;
         servers.kill(1)?;
-        servers.order(0, Order::Follow(0))?;
-        notes.look("parked", &servers.wait(0, "its link is down", &is_down)?);
+        servers.order(0, Action::ReplicaOf(0))?;
+        transcript.record("parked", &servers.wait(0, "its link is down", &is_down)?);
         servers.start(1)?;
         servers.wait(1, "it has loaded", &has_keys(10))?;
-        notes.look("nobody to copy", &servers.wait(1, "its link is down", &is_down)?);
-        servers.order(0, Order::NoOne)?;
-        notes.look("released", &servers.info(0)?);
-        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
+        transcript.record("nobody to copy", &servers.wait(1, "its link is down", &is_down)?);
+        servers.order(0, Action::ReplicaOfNoOne)?;
+        transcript.record("released", &servers.info(0)?);
+        transcript.record("attached", &servers.wait(1, "its link is up", &is_up)?);
         Ok(())
     });
 }
 
 #[test]
 fn a_master_that_was_written_to_after_the_promotion_is_copied_over() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Nothing)?;
-        servers.order(0, Order::Write(10))?;
-        notes.mark("last", &caught_up(servers)?);
-        servers.order(1, Order::NoOne)?;
-        servers.order(0, Order::Write(3))?;
-        servers.order(1, Order::Write(2))?;
-        servers.order(0, Order::Follow(1))?;
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Nothing)?;
+        servers.order(0, Action::Write(10))?;
+        transcript.mark("last", &caught_up(servers)?);
+        servers.order(1, Action::ReplicaOfNoOne)?;
+        servers.order(0, Action::Write(3))?;
+        servers.order(1, Action::Write(2))?;
+        servers.order(0, Action::ReplicaOf(1))?;
         servers.wait(0, "its link is up", &|fields| is_up(fields) && has_loaded(fields))?;
-        notes.look("demoted", &servers.wait(0, "it was wiped", &has_keys(12))?);
+        transcript.record("demoted", &servers.wait(0, "it was wiped", &has_keys(12))?);
         Ok(())
     });
 }
 
 #[test]
 fn an_expired_backlog_changes_the_id_and_freezes_the_offset() {
-    compare(2, |servers, notes| {
+    compare(2, |servers, transcript| {
         servers.set(0, Setting::BacklogTtlOneSecond)?;
-        pair(servers, Persistence::Nothing)?;
-        servers.order(0, Order::Write(10))?;
+        start_pair(servers, Persistence::Nothing)?;
+        servers.order(0, Action::Write(10))?;
         let before = caught_up(servers)?;
-        notes.mark("last", &before);
-        notes.look("replica", &before);
+        transcript.mark("last", &before);
+        transcript.record("replica", &before);
         servers.kill(1)?;
-        let active = |fields: &Fields| fields.get("repl_backlog_active").is_some_and(|s| s == "0");
-        notes.look("alone", &servers.wait(0, "the backlog is gone", &active)?);
-        servers.order(0, Order::Write(5))?;
-        notes.look("written to", &servers.info(0)?);
+        let has_no_backlog = |fields: &Fields| fields.get("repl_backlog_active").is_some_and(|s| s == "0");
+        transcript.record("alone", &servers.wait(0, "the backlog is gone", &has_no_backlog)?);
+        servers.order(0, Action::Write(5))?;
+        transcript.record("written to", &servers.info(0)?);
         servers.start(1)?;
-        notes.look("attached", &servers.wait(1, "its link is up", &is_up)?);
-        notes.look("master", &servers.info(0)?);
+        transcript.record("attached", &servers.wait(1, "its link is up", &is_up)?);
+        transcript.record("master", &servers.info(0)?);
         Ok(())
     });
 }
 
 #[test]
 fn an_interrupted_diskless_load_leaves_the_replica_empty() {
-    compare(3, |servers, notes| {
-        servers.set(1, Setting::LoadsInPlace)?;
-        pair(servers, Persistence::Nothing)?;
-        servers.order(0, Order::Write(10))?;
-        servers.order(0, Order::Flush)?;
+    compare(3, |servers, transcript| {
+        servers.set(1, Setting::DisklessLoad)?;
+        start_pair(servers, Persistence::Nothing)?;
+        servers.order(0, Action::Write(10))?;
+        servers.order(0, Action::Flush)?;
         let before = caught_up(servers)?;
-        notes.mark("last", &before);
-        notes.look("replica", &before);
+        transcript.mark("last", &before);
+        transcript.record("replica", &before);
         servers.set(2, Setting::Large)?;
         servers.set(2, Setting::Persistence(Persistence::Nothing))?;
         servers.start(2)?;
-        servers.order(2, Order::Write(1_500))?;
-        servers.order(1, Order::Follow(2))?;
+        servers.order(2, Action::Write(1_500))?;
+        servers.order(1, Action::ReplicaOf(2))?;
         servers.wait(1, "it loads", &|fields| !has_loaded(fields))?;
         servers.kill(2)?;
-        notes.look("hollow", &servers.wait(1, "it gave up", &has_loaded)?);
-        servers.order(1, Order::NoOne)?;
-        notes.look("promoted", &servers.info(1)?);
+        transcript.record("hollow", &servers.wait(1, "it gave up", &has_loaded)?);
+        servers.order(1, Action::ReplicaOfNoOne)?;
+        transcript.record("promoted", &servers.info(1)?);
         Ok(())
     });
 }
 
 #[test]
 fn a_server_running_a_script_answers_busy_to_everything() {
-    compare(1, |servers, notes| {
+    compare(1, |servers, transcript| {
         servers.set(0, Setting::Persistence(Persistence::Nothing))?;
         servers.start(0)?;
-        servers.order(0, Order::Busy)?;
-        errors(servers, notes)
+        servers.order(0, Action::Busy)?;
+        record_errors(servers, transcript)
     });
 }
 
 #[test]
 fn a_loading_server_reports_its_role_but_refuses_replicaof() {
-    compare(1, |servers, notes| {
+    compare(1, |servers, transcript| {
         servers.set(0, Setting::Persistence(Persistence::Rdb))?;
         servers.set(0, Setting::Large)?;
         servers.start(0)?;
-        servers.order(0, Order::Write(100))?;
-        servers.order(0, Order::Save)?;
+        servers.order(0, Action::Write(100))?;
+        servers.order(0, Action::Save)?;
         servers.kill(0)?;
         servers.set(0, Setting::LoadsSlowly)?;
         servers.start(0)?;
-        errors(servers, notes)
+        record_errors(servers, transcript)
     });
 }
 
-fn errors(servers: &mut dyn Servers, notes: &mut Notes) -> Result<()> {
+fn record_errors(servers: &mut dyn Servers, transcript: &mut Transcript) -> Result<()> {
     for command in [&["PING"][..], &["INFO"], &["ROLE"], &["REPLICAOF", "NO", "ONE"]] {
         let error = servers.error_to(0, command)?;
-        notes.lines.push(format!("{command:?}: {error}"));
+        transcript.lines.push(format!("{command:?}: {error}"));
     }
     Ok(())
 }
 
 #[test]
 fn an_idle_master_sends_pings_of_fourteen_bytes() {
-    compare(2, |servers, notes| {
+    compare(2, |servers, transcript| {
         servers.set(0, Setting::PingEverySecond)?;
-        pair(servers, Persistence::Nothing)?;
-        servers.order(0, Order::Write(1))?;
+        start_pair(servers, Persistence::Nothing)?;
+        servers.order(0, Action::Write(1))?;
         let offset = |fields: &Fields| number(fields, "master_repl_offset").unwrap_or(0);
         let before = offset(&servers.info(0)?);
         let after = servers.wait(0, "two pings", &|fields| offset(fields) - before >= 28)?;
         let sent = offset(&after) - before;
-        notes.lines.push(format!("a multiple of 14: {}", sent % 14 == 0));
+        transcript
+            .lines
+            .push(format!("a multiple of 14: {}", sent % 14 == 0));
         Ok(())
     });
 }
 
 #[test]
 fn expiry_moves_the_offset_and_not_the_count_of_changes() {
-    compare(2, |servers, notes| {
-        pair(servers, Persistence::Rdb)?;
-        servers.order(0, Order::Write(1))?;
-        servers.order(0, Order::Expire(5))?;
-        notes.mark("written", &caught_up(servers)?);
+    compare(2, |servers, transcript| {
+        start_pair(servers, Persistence::Rdb)?;
+        servers.order(0, Action::Write(1))?;
+        servers.order(0, Action::Expire(5))?;
+        transcript.mark("written", &caught_up(servers)?);
         servers.wait(0, EXPIRED, &has_keys(1))?;
         let after = caught_up(servers)?;
-        notes.look("replica", &after);
-        notes.look("master", &servers.info(0)?);
+        transcript.record("replica", &after);
+        transcript.record("master", &servers.info(0)?);
         Ok(())
     });
 }

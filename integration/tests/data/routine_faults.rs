@@ -14,8 +14,8 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng, SeedableRng};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-const EVERY: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(60);
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Event {
@@ -42,7 +42,7 @@ const ALL: [Event; 6] = [
     Event::Sentinels,
 ];
 
-fn life(name: &str, settings: &[(&str, &str)]) {
+fn run_faults(name: &str, settings: &[(&str, &str)]) {
     scenario(name, ClusterOptions::default(), |cluster| {
         let seed = seed();
         let mut rng = StdRng::seed_from_u64(seed);
@@ -57,23 +57,23 @@ fn life(name: &str, settings: &[(&str, &str)]) {
             events.shuffle(&mut rng);
             println!("{name}: seed {seed} round {round}: {events:?}");
             for event in events {
-                let told = || format!("seed {seed}, round {round}, {event:?}");
-                one(cluster, event, &mut rng).with_context(told)?;
-                never_asked(cluster).with_context(told)?;
+                let label = || format!("seed {seed}, round {round}, {event:?}");
+                inject(cluster, event, &mut rng).with_context(label)?;
+                expect_no_operator_needed(cluster).with_context(label)?;
             }
         }
         Ok(())
     });
 }
 
-fn one(cluster: &mut Cluster, event: Event, rng: &mut StdRng) -> Result<()> {
+fn inject(cluster: &mut Cluster, event: Event, rng: &mut StdRng) -> Result<()> {
     let master = cluster.master_port()?;
-    let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-    writer.wait_more(100, PATIENCE)?;
+    let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+    writer.wait_more(100, TIMEOUT)?;
     match event {
         Event::Crash => {
             cluster.server_at_mut(master)?.process()?.kill9()?;
-            cluster.wait_new_master(master, PATIENCE)?;
+            cluster.wait_new_master(master, TIMEOUT)?;
             cluster.server_at_mut(master)?.restart()?;
         }
         Event::Restart => {
@@ -107,51 +107,51 @@ fn one(cluster: &mut Cluster, event: Event, rng: &mut StdRng) -> Result<()> {
             cluster.start_sentinels(&all)?;
         }
     }
-    writer.wait_more(100, PATIENCE)?;
+    writer.wait_more(100, TIMEOUT)?;
     writer.stop()?;
     cluster.wait_ready()
 }
 
 fn upgrade(cluster: &mut Cluster, master: u16) -> Result<()> {
-    for port in cluster.ports_but(master) {
+    for port in cluster.ports_except(master) {
         cluster.server_at_mut(port)?.process()?.terminate()?;
         cluster.server_at_mut(port)?.restart()?;
         cluster.wait_ready()?;
     }
-    wait_for("the failover is accepted", PATIENCE, || {
+    wait_for("the failover is accepted", TIMEOUT, || {
         let reply = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
         ensure!(reply.is_ok(), "it was answered {reply}");
         Ok(())
     })?;
-    cluster.wait_new_master(master, PATIENCE)?;
+    cluster.wait_new_master(master, TIMEOUT)?;
     cluster.wait_ready()?;
     cluster.server_at_mut(master)?.process()?.terminate()?;
     cluster.server_at_mut(master)?.restart()
 }
 
 /// Checks that no sentinel has reported a protected or unrelated server.
-fn never_asked(cluster: &Cluster) -> Result<()> {
+fn expect_no_operator_needed(cluster: &Cluster) -> Result<()> {
     for node in &cluster.nodes {
         let lines = node.log_messages()?;
-        let asked = lines
+        let alarm = lines
             .iter()
             .find(|line| line.contains("+data-held") || line.contains("+foreign-instance"));
-        ensure!(asked.is_none(), "sentinel {}: {asked:?}", node.index());
+        ensure!(alarm.is_none(), "sentinel {}: {alarm:?}", node.index());
     }
     Ok(())
 }
 
 #[test]
 fn with_snapshots() {
-    life("with_snapshots", &[("save", "1 1")]);
+    run_faults("with_snapshots", &[("save", "1 1")]);
 }
 
 #[test]
 fn with_append_only_files() {
-    life("with_append_only_files", &[("appendonly", "yes")]);
+    run_faults("with_append_only_files", &[("appendonly", "yes")]);
 }
 
 #[test]
 fn with_nothing_on_disk() {
-    life("with_nothing_on_disk", &[]);
+    run_faults("with_nothing_on_disk", &[]);
 }

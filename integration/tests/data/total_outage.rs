@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::Daemon;
-use integration::harness::boot_role::launch_asking;
+use integration::harness::boot_role::launch_with_boot_role;
 use integration::harness::cases::seed;
-use integration::harness::data::{holds, save, tell, write};
-use integration::harness::data_outcome::Fate;
+use integration::harness::data::{exec, save, wait_keys, write};
+use integration::harness::data_outcome::DataOutcome;
 use integration::harness::http::get_json;
 use integration::harness::ports::Port;
 use integration::harness::process::Process;
@@ -24,7 +24,7 @@ use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng, SeedableRng};
 
 /// How long the group may be without a master, beyond the last start and `data-grace`.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const STEP: u64 = 100;
 /// The time that restarted sentinels need to form their cluster and probe the servers.
 const SETTLING_MS: u64 = 5_000;
@@ -44,35 +44,35 @@ enum Persistence {
 struct Tally {
     best: usize,
     wiped_by_the_returning_master: usize,
-    of_these_in_sight_of_a_majority: usize,
+    wiped_while_monitored: usize,
     hidden_by_append_only_files: usize,
-    nobody_kept_anything: usize,
-    taken_with_less: usize,
+    no_persistence: usize,
+    better_copy_protected: usize,
 }
 
 /// How the sentinels wait for unreachable servers.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Waits {
+enum WaitMode {
     /// `data-grace` outlasts every server's absence.
     ForAll,
     /// Like `ForAll`, with `data-park yes`: a master that may have lost data is read-only meanwhile.
     Parked,
     /// Like `Parked`, and servers ask for their role with `boot-role` before they start.
-    BeforeStarting,
+    BootRole,
     /// `data-grace` may expire before all servers return.
     Briefly,
 }
 
-fn rounds(name: &str, keeps: Persistence, waits: Waits) {
-    let grace_ms = match (waits, full()) {
-        (Waits::Briefly, true) => 5_000,
-        (Waits::Briefly, false) => 1_000,
+fn rounds(name: &str, persistence: Persistence, waits: WaitMode) {
+    let grace_ms = match (waits, is_soak()) {
+        (WaitMode::Briefly, true) => 5_000,
+        (WaitMode::Briefly, false) => 1_000,
         (_, true) => 90_000,
         (_, false) => 10_000,
     };
     let mut options = ClusterOptions::default();
     options.settings.extra = vec![format!("sentinel data-grace {GROUP} {grace_ms}")];
-    if matches!(waits, Waits::Parked | Waits::BeforeStarting) {
+    if matches!(waits, WaitMode::Parked | WaitMode::BootRole) {
         options
             .settings
             .extra
@@ -82,26 +82,26 @@ fn rounds(name: &str, keeps: Persistence, waits: Waits) {
         let seed = seed();
         let mut rng = StdRng::seed_from_u64(seed);
         let mut tally = Tally::default();
-        let kept = configure(cluster, keeps, &mut rng)?;
+        let modes = configure(cluster, persistence, &mut rng)?;
         let mut written = 0;
-        for round in 0..runs(1, if waits == Waits::Briefly { 10 } else { 20 }) {
+        for round in 0..runs(1, if waits == WaitMode::Briefly { 10 } else { 20 }) {
             let sync = set_sync(cluster, &mut rng)?;
             println!("{name}: seed {seed} round {round}, {sync}");
-            let told = format!("seed {seed}, round {round}");
-            one(cluster, &kept, (&mut written, waits), &mut rng, &mut tally).context(told)?;
+            let label = format!("seed {seed}, round {round}");
+            run_outage(cluster, &modes, (&mut written, waits), &mut rng, &mut tally).context(label)?;
         }
         println!("{name}: {tally:?}");
         Ok(())
     });
 }
 
-fn full() -> bool {
+fn is_soak() -> bool {
     std::env::var_os("SENTINEL_TEST_SOAK").is_some()
 }
 
 /// Sets each server's persistence mode, and returns the modes.
-fn configure(cluster: &mut Cluster, keeps: Persistence, rng: &mut StdRng) -> Result<Vec<Persistence>> {
-    let mut kept = Vec::new();
+fn configure(cluster: &mut Cluster, persistence: Persistence, rng: &mut StdRng) -> Result<Vec<Persistence>> {
+    let mut modes = Vec::new();
     // Any three of these have both kinds.
     let mut mixed = [
         Persistence::Rdb,
@@ -111,7 +111,7 @@ fn configure(cluster: &mut Cluster, keeps: Persistence, rng: &mut StdRng) -> Res
     ];
     mixed.shuffle(rng);
     for (server, drawn) in cluster.servers.iter().zip(mixed) {
-        let own = match keeps {
+        let own = match persistence {
             Persistence::Mixed => drawn,
             other => other,
         };
@@ -122,9 +122,9 @@ fn configure(cluster: &mut Cluster, keeps: Persistence, rng: &mut StdRng) -> Res
             }
             ensure!(client.command(&["CONFIG", "REWRITE"])?.is_ok());
         }
-        kept.push(own);
+        modes.push(own);
     }
-    Ok(kept)
+    Ok(modes)
 }
 
 /// Picks random full sync settings. They decide how soon a restarted master overwrites its replicas.
@@ -142,7 +142,7 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
             &["CONFIG", "REWRITE"],
         ] {
             // A server may still be loading from the previous round, and role changes close connections.
-            wait_for("the server is configured", PATIENCE, || {
+            wait_for("the server is configured", TIMEOUT, || {
                 let reply = server.command(words)?;
                 ensure!(reply.is_ok(), "{words:?} was answered {reply}");
                 Ok(())
@@ -153,16 +153,16 @@ fn set_sync(cluster: &Cluster, rng: &mut StdRng) -> Result<&'static str> {
 }
 
 /// Runs one outage and tallies its outcome.
-fn one(
+fn run_outage(
     cluster: &mut Cluster,
-    kept: &[Persistence],
-    (written, waits): (&mut u64, Waits),
+    modes: &[Persistence],
+    (written, waits): (&mut u64, WaitMode),
     rng: &mut StdRng,
     tally: &mut Tally,
 ) -> Result<()> {
-    whole(cluster)?;
+    restore_group(cluster)?;
     let master = cluster.master_port()?;
-    fill(cluster, master, kept, written, rng)?;
+    fill(cluster, master, modes, written, rng)?;
     kill_all(cluster, rng)?;
     let disks = disks(cluster)?;
     let starts = start_all(cluster, waits, rng)?;
@@ -170,64 +170,69 @@ fn one(
     await_replacement(cluster, best);
     let (named, last) = wait_for(
         "there is a master that takes writes",
-        PATIENCE + grace(cluster),
+        TIMEOUT + grace(cluster),
         || {
-            let named = agreed(cluster)?;
+            let named = agreed_master(cluster)?;
             let mut client = cluster.server_at(named)?.client()?;
-            let last = last_of(&mut client)?;
+            let last = last_write(&mut client)?;
             let reply = client.command(&["SET", "after", "outage"])?;
             ensure!(reply.is_ok(), "{named} answers {reply}");
             Ok((named, last))
         },
     )?;
 
-    let told = format!(
-        "written {written}, on disk {disks:?}, kept {kept:?}, the master was {master}, {starts:?}: {named} is it, with {last}"
+    let label = format!(
+        "written {written}, on disk {disks:?}, kept {modes:?}, the master was {master}, {starts:?}: {named} is it, with {last}"
     );
-    println!("  {told}");
-    let has_all_of_the_old = disks.iter().any(|(port, had)| *port == master && last >= *had);
+    println!("  {label}");
+    let has_all_of_the_old = disks
+        .iter()
+        .any(|(port, saved)| *port == master && last >= *saved);
     if last >= best {
         tally.best += 1;
-    } else if kept.iter().all(|keeps| *keeps == Persistence::Nothing) {
+    } else if modes
+        .iter()
+        .all(|persistence| *persistence == Persistence::Nothing)
+    {
         // Without persistence, the only snapshots are leftovers of old full syncs.
-        tally.nobody_kept_anything += 1;
-    } else if has_all_of_the_old && keeps_of(cluster, kept, master) == Some(Persistence::Aof) {
+        tally.no_persistence += 1;
+    } else if has_all_of_the_old && persistence_of(cluster, modes, master) == Some(Persistence::Aof) {
         // For a master with an AOF, only its own data is guaranteed.
         tally.hidden_by_append_only_files += 1;
     } else {
-        let better = disks.into_iter().filter(|(_, had)| *had > last).collect();
-        judge_loss(cluster, better, (master, &starts), waits, tally).context(told)?;
+        let better = disks.into_iter().filter(|(_, saved)| *saved > last).collect();
+        check_loss(cluster, better, (master, &starts), waits, tally).context(label)?;
     }
     Ok(())
 }
 
 /// Checks that each server that returned with more data than the master still has it, or copied the old master unprompted.
-fn judge_loss(
+fn check_loss(
     cluster: &Cluster,
     better: Vec<(u16, u64)>,
     (old, starts): (u16, &Starts),
-    waits: Waits,
+    waits: WaitMode,
     tally: &mut Tally,
 ) -> Result<()> {
-    ensure!(waits != Waits::BeforeStarting, "asking first did not save it");
+    ensure!(waits != WaitMode::BootRole, "asking first did not save it");
     let (mut is_wiped, mut was_monitored) = (false, false);
-    for (port, had) in better {
-        match fate(cluster, port, had)? {
-            Fate::CopiedByCommand => anyhow::bail!("{port} lost its data by an order"),
-            Fate::Kept => ensure!(waits == Waits::Briefly, "{port} was not waited for"),
-            Fate::CopiedUnasked => {
+    for (port, saved) in better {
+        match fate(cluster, port, saved)? {
+            DataOutcome::SyncedByCommand => anyhow::bail!("{port} lost its data by an order"),
+            DataOutcome::Kept => ensure!(waits == WaitMode::Briefly, "{port} was not waited for"),
+            DataOutcome::SyncedAtStartup => {
                 is_wiped = true;
                 was_monitored |= starts.were_monitored([port, old]);
             }
         }
     }
     ensure!(
-        !(was_monitored && waits == Waits::Parked),
+        !(was_monitored && waits == WaitMode::Parked),
         "parking did not save it"
     );
-    tally.taken_with_less += usize::from(!is_wiped);
+    tally.better_copy_protected += usize::from(!is_wiped);
     tally.wiped_by_the_returning_master += usize::from(is_wiped);
-    tally.of_these_in_sight_of_a_majority += usize::from(was_monitored);
+    tally.wiped_while_monitored += usize::from(was_monitored);
     Ok(())
 }
 
@@ -235,7 +240,7 @@ fn judge_loss(
 fn disks(cluster: &Cluster) -> Result<Vec<(u16, u64)>> {
     let last = |server: &Daemon| {
         let dir = server.file().with_file_name("");
-        Ok((server.port(), on_disk(&dir, server.port())?))
+        Ok((server.port(), last_write_on_disk(&dir, server.port())?))
     };
     cluster.servers.iter().map(last).collect()
 }
@@ -246,22 +251,22 @@ fn await_replacement(cluster: &Cluster, best: u64) {
         "the best data are served",
         Duration::from_millis(SETTLING_MS),
         || {
-            ensure!(last_of(&mut cluster.server_at(agreed(cluster)?)?.client()?)? >= best);
+            ensure!(last_write(&mut cluster.server_at(agreed_master(cluster)?)?.client()?)? >= best);
             Ok(())
         },
     );
 }
 
 /// Waits until the server has been overwritten, or is reported as protected and still has write number `saved`.
-fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
+fn fate(cluster: &Cluster, port: u16, saved: u64) -> Result<DataOutcome> {
     let server = cluster.server_at(port)?;
-    wait_for("its data is replaced, or said to be held", PATIENCE, || {
-        let fate = Fate::of(server)?;
-        if fate == Fate::Kept {
-            ensure!(is_said_to_be_held(cluster, port), "nothing is said of {port}");
+    wait_for("its data is replaced, or said to be held", TIMEOUT, || {
+        let fate = DataOutcome::of(server)?;
+        if fate == DataOutcome::Kept {
+            ensure!(is_reported_protected(cluster, port), "nothing is said of {port}");
             ensure!(
-                last_of(&mut server.client()?)? >= had,
-                "{port} has less than {had}"
+                last_write(&mut server.client()?)? >= saved,
+                "{port} has less than {saved}"
             );
         }
         Ok(fate)
@@ -269,23 +274,25 @@ fn fate(cluster: &Cluster, port: u16, had: u64) -> Result<Fate> {
 }
 
 /// Whether any sentinel has published `+data-held` for the server since it started.
-fn is_said_to_be_held(cluster: &Cluster, port: u16) -> bool {
-    let whom = format!("slave 127.0.0.1:{port} ");
-    let is_it = |event: &serde_json::Value| {
+fn is_reported_protected(cluster: &Cluster, port: u16) -> bool {
+    let prefix = format!("slave 127.0.0.1:{port} ");
+    let is_match = |event: &serde_json::Value| {
         let about = event["payload"]
             .as_str()
-            .is_some_and(|text| text.starts_with(&whom));
+            .is_some_and(|text| text.starts_with(&prefix));
         event["name"] == "+data-held" && about
     };
     cluster.nodes.iter().any(|node| {
         let events = get_json(node.admin_port(), "/v1/events?limit=1000").unwrap_or_default();
-        events.as_array().is_some_and(|events| events.iter().any(is_it))
+        events
+            .as_array()
+            .is_some_and(|events| events.iter().any(is_match))
     })
 }
 
-fn keeps_of(cluster: &Cluster, kept: &[Persistence], port: u16) -> Option<Persistence> {
+fn persistence_of(cluster: &Cluster, modes: &[Persistence], port: u16) -> Option<Persistence> {
     let index = cluster.servers.iter().position(|server| server.port() == port)?;
-    kept.get(index).copied()
+    modes.get(index).copied()
 }
 
 fn grace(cluster: &Cluster) -> Duration {
@@ -295,7 +302,7 @@ fn grace(cluster: &Cluster) -> Duration {
 }
 
 /// Waits until all replicas are attached, running `ACCEPT-LOSS` if a protected server prevents that.
-fn whole(cluster: &mut Cluster) -> Result<()> {
+fn restore_group(cluster: &mut Cluster) -> Result<()> {
     let _ = wait_for("all are attached without help", Duration::from_secs(15), || {
         let info = cluster.master_server()?.info("replication")?;
         ensure!(info.get("connected_slaves").is_some_and(|count| count == "2"));
@@ -307,7 +314,7 @@ fn whole(cluster: &mut Cluster) -> Result<()> {
         Ok::<(), anyhow::Error>(())
     });
     // Outages that follow each other at once share one `data-grace`.
-    wait_for("the master is back for good", PATIENCE, || {
+    wait_for("the master is back for good", TIMEOUT, || {
         let master = get_json(cluster.node(0)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
         ensure!(master["lineage"]["held_ms"] == 0, "{}", master["lineage"]);
         Ok(())
@@ -319,11 +326,11 @@ fn whole(cluster: &mut Cluster) -> Result<()> {
 fn fill(
     cluster: &mut Cluster,
     master: u16,
-    kept: &[Persistence],
+    modes: &[Persistence],
     written: &mut u64,
     rng: &mut StdRng,
 ) -> Result<()> {
-    let replicas = cluster.ports_but(master);
+    let replicas = cluster.ports_except(master);
     let mut stopped = None;
     for step in 0..3 {
         if step == 2 && rng.random_bool(0.5) {
@@ -344,9 +351,9 @@ fn fill(
         }
         let others = if stopped.is_some() { "1" } else { "2" };
         client.command(&["WAIT", others, "5000"])?;
-        for (server, keeps) in cluster.servers.iter().zip(kept) {
-            let can = stopped != Some(server.port()) && *keeps == Persistence::Rdb;
-            if can && rng.random_bool(0.5) {
+        for (server, persistence) in cluster.servers.iter().zip(modes) {
+            let can_save = stopped != Some(server.port()) && *persistence == Persistence::Rdb;
+            if can_save && rng.random_bool(0.5) {
                 save(cluster, server.port())?;
             }
         }
@@ -388,14 +395,14 @@ impl Starts {
     /// Whether a majority of the sentinels was ready before both servers were running.
     fn were_monitored(&self, pair: [u16; 2]) -> bool {
         let of_pair = self.servers.iter().filter(|(_, port)| pair.contains(port));
-        let met = of_pair.map(|(at, _)| *at).max().unwrap_or(0);
-        met > self.majority + SETTLING_MS
+        let both_running = of_pair.map(|(at, _)| *at).max().unwrap_or(0);
+        both_running > self.majority + SETTLING_MS
     }
 }
 
 /// Starts all processes at random times.
-fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<Starts> {
-    let longest: u64 = if full() { 60_000 } else { 5_000 };
+fn start_all(cluster: &mut Cluster, waits: WaitMode, rng: &mut StdRng) -> Result<Starts> {
+    let longest: u64 = if is_soak() { 60_000 } else { 5_000 };
     let servers = cluster.servers.len();
     let mut all: Vec<(u64, usize)> = (0..servers + cluster.nodes.len())
         .map(|index| (rng.random_range(0..longest), index))
@@ -412,7 +419,7 @@ fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<St
                 let server = cluster.servers.get_mut(index).context("no server")?;
                 started.push((start, server.port()));
                 match waits {
-                    Waits::BeforeStarting => launch_asking(cluster, index)?,
+                    WaitMode::BootRole => launch_with_boot_role(cluster, index)?,
                     _ => server.launch()?,
                 }
             }
@@ -426,7 +433,7 @@ fn start_all(cluster: &mut Cluster, waits: Waits, rng: &mut StdRng) -> Result<St
 }
 
 /// The master that all sentinels name.
-fn agreed(cluster: &Cluster) -> Result<u16> {
+fn agreed_master(cluster: &Cluster) -> Result<u16> {
     let first = cluster.node(0)?.master_port()?;
     for node in &cluster.nodes {
         let named = node.master_port()?;
@@ -435,7 +442,7 @@ fn agreed(cluster: &Cluster) -> Result<u16> {
     Ok(first)
 }
 
-fn last_of(client: &mut Client) -> Result<u64> {
+fn last_write(client: &mut Client) -> Result<u64> {
     match client.observe(&["GET", LAST])? {
         Value::Null => Ok(0),
         other => other.text()?.parse().context("not a number"),
@@ -443,7 +450,7 @@ fn last_of(client: &mut Client) -> Result<u64> {
 }
 
 /// The last write on a stopped server's disk. A temporary server reads it from a copy of the files.
-fn on_disk(dir: &Path, port: u16) -> Result<u64> {
+fn last_write_on_disk(dir: &Path, port: u16) -> Result<u64> {
     let copy = tempfile::tempdir()?;
     copy_files(dir, copy.path())?;
     let own = Port::reserve()?;
@@ -463,9 +470,9 @@ fn on_disk(dir: &Path, port: u16) -> Result<u64> {
     let args = [path.display().to_string()];
     let output = copy.path().join("output.log");
     let mut process = Process::spawn("copy", &redis::program()?, &args, copy.path(), &output)?;
-    let last = wait_for(&format!("the copy of {port} is read"), PATIENCE, || {
+    let last = wait_for(&format!("the copy of {port} is read"), TIMEOUT, || {
         let mut client = Client::connect(own.number(), Duration::from_secs(2))?;
-        last_of(&mut client)
+        last_write(&mut client)
     })?;
     process.kill9()?;
     Ok(last)
@@ -487,27 +494,31 @@ fn copy_files(from: &Path, to: &Path) -> Result<()> {
 
 #[test]
 fn snapshots() {
-    rounds("snapshots", Persistence::Rdb, Waits::ForAll);
+    rounds("snapshots", Persistence::Rdb, WaitMode::ForAll);
 }
 
 #[test]
 fn append_only_files() {
-    rounds("append_only_files", Persistence::Aof, Waits::ForAll);
+    rounds("append_only_files", Persistence::Aof, WaitMode::ForAll);
 }
 
 #[test]
 fn nothing_on_disk() {
-    rounds("nothing_on_disk", Persistence::Nothing, Waits::ForAll);
+    rounds("nothing_on_disk", Persistence::Nothing, WaitMode::ForAll);
 }
 
 #[test]
 fn mixed_persistence() {
-    rounds("mixed_persistence", Persistence::Mixed, Waits::ForAll);
+    rounds("mixed_persistence", Persistence::Mixed, WaitMode::ForAll);
 }
 
 #[test]
 fn snapshots_with_a_parked_master() {
-    rounds("snapshots_with_a_parked_master", Persistence::Rdb, Waits::Parked);
+    rounds(
+        "snapshots_with_a_parked_master",
+        Persistence::Rdb,
+        WaitMode::Parked,
+    );
 }
 
 #[test]
@@ -516,7 +527,7 @@ fn append_only_files_with_a_parked_master() {
     rounds(
         "append_only_files_with_a_parked_master",
         Persistence::Aof,
-        Waits::Parked,
+        WaitMode::Parked,
     );
 }
 
@@ -526,29 +537,29 @@ fn nothing_on_disk_with_a_parked_master() {
     rounds(
         "nothing_on_disk_with_a_parked_master",
         Persistence::Nothing,
-        Waits::Parked,
+        WaitMode::Parked,
     );
 }
 
 #[test]
 #[ignore = "make soak"]
 fn mixed_with_a_parked_master() {
-    rounds("mixed_with_a_parked_master", Persistence::Mixed, Waits::Parked);
+    rounds("mixed_with_a_parked_master", Persistence::Mixed, WaitMode::Parked);
 }
 
 #[test]
 fn snapshots_with_a_short_grace() {
-    rounds("snapshots_with_a_short_grace", Persistence::Rdb, Waits::Briefly);
+    rounds(
+        "snapshots_with_a_short_grace",
+        Persistence::Rdb,
+        WaitMode::Briefly,
+    );
 }
 
 #[test]
 #[ignore = "make soak"]
 fn snapshots_with_boot_role() {
-    rounds(
-        "snapshots_with_boot_role",
-        Persistence::Rdb,
-        Waits::BeforeStarting,
-    );
+    rounds("snapshots_with_boot_role", Persistence::Rdb, WaitMode::BootRole);
 }
 
 #[test]
@@ -557,7 +568,7 @@ fn append_only_files_with_boot_role() {
     rounds(
         "append_only_files_with_boot_role",
         Persistence::Aof,
-        Waits::BeforeStarting,
+        WaitMode::BootRole,
     );
 }
 
@@ -567,31 +578,31 @@ fn nothing_on_disk_with_boot_role() {
     rounds(
         "nothing_on_disk_with_boot_role",
         Persistence::Nothing,
-        Waits::BeforeStarting,
+        WaitMode::BootRole,
     );
 }
 
 #[test]
 fn mixed_with_boot_role() {
-    rounds("mixed_with_boot_role", Persistence::Mixed, Waits::BeforeStarting);
+    rounds("mixed_with_boot_role", Persistence::Mixed, WaitMode::BootRole);
 }
 
 #[test]
 fn a_servers_log_distinguishes_commanded_from_unprompted_syncs() {
     scenario("fates", ClusterOptions::default(), |cluster| {
         let master = cluster.master_port()?;
-        let replica = cluster.ports_but(master)[0];
-        let fate = |cluster: &Cluster, port| Fate::of(cluster.server_at(port)?);
-        cluster.end_sentinels()?;
-        ensure!(fate(cluster, master)? == Fate::Kept);
-        ensure!(fate(cluster, replica)? == Fate::CopiedUnasked);
+        let replica = cluster.ports_except(master)[0];
+        let fate = |cluster: &Cluster, port| DataOutcome::of(cluster.server_at(port)?);
+        cluster.stop_sentinels()?;
+        ensure!(fate(cluster, master)? == DataOutcome::Kept);
+        ensure!(fate(cluster, replica)? == DataOutcome::SyncedAtStartup);
         write(cluster, master, "key", 1)?;
-        holds(cluster, replica, 1)?;
-        tell(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
-        tell(cluster, master, &["SET", "lost", "1"])?;
-        tell(cluster, master, &["REPLICAOF", "127.0.0.1", &replica.to_string()])?;
-        holds(cluster, master, 1)?;
-        ensure!(fate(cluster, master)? == Fate::CopiedByCommand);
+        wait_keys(cluster, replica, 1)?;
+        exec(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+        exec(cluster, master, &["SET", "lost", "1"])?;
+        exec(cluster, master, &["REPLICAOF", "127.0.0.1", &replica.to_string()])?;
+        wait_keys(cluster, master, 1)?;
+        ensure!(fate(cluster, master)? == DataOutcome::SyncedByCommand);
         Ok(())
     });
 }

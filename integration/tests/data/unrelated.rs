@@ -4,33 +4,33 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{UnrelatedServer, holds, keys, write};
+use integration::harness::data::{UnrelatedServer, keys, wait_keys, write};
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, ports::Port, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const KEYS: i64 = 300;
-const FOREIGN: i64 = 350;
+const UNRELATED_KEYS: i64 = 350;
 
 /// Fills the group and waits until the Raft log records that. Returns the master, and a directory with an unrelated snapshot.
 fn prepare(cluster: &mut Cluster) -> Result<(u16, std::path::PathBuf)> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
     write(cluster, master, "group", KEYS)?;
-    for port in cluster.ports_but(master) {
-        holds(cluster, port, KEYS)?;
+    for port in cluster.ports_except(master) {
+        wait_keys(cluster, port, KEYS)?;
     }
-    cluster.recorded()?;
-    let dir = UnrelatedServer::prepare(cluster, "stranger", FOREIGN)?;
+    cluster.wait_recorded()?;
+    let dir = UnrelatedServer::prepare(cluster, "stranger", UNRELATED_KEYS)?;
     Ok((master, dir))
 }
 
-fn replaced(cluster: &mut Cluster, old: u16, unrelated: &UnrelatedServer) -> Result<()> {
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+fn expect_replaced(cluster: &mut Cluster, old: u16, unrelated: &UnrelatedServer) -> Result<()> {
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     ensure!(keys(cluster, new)? == KEYS, "the group's data is gone");
     holds_for("the stranger is untouched", Duration::from_secs(3), || {
-        unrelated.is_untouched(FOREIGN)
+        unrelated.is_untouched(UNRELATED_KEYS)
     })
 }
 
@@ -44,7 +44,7 @@ fn the_same_config_path_does_not_make_a_server_related() {
             let file = cluster.server_at(old)?.file();
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let unrelated = UnrelatedServer::start(&dir, old, Some(&file))?;
-            replaced(cluster, old, &unrelated)
+            expect_replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -57,8 +57,8 @@ fn restarted_sentinels_detect_an_unrelated_master() {
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             // Freeze the replicas, as in a partition, so that they cannot copy the unrelated server before the sentinels start.
-            let nodes = cluster.end_sentinels()?;
-            let replicas = cluster.ports_but(old);
+            let nodes = cluster.stop_sentinels()?;
+            let replicas = cluster.ports_except(old);
             for port in &replicas {
                 cluster.server_at_mut(*port)?.process()?.freeze()?;
             }
@@ -71,7 +71,7 @@ fn restarted_sentinels_detect_an_unrelated_master() {
             for port in &replicas {
                 cluster.server_at_mut(*port)?.process()?.thaw()?;
             }
-            replaced(cluster, old, &unrelated)
+            expect_replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -87,7 +87,7 @@ fn a_forced_failover_leaves_an_unrelated_server_alone() {
             let unrelated = UnrelatedServer::start(&dir, old, None)?;
             // An automatic failover may start first, so ignore the reply.
             let _ = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
-            replaced(cluster, old, &unrelated)
+            expect_replaced(cluster, old, &unrelated)
         },
     );
 }
@@ -107,21 +107,21 @@ fn an_unrelated_server_is_not_asked_to_hand_over() {
                     .is_ok()
             );
             // Keep one replica from syncing: if all copied the unrelated server, the sentinels would accept its history.
-            let replicas = cluster.ports_but(old);
+            let replicas = cluster.ports_except(old);
             cluster
                 .server_at(replicas[0])?
                 .command(&["CONFIG", "SET", "masterauth", "wrong"])?;
-            let nodes = cluster.end_sentinels()?;
+            let nodes = cluster.stop_sentinels()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
             let unrelated = UnrelatedServer::start(&dir, old, None)?;
-            holds(cluster, replicas[1], FOREIGN)?;
+            wait_keys(cluster, replicas[1], UNRELATED_KEYS)?;
             cluster.start_sentinels(&nodes)?;
-            wait_for("it is seen to be somebody else's", PATIENCE, || {
+            wait_for("it is seen to be somebody else's", TIMEOUT, || {
                 let lines = cluster.node(0)?.log_messages()?;
                 ensure!(lines.iter().any(|line| line.contains("+foreign-instance master")));
                 Ok(())
             })?;
-            let reply = wait_for("the sentinels have a majority", PATIENCE, || {
+            let reply = wait_for("the sentinels have a majority", TIMEOUT, || {
                 let reply = cluster
                     .node(0)?
                     .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?
@@ -130,7 +130,7 @@ fn an_unrelated_server_is_not_asked_to_hand_over() {
                 Ok(reply)
             })?;
             ensure!(reply.contains("unrelated"), "{reply}");
-            unrelated.is_untouched(FOREIGN)
+            unrelated.is_untouched(UNRELATED_KEYS)
         },
     );
 }
@@ -142,11 +142,11 @@ fn a_flushed_server_stays_unrelated_until_it_is_attached_manually() {
         ClusterOptions::default(),
         |cluster| {
             let (master, dir) = prepare(cluster)?;
-            let port = cluster.ports_but(master)[0];
+            let port = cluster.ports_except(master)[0];
             cluster.server_at_mut(port)?.process()?.kill9()?;
             let unrelated = UnrelatedServer::start(&dir, port, None)?;
             for node in &cluster.nodes {
-                wait_for("it is warned of", PATIENCE, || {
+                wait_for("it is warned of", TIMEOUT, || {
                     ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
                     Ok(())
                 })?;
@@ -158,7 +158,7 @@ fn a_flushed_server_stays_unrelated_until_it_is_attached_manually() {
                 unrelated.is_untouched(0)
             })?;
             client.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;
-            holds(cluster, port, KEYS)
+            wait_keys(cluster, port, KEYS)
         },
     );
 }
@@ -172,18 +172,18 @@ fn an_edited_monitor_line_leaves_the_previous_servers_alone() {
             let (old, dir) = prepare(cluster)?;
             let port = Port::reserve()?;
             let other = UnrelatedServer::start(&dir, port.number(), None)?;
-            let nodes = cluster.end_sentinels()?;
+            let nodes = cluster.stop_sentinels()?;
             for node in &nodes {
                 let line = |port: u16| format!("monitor {GROUP} 127.0.0.1 {port}");
                 cluster.node(*node)?.edit(&line(old), &line(port.number()))?;
             }
             cluster.start_sentinels(&nodes)?;
-            wait_for("the edited address is named", PATIENCE, || {
+            wait_for("the edited address is named", TIMEOUT, || {
                 let named = cluster.node(0)?.master_port()?;
                 ensure!(named == port.number(), "{named}");
                 Ok(())
             })?;
-            wait_for("the servers of before are forgotten", PATIENCE, || {
+            wait_for("the servers of before are forgotten", TIMEOUT, || {
                 let known = cluster.node(0)?.master()?;
                 ensure!(known["num-slaves"] == "0", "{} replicas", known["num-slaves"]);
                 Ok(())
@@ -196,10 +196,10 @@ fn an_edited_monitor_line_leaves_the_previous_servers_alone() {
                         let found = keys(cluster, server.port())?;
                         ensure!(found == KEYS, "{} has {found} keys", server.port());
                     }
-                    other.is_untouched(FOREIGN)
+                    other.is_untouched(UNRELATED_KEYS)
                 },
             )?;
-            other.end().context("end").map(drop)
+            other.kill().context("end").map(drop)
         },
     );
 }
@@ -217,17 +217,17 @@ fn an_unrelated_server_is_not_mistaken_for_a_master_without_replicas() {
         |cluster| {
             let (old, dir) = prepare(cluster)?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             let file = cluster.server_at(new)?.file();
             cluster.server_at_mut(new)?.process()?.kill9()?;
             let unrelated = UnrelatedServer::start(&dir, new, Some(&file))?;
             for node in &cluster.nodes {
-                wait_for("it is warned of", PATIENCE, || {
+                wait_for("it is warned of", TIMEOUT, || {
                     ensure!(node.log_count("+foreign-instance")? > 0, "not yet");
                     Ok(())
                 })?;
             }
-            unrelated.is_untouched(FOREIGN)
+            unrelated.is_untouched(UNRELATED_KEYS)
         },
     );
 }

@@ -14,19 +14,19 @@ use integration::harness::proxy::Proxy;
 #[test]
 fn the_directive_is_pending_until_the_group_is_suitable() {
     with_servers(|group| {
-        group.tell(2, "CONFIG SET replica-priority 0")?;
+        group.server_cmd(2, "CONFIG SET replica-priority 0")?;
         group.start_sentinels("sync")?;
         group.await_state("pending")?;
-        ensure!(group.ask("MASTER", "")?.pairs()?["durability"] == "pending");
+        ensure!(group.sentinel_cmd("MASTER", "")?.pairs()?["durability"] == "pending");
         wait("why names the cause", || {
             contains(&group.why(0)?["remarks"], "priority 0")
         })?;
         contains(group.cli("check")?.1, "priority 0")?;
         let proxy = Proxy::start(&group.sentinels, "--require-sync")?;
         proxy.await_page("/readyz", 503, "--require-sync")?;
-        group.tell(2, "CONFIG SET replica-priority 100")?;
+        group.server_cmd(2, "CONFIG SET replica-priority 100")?;
         group.await_state("healthy")?;
-        ensure!(group.ask("MASTER", "")?.pairs()?["durability"] == "sync");
+        ensure!(group.sentinel_cmd("MASTER", "")?.pairs()?["durability"] == "sync");
         proxy.session().map(drop)
     });
 }
@@ -66,16 +66,16 @@ fn an_unsuitable_group_is_refused_with_the_reason_and_the_remedy() {
                 "cannot be read",
             ),
         ] {
-            group.tell(1, &format!("{command} {bad}"))?;
-            contains(group.ask("SET", "durability sync")?, reason)?;
+            group.server_cmd(1, &format!("{command} {bad}"))?;
+            contains(group.sentinel_cmd("SET", "durability sync")?, reason)?;
             group.expect_cli(&format!("set {GROUP} durability=sync"), 1, good)?;
-            group.tell(1, &format!("{command} {good}"))?;
+            group.server_cmd(1, &format!("{command} {good}"))?;
         }
         group.add_server(Some(1))?;
         group.await_info(3, "master_link_status:up")?;
-        contains(group.ask("SET", "durability sync")?, "chained")?;
+        contains(group.sentinel_cmd("SET", "durability sync")?, "chained")?;
         group.kill(2)?;
-        contains(group.ask("SET", "durability sync")?, "does not answer")?;
+        contains(group.sentinel_cmd("SET", "durability sync")?, "does not answer")?;
         group.await_state("async")
     });
 }
@@ -92,9 +92,14 @@ fn proxies_follow_a_change_to_sync_and_back() {
         expect_closed(&mut without_barriers)?;
         plain.await_metric("barriers_enabled 1")?;
         let mut with_barriers = strict.session()?;
-        group.ask("SET", "durability async")?.text()?;
+        group.sentinel_cmd("SET", "durability async")?.text()?;
         group.await_state("async")?;
-        ensure!(!group.ask("MASTER", "")?.pairs()?.contains_key("durability"));
+        ensure!(
+            !group
+                .sentinel_cmd("MASTER", "")?
+                .pairs()?
+                .contains_key("durability")
+        );
         expect_closed(&mut with_barriers)?;
         strict.await_page("/readyz", 503, "--require-sync")?;
         plain.await_metric("barriers_enabled 0")?;
@@ -110,9 +115,9 @@ fn a_change_to_async_ends_a_hold() {
         group.kill(1)?;
         group.kill(0)?;
         group.await_state("held")?;
-        group.ask("SET", "durability async")?.text()?;
+        group.sentinel_cmd("SET", "durability async")?.text()?;
         group.await_master(|master| master == 2)?;
-        group.tell(2, "SET writable 1")?;
+        group.server_cmd(2, "SET writable 1")?;
         group.expect_cli("audit", 0, "durability")
     });
 }
@@ -133,7 +138,7 @@ fn an_unknown_replica_raises_an_alarm_until_it_is_cleared() {
         group.await_info(3, "master_link_status:up")?;
         group.await_state("void")?;
         wait("the alarm is cleared", || {
-            group.ask("SET", "durability sync")?.text()
+            group.sentinel_cmd("SET", "durability sync")?.text()
         })
         .map(drop)
     });
@@ -146,7 +151,7 @@ fn a_replica_that_starts_unparked_raises_an_alarm() {
         group.start(replica, Some(master), "")?;
         group.await_state("void")?;
         wait("the alarm is cleared", || {
-            group.ask("SET", "durability sync")?.text()
+            group.sentinel_cmd("SET", "durability sync")?.text()
         })
         .map(drop)
     });
@@ -155,14 +160,16 @@ fn a_replica_that_starts_unparked_raises_an_alarm() {
 #[test]
 fn settings_that_go_bad_later_are_reported() {
     with_sync(|group, [_, replica, _]| {
-        group.tell(replica, "CONFIG SET replica-priority 0")?;
+        group.server_cmd(replica, "CONFIG SET replica-priority 0")?;
         wait("why names the priority", || {
             contains(&group.why(0)?["remarks"], "priority 0")
         })?;
-        group.tell(replica, "CONFIG SET replica-priority 100")?;
-        group.tell(replica, "ACL SETUSER default -client|kill")?;
+        group.server_cmd(replica, "CONFIG SET replica-priority 100")?;
+        group.server_cmd(replica, "ACL SETUSER default -client|kill")?;
         group.await_state("void")?;
         contains(&group.why(0)?["remarks"], "refuses CLIENT KILL")?;
-        group.tell(replica, "ACL SETUSER default +client|kill").map(drop)
+        group
+            .server_cmd(replica, "ACL SETUSER default +client|kill")
+            .map(drop)
     });
 }

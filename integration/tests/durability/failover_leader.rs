@@ -7,7 +7,7 @@ use integration::harness::wait::holds_for;
 
 use crate::group::{Group, with_sync};
 use crate::network::RoleChange;
-use crate::{PATIENCE, wait};
+use crate::{TIMEOUT, wait};
 
 /// Kills the master, and waits until the failover leader has crashed at this step. Returns that sentinel.
 fn crash_at(group: &mut Group, master: usize, step: &str) -> Result<usize> {
@@ -23,7 +23,7 @@ fn crash_at(group: &mut Group, master: usize, step: &str) -> Result<usize> {
     })?;
     group.world.nodes[node].expect_ok(&["SENTINEL", "SIMULATE-FAILURE", step])?;
     group.kill(master)?;
-    ensure!(group.world.nodes[node].process()?.wait_exit(PATIENCE)?.code() == Some(99));
+    ensure!(group.world.nodes[node].process()?.wait_exit(TIMEOUT)?.code() == Some(99));
     Ok(node)
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::harness::sentinel::Program;
 use integration::harness::{Deployment, resp::Value, sentinel::GROUP, wait::holds_for};
-use integration::harness::{cases::alone, cli::TOKEN, daemon::Daemon, http, redis};
+use integration::harness::{cases::run_case, cli::TOKEN, daemon::Daemon, http, redis};
 
 use crate::network::{Delay, SENTINELS, SERVERS};
 use crate::{contains, wait, words};
@@ -22,7 +22,7 @@ use integration::harness::sentinel::master_port;
 use integration::harness::writer::Writer;
 
 /// Longer than `down-after-milliseconds` and `data-grace` together.
-const HOLD: Duration = Duration::from_secs(4);
+const BLOCKED_FOR: Duration = Duration::from_secs(4);
 
 pub(crate) struct Group<'w> {
     pub(crate) world: &'w mut Deployment,
@@ -62,7 +62,7 @@ pub(crate) fn with_servers(test: impl Fn(&mut Group) -> Result<()> + Sync) {
 
 pub(crate) fn with_program(program: &Path, test: &(dyn Fn(&mut Group) -> Result<()> + Sync)) {
     println!("REDIS_SERVER={}", program.display());
-    alone(std::thread::current().name().unwrap_or_default(), &|world| {
+    run_case(std::thread::current().name().unwrap_or_default(), &|world| {
         let mut group = Group {
             world,
             relays: Vec::new(),
@@ -90,11 +90,11 @@ pub(crate) fn with_async(test: impl Fn(&mut Group) -> Result<()> + Sync) {
 }
 
 /// Runs a test without other writers, once under each durability.
-pub(crate) fn with_both(test: impl Fn(&mut Group) -> Result<()> + Sync) {
+pub(crate) fn with_each_durability(test: impl Fn(&mut Group) -> Result<()> + Sync) {
     for durability in ["async", "sync"] {
         with_servers(|group| {
             group.start_sentinels(durability)?;
-            group.await_calm()?;
+            group.await_ready()?;
             test(group)
         });
     }
@@ -152,7 +152,7 @@ impl Group<'_> {
 
     /// Stops a server cleanly with a snapshot, and starts it parked.
     pub(crate) fn restart_from_snapshot(&mut self, server: usize) -> Result<()> {
-        self.tell(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
+        self.server_cmd(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
         self.world.servers[server].stop()?;
         self.start_parked(server)
     }
@@ -197,13 +197,13 @@ impl Group<'_> {
         }
         self.world.start_nodes(&[0, 1, 2])?;
         wait("the sentinel cluster has formed", || {
-            self.world.acting(&[0, 1, 2], GROUP)?;
+            self.world.check_enabled_on(&[0, 1, 2], GROUP)?;
             self.world.nodes.iter().try_for_each(|node| {
                 ensure!(
                     node.members()?.count("learner") == 0,
                     "a sentinel does not vote yet"
                 );
-                node.info_says(GROUP, &format!("slaves={},sentinels=3", self.relays.len() - 1))
+                node.check_info(GROUP, &format!("slaves={},sentinels=3", self.relays.len() - 1))
             })
         })
     }
@@ -241,7 +241,7 @@ impl Group<'_> {
     pub(crate) fn await_writes(&self) -> Result<()> {
         self.writers
             .iter()
-            .try_for_each(|writer| writer.wait_more(5, crate::PATIENCE))
+            .try_for_each(|writer| writer.wait_more(5, crate::TIMEOUT))
     }
 
     pub(crate) fn expect_writes(&self, server: usize, confirmed: &[u64]) -> Result<()> {
@@ -296,13 +296,13 @@ impl Group<'_> {
     }
 
     /// Sends a command that must succeed, bypassing any partition.
-    pub(crate) fn tell(&self, server: usize, line: &str) -> Result<String> {
+    pub(crate) fn server_cmd(&self, server: usize, line: &str) -> Result<String> {
         self.world.servers[server].command(&words(line))?.text()
     }
 
     pub(crate) fn await_info(&self, server: usize, field: &str) -> Result<()> {
         wait(&format!("server {server} reports {field}"), || {
-            contains(self.tell(server, "INFO replication persistence")?, field)
+            contains(self.server_cmd(server, "INFO replication persistence")?, field)
         })
     }
 
@@ -313,10 +313,10 @@ impl Group<'_> {
     }
 
     /// Sends `SENTINEL <verb> <master> <rest>`.
-    pub(crate) fn ask(&mut self, verb: &str, rest: &str) -> Result<Value> {
+    pub(crate) fn sentinel_cmd(&mut self, verb: &str, rest: &str) -> Result<Value> {
         let node = self.running_sentinels()[0];
         let mut client = self.world.nodes[node].client()?;
-        client.set_read_timeout(Some(crate::PATIENCE))?;
+        client.set_read_timeout(Some(crate::TIMEOUT))?;
         client.command(&words(&format!("SENTINEL {verb} {GROUP} {rest}")))
     }
 
@@ -374,7 +374,7 @@ impl Group<'_> {
     }
 
     /// Waits until a planned failover would be accepted and could succeed.
-    pub(crate) fn await_calm(&mut self) -> Result<usize> {
+    pub(crate) fn await_ready(&mut self) -> Result<usize> {
         wait("the group is calm", || {
             for node in 0..self.admin_ports.len() {
                 let why = self.why(node)?;
@@ -387,7 +387,7 @@ impl Group<'_> {
                 );
             }
             let master = self.master()?;
-            let info = self.tell(master, "INFO replication")?;
+            let info = self.server_cmd(master, "INFO replication")?;
             ensure!(info.matches("state=online").count() == 2, "{info}");
             Ok(master)
         })
@@ -395,14 +395,14 @@ impl Group<'_> {
 
     /// Runs a planned failover to the next server, and returns that server's index.
     pub(crate) fn switch_over(&mut self) -> Result<usize> {
-        let next = (self.await_calm()? + 1) % 3;
+        let next = (self.await_ready()? + 1) % 3;
         self.switch_to(next).map(|()| next)
     }
 
     pub(crate) fn switch_to(&mut self, server: usize) -> Result<()> {
         let target = format!("TO {}", self.host_port(server));
         wait("the switchover is accepted", || {
-            self.ask("FAILOVER", &target)?.text()
+            self.sentinel_cmd("FAILOVER", &target)?.text()
         })?;
         self.await_master(|master| master == server).map(drop)
     }
@@ -435,14 +435,14 @@ impl Group<'_> {
     }
 
     /// Checks that `cause` blocks the failover (state `held`), and that no server is promoted for `BLOCKED_FOR`.
-    pub(crate) fn expect_hold(&mut self, master: usize, cause: &str) -> Result<()> {
+    pub(crate) fn expect_blocked(&mut self, master: usize, cause: &str) -> Result<()> {
         self.await_state("held")?;
         wait("why names the cause", || {
             let why = self.why(0)?;
             contains(&why["obstacle"], "sync-unproven")?;
             contains(&why["obstacle"], cause)
         })?;
-        holds_for("nobody is promoted", HOLD, || {
+        holds_for("nobody is promoted", BLOCKED_FOR, || {
             ensure!(self.master()? == master, "the master has changed");
             for (index, server) in self.world.servers.iter_mut().enumerate() {
                 ensure!(

@@ -66,22 +66,22 @@ fn a_changed_password_is_reported_while_old_connections_still_work() {
 #[test]
 fn reconnecting_a_replica_reveals_a_wrong_replication_password() {
     with_sync(|group, [master, replica, _]| {
-        group.tell(master, "ACL SETUSER replication on >right +psync +replconf +ping")?;
-        group.tell(replica, "CONFIG SET masteruser replication masterauth wrong")?;
-        group.tell(replica, "CLIENT KILL TYPE master")?;
+        group.server_cmd(master, "ACL SETUSER replication on >right +psync +replconf +ping")?;
+        group.server_cmd(replica, "CONFIG SET masteruser replication masterauth wrong")?;
+        group.server_cmd(replica, "CLIENT KILL TYPE master")?;
         expect_degraded(group, replica, "this sync replica is not attached")?;
-        group.tell(replica, "CONFIG SET masterauth right").map(drop)
+        group.server_cmd(replica, "CONFIG SET masterauth right").map(drop)
     });
 }
 
 #[test]
 fn the_proxy_reports_that_its_password_no_longer_works() {
     with_sync(|group, [master, ..]| {
-        group.tell(master, "ACL SETUSER proxy on >first +@all ~* &*")?;
+        group.server_cmd(master, "ACL SETUSER proxy on >first +@all ~* &*")?;
         let proxy = Proxy::start(&group.sentinels, "--user proxy --password first")?;
         proxy.session()?;
         proxy.await_metric("login_ok 1")?;
-        group.tell(master, "ACL SETUSER proxy resetpass >second")?;
+        group.server_cmd(master, "ACL SETUSER proxy resetpass >second")?;
         proxy.await_metric("login_ok 0")?;
         wait("it is logged", || {
             contains(proxy.log(), "rejects new logins of the proxy")
@@ -93,16 +93,18 @@ fn the_proxy_reports_that_its_password_no_longer_works() {
 #[test]
 fn a_replica_that_cannot_save_is_reported_and_passed_over() {
     with_sync(|group, [master, failing, other]| {
-        group.tell(failing, "CONFIG SET replica-priority 1")?;
+        group.server_cmd(failing, "CONFIG SET replica-priority 1")?;
         let snapshot = group.world.servers[failing].dir().join("dump.rdb");
         let _ = std::fs::remove_file(&snapshot);
         std::fs::create_dir(&snapshot)?;
-        group.tell(failing, "BGSAVE")?;
+        group.server_cmd(failing, "BGSAVE")?;
         expect_degraded(group, failing, "it cannot save")?;
-        wait("the switchover is accepted", || group.ask("FAILOVER", "")?.text())?;
+        wait("the switchover is accepted", || {
+            group.sentinel_cmd("FAILOVER", "")?.text()
+        })?;
         ensure!(group.await_failover(master)? == other);
         std::fs::remove_dir(&snapshot)?;
-        wait("it saves again", || group.tell(failing, "SAVE")).map(drop)
+        wait("it saves again", || group.server_cmd(failing, "SAVE")).map(drop)
     });
 }
 
@@ -110,13 +112,13 @@ fn a_replica_that_cannot_save_is_reported_and_passed_over() {
 fn a_second_address_is_not_a_second_server() {
     with_sync(|group, [master, replica, _]| {
         let second = group.world.servers[replica].port();
-        group.tell(
+        group.server_cmd(
             replica,
             &format!("CONFIG SET protected-mode no replica-priority 1 replica-announce-port {second}"),
         )?;
-        group.tell(replica, "CLIENT KILL TYPE master")?;
+        group.server_cmd(replica, "CLIENT KILL TYPE master")?;
         wait("the second address is known", || {
-            group.world.nodes[0].info_says(GROUP, "slaves=3")
+            group.world.nodes[0].check_info(GROUP, "slaves=3")
         })?;
         group.recover()?;
         ensure!(
@@ -136,11 +138,11 @@ fn a_role_change_works_over_maxmemory() {
     with_sync(|group, [master, first, second]| {
         let confirmed = group.confirmed();
         for server in [first, second, master] {
-            group.tell(server, "CONFIG SET maxmemory 1")?;
+            group.server_cmd(server, "CONFIG SET maxmemory 1")?;
         }
         group.switch_to(first)?;
         group.expect_writes(first, &confirmed)?;
-        (0..3).try_for_each(|server| group.tell(server, "CONFIG SET maxmemory 0").map(drop))
+        (0..3).try_for_each(|server| group.server_cmd(server, "CONFIG SET maxmemory 0").map(drop))
     });
 }
 
@@ -174,7 +176,7 @@ fn the_guarantee_returns_after_a_recovery_without_one_server() {
 fn after_a_restart_of_all_servers_why_does_not_ask_for_a_missing_one() {
     with_sync(|group, servers| {
         for server in servers {
-            group.tell(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
+            group.server_cmd(server, "CONFIG SET shutdown-on-sigterm save shutdown-timeout 1")?;
         }
         for server in servers.into_iter().rev() {
             group.world.servers[server].stop()?;
@@ -198,7 +200,7 @@ fn after_a_restart_of_all_servers_why_does_not_ask_for_a_missing_one() {
         })?;
         group.expect_cli(&format!("accept-loss {GROUP}"), 0, "")?;
         wait("the alarm is cleared", || {
-            group.ask("SET", "durability sync")?.text()
+            group.sentinel_cmd("SET", "durability sync")?.text()
         })?;
         group.start_writers()
     });

@@ -38,10 +38,10 @@ use integration::harness::Daemon;
 use integration::harness::resp::{Client, Value};
 use integration::harness::wait::wait_for_every;
 
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 
-fn wait<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
-    wait_for_every(Duration::from_millis(100), what, PATIENCE, look)
+fn wait<T>(what: &str, check: impl FnMut() -> Result<T>) -> Result<T> {
+    wait_for_every(Duration::from_millis(100), what, TIMEOUT, check)
 }
 
 fn contains(text: impl ToString, wanted: &str) -> Result<()> {

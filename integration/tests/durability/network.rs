@@ -49,7 +49,7 @@ impl Delay {
     }
 
     /// Whether `bytes` contain the armed command and `host` is its first sender. A `SLAVEOF` counts only if it comes with `EXEC`.
-    fn holds(&self, host: usize, bytes: &[u8]) -> bool {
+    fn should_delay(&self, host: usize, bytes: &[u8]) -> bool {
         let has = |part: &[u8]| bytes.windows(part.len()).any(|window| window == part);
         let armed = self.kind.load(SeqCst);
         let is_pause = armed != 0 && has(b"\nPAUSE\r");
@@ -77,8 +77,10 @@ impl Delay {
 /// A relay to `target` that obeys the delay.
 pub(crate) fn relay(target: String, delay: &Arc<Delay>) -> Result<Relay> {
     let delay = Arc::clone(delay);
-    Relay::start(target, move |link, bytes| match delay.holds(link.host, bytes) {
-        true => Verdict::Delay,
-        false => Verdict::Forward(bytes.len()),
+    Relay::start(target, move |link, bytes| {
+        match delay.should_delay(link.host, bytes) {
+            true => Verdict::Delay,
+            false => Verdict::Forward(bytes.len()),
+        }
     })
 }

@@ -11,7 +11,7 @@ use crate::{contains, wait};
 fn switchovers_work_unless_coordinated() {
     with_sync(|group, [master, first, second]| {
         contains(
-            group.ask("FAILOVER", "COORDINATED")?,
+            group.sentinel_cmd("FAILOVER", "COORDINATED")?,
             "not possible under durability sync",
         )?;
         group.expect_cli(
@@ -44,7 +44,7 @@ fn a_missing_replica_is_reported() {
                 contains(text, "declare-destroyed")
             })?;
         }
-        group.ask("RESET", "")?.text()?;
+        group.sentinel_cmd("RESET", "")?.text()?;
         contains(&group.why(0)?["durability"]["sync_replicas"], &address)?;
 
         group.await_writes()?;
@@ -59,7 +59,7 @@ fn a_destroyed_replica_is_replaced_at_another_address() {
     with_sync(|group, [master, replica, _]| {
         ensure!(
             group
-                .ask("DECLARE-DESTROYED", &group.host_port(replica))?
+                .sentinel_cmd("DECLARE-DESTROYED", &group.host_port(replica))?
                 .error()
                 .is_some()
         );
@@ -97,7 +97,7 @@ fn the_ledger_survives_a_restart_of_all_sentinels() {
         group.kill(master)?;
         group.isolate(&[replica]);
         group.world.start_nodes(&[0, 1, 2])?;
-        group.expect_hold(master, &group.relays[replica].address())?;
+        group.expect_blocked(master, &group.relays[replica].address())?;
         for field in ["floor", "sync_replicas"] {
             ensure!(group.why(0)?["durability"][field] == before[field]);
         }
@@ -110,9 +110,9 @@ fn the_ledger_survives_a_restart_of_all_sentinels() {
 #[test]
 fn replicas_do_not_wait_for_an_old_master_that_cannot_synchronise() {
     crate::group::with_async(|group| {
-        group.await_calm()?;
-        group.tell(0, "CONFIG SET masterauth wrong")?;
-        group.ask("SET", "failover-timeout 180000")?.text()?;
+        group.await_ready()?;
+        group.server_cmd(0, "CONFIG SET masterauth wrong")?;
+        group.sentinel_cmd("SET", "failover-timeout 180000")?.text()?;
         group.switch_to(1)?;
         group.world.wait_attached(1, 1)?;
         let has_timed_out = group

@@ -67,8 +67,10 @@ fn writes_after_an_override_are_guaranteed_again() {
         let unreachable = format!("{} is unreachable", group.relays[isolated].address());
         group.isolate(&[isolated]);
         group.restart_from_snapshot(master)?;
-        group.expect_hold(master, &unreachable)?;
-        group.ask("ACCEPT-LOSS", &group.host_port(master))?.text()?;
+        group.expect_blocked(master, &unreachable)?;
+        group
+            .sentinel_cmd("ACCEPT-LOSS", &group.host_port(master))?
+            .text()?;
         group.world.wait_attached(master, 1)?;
         // The isolated replica reaches the master again, but not the sentinels, and becomes the only one that acknowledges.
         group.relays[master].heal();
@@ -76,7 +78,7 @@ fn writes_after_an_override_are_guaranteed_again() {
         group.cut(master, lagging);
         group.start_writers()?;
         group.kill(master)?;
-        group.expect_hold(master, &unreachable)?;
+        group.expect_blocked(master, &unreachable)?;
         group.relays[isolated].heal();
         ensure!(group.await_failover(master)? == isolated);
         group.start_parked(master)
@@ -88,27 +90,27 @@ fn accept_loss_keeps_the_last_master_when_offsets_are_lost() {
     with_servers(|group| {
         group.start_sentinels("sync")?;
         group.await_state("healthy")?;
-        group.tell(0, "SET key old")?;
+        group.server_cmd(0, "SET key old")?;
         for server in 0..3 {
             wait("the key is replicated", || {
-                contains(group.tell(server, "GET key")?, "old")
+                contains(group.server_cmd(server, "GET key")?, "old")
             })?;
-            group.tell(server, "CONFIG SET appendfsync always appendonly yes")?;
+            group.server_cmd(server, "CONFIG SET appendfsync always appendonly yes")?;
             group.await_info(server, "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")?;
         }
         group.cut(0, 1);
         group.cut(0, 2);
-        group.tell(0, "SET key new")?;
+        group.server_cmd(0, "SET key new")?;
         (0..3).try_for_each(|server| group.kill(server))?;
         (0..3).try_for_each(|server| group.start(server, Some(server), "--appendonly yes"))?;
-        group.expect_hold(0, "has restarted")?;
+        group.expect_blocked(0, "has restarted")?;
         let last = group.relays[0].address();
         let (_, predicted) = group.cli(&format!("accept-loss {GROUP} --dry-run"))?;
         group.await_state("held")?;
         let (_, done) = group.cli(&format!("accept-loss {GROUP}"))?;
         group.recover()?;
         let master = group.master()?;
-        contains(group.tell(master, "GET key")?, "new")?;
+        contains(group.server_cmd(master, "GET key")?, "new")?;
         contains(predicted, &format!("The data of {last} would be kept"))?;
         contains(done, &format!("Chose {last}"))
     });
@@ -124,9 +126,11 @@ fn a_replica_that_was_removed_right_after_its_death_does_not_return() {
             } else {
                 group.host_port(replica)
             };
-            wait("the removal is accepted", || group.ask(verb, &address)?.text())?;
+            wait("the removal is accepted", || {
+                group.sentinel_cmd(verb, &address)?.text()
+            })?;
             holds_for("it stays removed", Duration::from_secs(3), || {
-                group.world.nodes[0].info_says(GROUP, left)
+                group.world.nodes[0].check_info(GROUP, left)
             })?;
         }
         Ok(())
@@ -174,7 +178,7 @@ fn during_an_upgrade(newer: &str, test: impl Fn(&mut Group) -> Result<()> + Sync
         }
         group.switch_to(0)?;
         group.recover()?;
-        group.tell(2, "CONFIG SET replica-priority 1")?;
+        group.server_cmd(2, "CONFIG SET replica-priority 1")?;
         test(group)
     });
 }
@@ -186,19 +190,21 @@ fn mixed_versions_never_promote_a_replica_that_could_not_load() {
         during_an_upgrade(newer, |group| {
             group.kill(1)?;
             wait("the other replica is gone", || {
-                group.ask("DECLARE-DESTROYED", &group.host_port(1))?.text()
+                group
+                    .sentinel_cmd("DECLARE-DESTROYED", &group.host_port(1))?
+                    .text()
             })?;
             wait("it is released", || {
                 contains(group.why(0)?, "fewer than two sync replicas")
             })?;
             // The old replica needs a full copy, flushes, and cannot read the snapshot.
-            group.tell(0, "CLIENT PAUSE 60000 WRITE")?;
-            group.tell(0, "CONFIG SET repl-ping-replica-period 3600")?;
+            group.server_cmd(0, "CLIENT PAUSE 60000 WRITE")?;
+            group.server_cmd(0, "CONFIG SET repl-ping-replica-period 3600")?;
             let confirmed = group.confirmed();
-            group.tell(0, "DEBUG CHANGE-REPL-ID")?;
-            group.tell(0, "CLIENT KILL TYPE replica")?;
+            group.server_cmd(0, "DEBUG CHANGE-REPL-ID")?;
+            group.server_cmd(0, "CLIENT KILL TYPE replica")?;
             wait("the old replica is empty", || {
-                ensure!(group.tell(2, "DBSIZE")? == "0");
+                ensure!(group.server_cmd(2, "DBSIZE")? == "0");
                 Ok(())
             })?;
             group.restart_from_snapshot(0)?;
@@ -220,12 +226,12 @@ fn mixed_versions_report_and_pass_over_a_replica_that_could_not_apply_a_write() 
         ("valkey-9", "HSETEX hash EX 600 FIELDS 1 field 1.5"),
     ] {
         during_an_upgrade(newer, |group| {
-            group.tell(0, write)?;
+            group.server_cmd(0, write)?;
             group.await_state("void")?;
             contains(group.why(0)?, "could not apply")?;
             group.kill(0)?;
             ensure!(group.await_master(|master| master != 0)? == 1);
-            contains(group.tell(1, "HGET hash field")?, "1.5")
+            contains(group.server_cmd(1, "HGET hash field")?, "1.5")
         });
     }
 }

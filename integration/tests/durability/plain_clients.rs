@@ -45,10 +45,10 @@ pub(crate) fn start_drivers_at(port: u16, programs: &[(&str, &'static str)]) -> 
 
 fn await_writes(drivers: &mut [Driver]) -> Result<()> {
     drivers.iter_mut().try_for_each(|driver| {
-        driver.listen()?;
+        driver.poll_output()?;
         let before = driver.written().len();
         wait("the library writes", || {
-            driver.listen()?;
+            driver.poll_output()?;
             ensure!(driver.written().len() >= before + 10);
             Ok(())
         })

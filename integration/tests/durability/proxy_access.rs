@@ -124,12 +124,12 @@ fn tls_works_on_all_links_across_a_failover() -> Result<()> {
     };
     let proxy = start(&world.ca)?;
     proxy.await_metric("ready 1")?;
-    let ask = |line| world.ask(proxy.port(), Some(&world.certificate), &words(line));
+    let ask = |line| world.cli_as(proxy.port(), Some(&world.certificate), &words(line));
     wait("a write is confirmed", || contains(ask("SET key kept")?, "OK"))?;
 
     let other = Ca::new(world.path(), "other");
     for certificate in [None, Some(&other.issue(world.path(), "untrusted"))] {
-        ensure!(world.ask(proxy.port(), certificate, &["PING"]).is_err());
+        ensure!(world.cli_as(proxy.port(), certificate, &["PING"]).is_err());
     }
     ensure!(proxy.session().is_err(), "a client without TLS was served");
     let distrustful = start(&other)?;

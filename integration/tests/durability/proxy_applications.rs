@@ -60,9 +60,11 @@ fn deploy(world: &mut Deployment, tls: &World, durability: &str) -> Result<Vec<S
         world
             .nodes
             .iter()
-            .try_for_each(|node| node.info_says(GROUP, "slaves=2,sentinels=3"))
+            .try_for_each(|node| node.check_info(GROUP, "slaves=2,sentinels=3"))
     })?;
-    wait("failover is enabled", || world.acting(&[0, 1, 2], GROUP))?;
+    wait("failover is enabled", || {
+        world.check_enabled_on(&[0, 1, 2], GROUP)
+    })?;
     Ok(secure[3..].iter().map(|port| format!("{IP}:{port}")).collect())
 }
 
@@ -130,13 +132,13 @@ fn lines(file: &Path) -> Vec<String> {
 }
 
 fn await_work(drivers: &mut [Driver], queues: &mut [Process], folder: &Path) -> Result<()> {
-    drivers.iter_mut().try_for_each(Driver::listen)?;
+    drivers.iter_mut().try_for_each(Driver::poll_output)?;
     let written: Vec<usize> = drivers.iter().map(|driver| driver.written().len()).collect();
     let ran = || ["rq", "bullmq"].map(|framework| lines(&folder.join(format!("{framework}.ran"))).len());
     let before = ran();
     let outcome = wait("every application works", || {
         for (driver, before) in drivers.iter_mut().zip(&written) {
-            driver.listen()?;
+            driver.poll_output()?;
             ensure!(
                 driver.errors() > 0 || driver.written().len() > before + 1,
                 "{}",
@@ -154,11 +156,11 @@ fn await_work(drivers: &mut [Driver], queues: &mut [Process], folder: &Path) -> 
         ensure!(driver.errors() == 0, "{}: {}", driver.key(), driver.tail());
     }
     for process in queues {
-        let said = tail(&folder.join(process.name()), 30);
+        let printed = tail(&folder.join(process.name()), 30);
         // Only the RQ worker prints anything in normal operation.
         ensure!(
-            process.exit_status().is_none() && (said.trim().is_empty() || process.name() == "rq.worker"),
-            "{}: {said}",
+            process.exit_status().is_none() && (printed.trim().is_empty() || process.name() == "rq.worker"),
+            "{}: {printed}",
             process.name()
         );
     }
@@ -202,7 +204,7 @@ fn switch_over(world: &Deployment) -> Result<()> {
         world.nodes[0].expect_ok(&["SENTINEL", "FAILOVER", GROUP])
     })?;
     world
-        .wait_new_master(&[0, 1, 2], GROUP, old, crate::PATIENCE)
+        .wait_new_master(&[0, 1, 2], GROUP, old, crate::TIMEOUT)
         .map(drop)
 }
 
@@ -228,7 +230,7 @@ fn expect_jobs_ran_once(queues: &mut [Process], folder: &Path) -> Result<()> {
     Ok(())
 }
 
-fn notice_nothing(
+fn run_switchovers(
     world: &mut Deployment,
     tls: &World,
     durability: &str,
@@ -253,7 +255,7 @@ fn notice_nothing(
     ];
     proxies
         .iter()
-        .try_for_each(|proxy| proxy.await_holds_of(&world.nodes[0], 2))?;
+        .try_for_each(|proxy| proxy.await_hold_polling(&world.nodes[0], 2))?;
     let (mut drivers, mut queues) = (
         start_drivers(&proxies, tls)?,
         start_queues(&proxies[0], tls.path())?,
@@ -314,7 +316,8 @@ fn run(durability: &str, conditions: &str, switchovers: usize) -> Result<()> {
         );
     }
     let (tls, mut world) = (World::for_libraries(), Deployment::new()?);
-    notice_nothing(&mut world, &tls, durability, switchovers, slow.is_some()).with_context(|| world.tails(25))
+    run_switchovers(&mut world, &tls, durability, switchovers, slow.is_some())
+        .with_context(|| world.tails(25))
 }
 
 #[test]

@@ -9,14 +9,14 @@ use integration::harness::time::pause_ms;
 use crate::group::{Group, with_servers};
 use crate::network::RoleChange;
 use crate::proxy_moves::{begin_slow_hold, start_proxy};
-use crate::{PATIENCE, wait};
+use crate::{TIMEOUT, wait};
 
 const APPEND: &str = "redis.call('RPUSH', KEYS[1], ARGV[1]) return ARGV[1]";
 const CLIENTS: usize = 4;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Victim {
-    Leader,
+    FailoverLeader,
     Proxy,
     OldMaster,
     NewMaster,
@@ -35,7 +35,7 @@ impl Load {
         let (key, mut numbers) = (format!("log:{index}"), 0..);
         while !self.is_over.load(SeqCst) {
             pause_ms(20);
-            let Ok(mut client) = Client::connect(self.ports[index % 2].load(SeqCst), PATIENCE) else {
+            let Ok(mut client) = Client::connect(self.ports[index % 2].load(SeqCst), TIMEOUT) else {
                 continue;
             };
             'connected: while !self.is_over.load(SeqCst) {
@@ -112,7 +112,7 @@ fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<(
     ] {
         (0..2).for_each(|index| load.ports[index].store(proxies[index].port(), SeqCst));
         load.await_progress()?;
-        let old = group.await_calm()?;
+        let old = group.await_ready()?;
         let new = (old + 1) % 3;
         let (leader, _silent) = match step {
             None => (0, Some(begin_slow_hold(group, new)?)),
@@ -120,7 +120,7 @@ fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<(
                 group.delay.arm(step);
                 wait("the switchover is accepted", || {
                     group
-                        .ask("FAILOVER", &format!("TO {}", group.host_port(new)))?
+                        .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(new)))?
                         .text()
                 })?;
                 (
@@ -133,14 +133,14 @@ fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<(
         };
         let server = if victim == Victim::OldMaster { old } else { new };
         match victim {
-            Victim::Leader => group.world.nodes[leader].kill()?,
+            Victim::FailoverLeader => group.world.nodes[leader].kill()?,
             Victim::Proxy => proxies[0].process.kill9()?,
             Victim::OldMaster | Victim::NewMaster => group.kill(server)?,
         }
         group.delay.deliver();
         match victim {
             // The proxies must release their clients even though the failover leader is dead.
-            Victim::Leader => load
+            Victim::FailoverLeader => load
                 .await_progress()
                 .and_then(|()| group.world.start_nodes(&[leader]))?,
             Victim::Proxy => {
@@ -149,7 +149,7 @@ fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<(
             }
             Victim::OldMaster | Victim::NewMaster => group.start_parked(server)?,
         }
-        group.await_calm()?;
+        group.await_ready()?;
         load.await_progress()?;
         expect_no_repeats(group)?;
     }
@@ -178,7 +178,7 @@ fn survives(victim: Victim) {
 
 #[test]
 fn the_leader_dies() {
-    survives(Victim::Leader);
+    survives(Victim::FailoverLeader);
 }
 
 #[test]
@@ -197,11 +197,11 @@ const DEFAULT_GRACE: &str = "data-grace 30000";
 #[test]
 fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
     crate::group::with_async(|group| {
-        group.ask("SET", DEFAULT_GRACE)?.text()?;
-        group.tell(0, "SET key kept")?;
-        group.await_calm()?;
+        group.sentinel_cmd("SET", DEFAULT_GRACE)?.text()?;
+        group.server_cmd(0, "SET key kept")?;
+        group.await_ready()?;
         wait("the key is replicated", || {
-            crate::contains(group.tell(1, "GET key")?, "kept")
+            crate::contains(group.server_cmd(1, "GET key")?, "kept")
         })?;
         let reached = |group: &Group| {
             wait("the step is reached", || {
@@ -210,7 +210,7 @@ fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
         };
         group.delay.arm(RoleChange::Pause);
         group
-            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(1)))?
             .text()?;
         reached(group)?;
         group.kill(0)?;
@@ -221,8 +221,8 @@ fn an_old_master_that_returns_empty_during_the_promotion_is_not_restored() {
             crate::contains(group.world.nodes[leader].log(), "+reboot master")
         })?;
         group.delay.deliver();
-        let master = group.await_calm()?;
-        crate::contains(group.tell(master, "GET key")?, "kept")
+        let master = group.await_ready()?;
+        crate::contains(group.server_cmd(master, "GET key")?, "kept")
     });
 }
 
@@ -237,7 +237,7 @@ fn an_empty_old_master_is_replaced_although_the_other_replica_has_copied_it() {
         group.relays[0].cut(&crate::network::SENTINELS);
         group.start(0, None, "")?;
         wait("the other replica is empty", || {
-            crate::contains(group.tell(0, "INFO replication")?, "state=online")
+            crate::contains(group.server_cmd(0, "INFO replication")?, "state=online")
         })?;
         group.relays[0].heal();
         Ok(())
@@ -246,13 +246,15 @@ fn an_empty_old_master_is_replaced_although_the_other_replica_has_copied_it() {
 
 fn returns_empty_before_the_switch(restart: impl Fn(&mut Group) -> anyhow::Result<()> + Sync) {
     crate::group::with_async(|group| {
-        group.ask("SET", DEFAULT_GRACE)?.text()?;
-        group.ask("SET", "down-after-milliseconds 30000")?.text()?;
-        group.tell(0, "SET key kept")?;
-        group.await_calm()?;
+        group.sentinel_cmd("SET", DEFAULT_GRACE)?.text()?;
+        group
+            .sentinel_cmd("SET", "down-after-milliseconds 30000")?
+            .text()?;
+        group.server_cmd(0, "SET key kept")?;
+        group.await_ready()?;
         group.delay.arm(RoleChange::Park);
         group
-            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(1)))?
             .text()?;
         wait("the master is told to step down", || {
             group.delay.sentinel().ok_or(anyhow::anyhow!("not yet"))
@@ -261,10 +263,10 @@ fn returns_empty_before_the_switch(restart: impl Fn(&mut Group) -> anyhow::Resul
         restart(group)?;
         group.await_master(|master| master == 1)?;
         group.delay.deliver();
-        group.await_calm()?;
+        group.await_ready()?;
         (0..3).try_for_each(|server| {
             wait("the key is on every server", || {
-                crate::contains(group.tell(server, "GET key")?, "kept")
+                crate::contains(group.server_cmd(server, "GET key")?, "kept")
             })
         })
     });

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration::harness::resp::{Client, Value, encode};
 
 use crate::group::{Group, installed, with_async, with_program};
-use crate::proxy_moves::{after, await_blocked, blocked, start_proxy};
+use crate::proxy_moves::{await_blocked, blocked_client, client_after, start_proxy};
 use crate::{contains, expect_closed, words};
 
 const SCRIPT: &str = "if ARGV[1] then error('failed') end return redis.call('INCR', KEYS[1])";
@@ -18,19 +18,19 @@ fn send_transaction(client: &mut Client, digest: &str) -> Result<()> {
 fn a_paused_blocking_command_runs_once_when_the_switchover_aborts() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
-        group.await_calm()?;
+        group.await_ready()?;
         group.cut(0, 1);
-        group.tell(0, "RPUSH jobs first second")?;
-        group.tell(0, "CLIENT PAUSE 3000 WRITE")?;
-        let mut worker = blocked(&proxy, "BLPOP jobs 0")?;
+        group.server_cmd(0, "RPUSH jobs first second")?;
+        group.server_cmd(0, "CLIENT PAUSE 3000 WRITE")?;
+        let mut worker = blocked_client(&proxy, "BLPOP jobs 0")?;
         await_blocked(group, 1)?;
         group
-            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(1)))?
             .text()?;
         proxy.await_metric("hold_seconds_count 1")?;
         contains(worker.read()?, "first")?;
         contains(worker.command(&["PING"])?, "PONG")?;
-        contains(group.tell(0, "LLEN jobs")?, "1")
+        contains(group.server_cmd(0, "LLEN jobs")?, "1")
     });
 }
 
@@ -54,8 +54,8 @@ fn an_unknown_script_does_not_cause_a_partial_transaction() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
         let digest = group.world.servers[0].ask(&["SCRIPT", "LOAD", SCRIPT])?;
-        let mut user = after(&proxy, &format!("EVALSHA {digest} 1 a"))?;
-        let mut checker = after(&proxy, &format!("SCRIPT EXISTS {digest}"))?;
+        let mut user = client_after(&proxy, &format!("EVALSHA {digest} 1 a"))?;
+        let mut checker = client_after(&proxy, &format!("SCRIPT EXISTS {digest}"))?;
         let mut other = proxy.session()?;
         let master = group.switch_over()?;
         send_transaction(&mut other, &digest)?;
@@ -64,14 +64,14 @@ fn an_unknown_script_does_not_cause_a_partial_transaction() {
         [&mut other, &mut user, &mut checker]
             .into_iter()
             .try_for_each(expect_closed)?;
-        contains(group.tell(master, "EXISTS b")?, "0")?;
+        contains(group.server_cmd(master, "EXISTS b")?, "0")?;
         proxy.await_metric("dropped_total{reason=\"scripts\"} 3")
     });
 }
 
 fn compare_bytes(group: &Group, port: u16, requests: &[u8]) -> Result<()> {
     let replies = |port| -> Result<String> {
-        let mut client = Client::connect(port, crate::PATIENCE)?;
+        let mut client = Client::connect(port, crate::TIMEOUT)?;
         client.send_raw(requests)?;
         Ok(std::io::read_to_string(client.handle()?)?)
     };
@@ -101,7 +101,11 @@ fn a_line_feed_in_an_error_does_not_end_the_reply() {
 #[test]
 fn a_connection_whose_hello_half_failed_is_not_moved() {
     with_async(|group| {
-        (0..3).try_for_each(|server| group.tell(server, "ACL SETUSER app on >secret +@all").map(drop))?;
+        (0..3).try_for_each(|server| {
+            group
+                .server_cmd(server, "ACL SETUSER app on >secret +@all")
+                .map(drop)
+        })?;
         let proxy = start_proxy(group, "")?;
         let mut client = proxy.session()?;
         contains(
@@ -118,7 +122,10 @@ fn a_connection_whose_hello_half_failed_is_not_moved() {
 fn an_invalid_script_in_a_transaction_does_not_affect_other_clients() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
-        let (mut careless, mut other) = (after(&proxy, "MULTI")?, after(&proxy, "EVAL return(1) 0")?);
+        let (mut careless, mut other) = (
+            client_after(&proxy, "MULTI")?,
+            client_after(&proxy, "EVAL return(1) 0")?,
+        );
         careless.command(&["EVAL", "#!lua flags=nosuch\nreturn 1", "0"])?;
         contains(careless.command(&["EXEC"])?, "-ERR")?;
         group.switch_over()?;
@@ -133,7 +140,7 @@ fn a_header_that_redis_rejects_gets_its_error() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
         compare_bytes(group, proxy.port(), b"*3000000000\r\n")?;
-        group.tell(0, "CONFIG SET requirepass secret")?;
+        group.server_cmd(0, "CONFIG SET requirepass secret")?;
         compare_bytes(group, proxy.port(), b"*11\r\n")
     });
 }

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 
 use crate::expect_closed;
 use crate::group::{with_async, with_servers, with_sync};
-use crate::{PATIENCE, contains, wait, words};
+use crate::{TIMEOUT, contains, wait, words};
 use integration::harness::names::PrivateNames;
 use integration::harness::proxy::Proxy;
 use integration::harness::resp::Client;
@@ -43,7 +43,7 @@ fn new_connections_are_held_during_a_failover() {
             .try_for_each(|node| node.process()?.thaw())?;
         contains(held.read()?, ":1")?;
         let new = group.await_failover(0)?;
-        ensure!(group.tell(new, "GET held")? == "1");
+        ensure!(group.server_cmd(new, "GET held")? == "1");
         proxy.await_page("/readyz", 200, &group.relays[new].address())
     });
 }
@@ -58,7 +58,7 @@ fn a_switch_closes_connections_to_an_old_master_that_still_runs() {
         expect_closed(&mut client)?;
         proxy.session()?.command(&["SET", "key", "new"])?;
         let new = group.await_failover(0)?;
-        contains(group.tell(new, "GET key")?, "new")
+        contains(group.server_cmd(new, "GET key")?, "new")
     });
 }
 
@@ -112,10 +112,10 @@ fn shutdown_serves_open_connections_for_the_grace_period() {
             ensure!(proxy.connect().is_err());
             Ok(())
         })?;
-        group.tell(0, "RPUSH jobs last")?;
+        group.server_cmd(0, "RPUSH jobs last")?;
         contains(client.read()?, "last")?;
         drop(client);
-        ensure!(proxy.process.wait_exit(PATIENCE)?.success());
+        ensure!(proxy.process.wait_exit(TIMEOUT)?.success());
 
         // An idle client does not delay a restart, and a blocked one only for the grace period.
         for (grace, line) in [("600", "PING"), ("1", "BLPOP jobs 0")] {
@@ -136,12 +136,14 @@ fn shutdown_serves_open_connections_for_the_grace_period() {
 fn a_busy_script_can_be_seen_and_killed_under_sync() {
     with_servers(|group| {
         group.start_sentinels("sync")?;
-        let master = group.await_calm()?;
-        group.ask("SET", "down-after-milliseconds 60000")?.text()?;
+        let master = group.await_ready()?;
+        group
+            .sentinel_cmd("SET", "down-after-milliseconds 60000")?
+            .text()?;
         let proxy = Proxy::start(&group.sentinels, "--require-sync")?;
         let mut earlier = proxy.session()?;
-        group.tell(master, "ACL SETUSER operator on >secret +@all")?;
-        group.tell(master, "CONFIG SET busy-reply-threshold 100")?;
+        group.server_cmd(master, "ACL SETUSER operator on >secret +@all")?;
+        group.server_cmd(master, "CONFIG SET busy-reply-threshold 100")?;
         let mut running = proxy.session()?;
         running.send(&["EVAL", "while true do end", "0"])?;
         wait("the server is busy", || {
@@ -183,7 +185,7 @@ fn clients_are_closed_when_the_masters_name_leaves_a_silent_host() -> anyhow::Re
         &line.split(' ').map(str::to_owned).collect::<Vec<_>>(),
     )?;
     wait("the proxy serves", || proxy.command(&["PING"]))?;
-    let mut client = Client::connect(proxy_port, PATIENCE)?;
+    let mut client = Client::connect(proxy_port, TIMEOUT)?;
     client.command(&["PING"])?;
     world.servers[0].process()?.freeze()?;
     names.set_hosts("127.0.0.12 db\n")?;
@@ -201,14 +203,14 @@ fn a_proxy_suspended_while_the_master_moves_away_and_back_releases_nothing() {
         group.isolate(&[master]);
         client.send(&["SET", "unconfirmed", "1"])?;
         wait("the master has run the command", || {
-            group.tell(master, "GET unconfirmed")
+            group.server_cmd(master, "GET unconfirmed")
         })?;
         proxy.process.freeze()?;
         group.await_failover(master)?;
         group.recover()?;
         group.switch_to(master)?;
         group.recover()?;
-        ensure!(group.tell(master, "EXISTS unconfirmed")? == "0");
+        ensure!(group.server_cmd(master, "EXISTS unconfirmed")? == "0");
         proxy.process.thaw()?;
         expect_closed(&mut client)?;
         wait("the proxy serves again", || proxy.session()).map(drop)

@@ -11,8 +11,8 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::time::now;
 use integration::harness::writer::Writer;
 
-use crate::group::{Group, with_async, with_both, with_servers};
-use crate::{PATIENCE, contains, expect_closed, wait, words};
+use crate::group::{Group, with_async, with_each_durability, with_servers};
+use crate::{TIMEOUT, contains, expect_closed, wait, words};
 
 pub(crate) fn start_proxy(group: &Group, options: &str) -> Result<Proxy> {
     let proxy = Proxy::start(&group.sentinels, options)?;
@@ -20,12 +20,12 @@ pub(crate) fn start_proxy(group: &Group, options: &str) -> Result<Proxy> {
         .world
         .nodes
         .iter()
-        .try_for_each(|node| proxy.await_holds_of(node, 1))?;
+        .try_for_each(|node| proxy.await_hold_polling(node, 1))?;
     Ok(proxy)
 }
 
 /// Opens a connection and runs these comma-separated commands on it.
-pub(crate) fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
+pub(crate) fn client_after(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.connect()?;
     for line in lines.split(", ") {
         let reply = client.command(&words(line))?;
@@ -35,7 +35,7 @@ pub(crate) fn after(proxy: &Proxy, lines: &str) -> Result<Client> {
 }
 
 /// Opens a connection and sends these comma-separated commands without reading their replies.
-pub(crate) fn blocked(proxy: &Proxy, lines: &str) -> Result<Client> {
+pub(crate) fn blocked_client(proxy: &Proxy, lines: &str) -> Result<Client> {
     let mut client = proxy.session()?;
     lines.split(", ").try_for_each(|line| client.send(&words(line)))?;
     Ok(client)
@@ -50,7 +50,7 @@ pub(crate) fn await_blocked(group: &mut Group, count: usize) -> Result<()> {
 fn await_blocked_at(group: &mut Group, master: usize, count: usize) -> Result<()> {
     wait("the clients are blocked", || {
         contains(
-            group.tell(master, "INFO clients")?,
+            group.server_cmd(master, "INFO clients")?,
             &format!("blocked_clients:{count}\r"),
         )
     })
@@ -58,21 +58,21 @@ fn await_blocked_at(group: &mut Group, master: usize, count: usize) -> Result<()
 
 #[test]
 fn a_connection_keeps_its_login_settings_and_scripts() {
-    with_both(|group| {
+    with_each_durability(|group| {
         (0..3).try_for_each(|server| {
             group
-                .tell(server, "ACL SETUSER app on >secret +@all ~*")
+                .server_cmd(server, "ACL SETUSER app on >secret +@all ~*")
                 .map(drop)
         })?;
         let proxy = start_proxy(group, "")?;
-        let mut client = after(
+        let mut client = client_after(
             &proxy,
             "AUTH app secret, SELECT 2, CLIENT SETNAME worker, CLIENT NO-EVICT on, SET key 1",
         )?;
         let script = client
             .command(&["SCRIPT", "LOAD", "return redis.call('INCR', KEYS[1])"])?
             .text()?;
-        let mut reset = after(&proxy, "SELECT 2, RESET")?;
+        let mut reset = client_after(&proxy, "SELECT 2, RESET")?;
         for count in 2..5 {
             let master = group.switch_over()?;
             ensure!(client.command(&["EVALSHA", &script, "1", "key"])? == Value::Int(count));
@@ -92,9 +92,9 @@ fn a_connection_keeps_its_login_settings_and_scripts() {
 
 #[test]
 fn blocked_commands_continue_on_the_new_master() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let proxy = start_proxy(group, "")?;
-        let mut producer = after(&proxy, "XGROUP CREATE stream readers $ MKSTREAM")?;
+        let mut producer = client_after(&proxy, "XGROUP CREATE stream readers $ MKSTREAM")?;
         let waiting = [
             ("BLPOP list 0", "RPUSH list first"),
             ("BLMOVE from to LEFT LEFT 600", "RPUSH from first"),
@@ -106,9 +106,9 @@ fn blocked_commands_continue_on_the_new_master() {
         ];
         let mut clients = waiting
             .iter()
-            .map(|(line, _)| blocked(&proxy, line))
+            .map(|(line, _)| blocked_client(&proxy, line))
             .collect::<Result<Vec<_>>>()?;
-        let (began, mut timed) = (now(), blocked(&proxy, "BLPOP nothing 4")?);
+        let (began, mut timed) = (now(), blocked_client(&proxy, "BLPOP nothing 4")?);
         await_blocked(group, 5)?;
         group.switch_over()?;
         group.switch_over()?;
@@ -124,9 +124,9 @@ fn blocked_commands_continue_on_the_new_master() {
 
 #[test]
 fn connections_that_cannot_move_are_closed_and_counted() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let proxy = start_proxy(group, "")?;
-        group.tell(0, "ACL SETUSER local on >secret +@all")?;
+        group.server_cmd(0, "ACL SETUSER local on >secret +@all")?;
         let lines = [
             "SUBSCRIBE news",
             "WATCH key",
@@ -138,12 +138,12 @@ fn connections_that_cannot_move_are_closed_and_counted() {
         ];
         let mut closed = lines
             .iter()
-            .map(|line| after(&proxy, line))
+            .map(|line| client_after(&proxy, line))
             .collect::<Result<Vec<_>>>()?;
-        closed.push(blocked(&proxy, "XREAD BLOCK 0 STREAMS stream $")?);
-        closed.push(blocked(&proxy, "BLPOP list 0, PING")?);
+        closed.push(blocked_client(&proxy, "XREAD BLOCK 0 STREAMS stream $")?);
+        closed.push(blocked_client(&proxy, "BLPOP list 0, PING")?);
         await_blocked(group, 2)?;
-        let mut moved = after(&proxy, "SET key 1")?;
+        let mut moved = client_after(&proxy, "SET key 1")?;
         group.switch_over()?;
         closed.iter_mut().try_for_each(expect_closed)?;
         contains(moved.command(&["GET", "key"])?, "1")?;
@@ -168,11 +168,15 @@ fn connections_that_cannot_move_are_closed_and_counted() {
 #[test]
 fn without_rights_only_the_connections_that_need_them_are_closed() {
     with_async(|group| {
-        (0..3).try_for_each(|server| group.tell(server, "ACL SETUSER proxy on >secret +role").map(drop))?;
+        (0..3).try_for_each(|server| {
+            group
+                .server_cmd(server, "ACL SETUSER proxy on >secret +role")
+                .map(drop)
+        })?;
         let proxy = start_proxy(group, "--user proxy --password secret")?;
         for _ in 0..2 {
-            let (mut plain, mut scripted) = (proxy.session()?, after(&proxy, "EVAL return(1) 0")?);
-            let mut waiting = blocked(&proxy, "BLPOP list 0")?;
+            let (mut plain, mut scripted) = (proxy.session()?, client_after(&proxy, "EVAL return(1) 0")?);
+            let mut waiting = blocked_client(&proxy, "BLPOP list 0")?;
             await_blocked(group, 1)?;
             group.switch_over()?;
             expect_closed(&mut scripted)?;
@@ -195,7 +199,7 @@ pub(crate) fn begin_slow_hold(group: &mut Group, target: usize) -> Result<Client
     let mut silent = group.world.nodes[0].client()?;
     silent.command(&["SENTINEL", "HOLD", GROUP, "0"])?;
     group
-        .ask("FAILOVER", &format!("TO {}", group.host_port(target)))?
+        .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(target)))?
         .text()?;
     wait("the hold has begun", || {
         ensure!(silent.command(&["SENTINEL", "HOLD", GROUP, "0"])?.array()?[0] != Value::Int(0));
@@ -206,7 +210,7 @@ pub(crate) fn begin_slow_hold(group: &mut Group, target: usize) -> Result<Client
 
 #[test]
 fn a_silent_proxy_does_not_block_a_switchover() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let _silent = begin_slow_hold(group, 1)?;
         group.await_master(|master| master == 1).map(drop)
     });
@@ -217,12 +221,12 @@ fn a_transaction_may_finish_and_the_commands_of_a_client_that_left_are_discarded
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
         let (mut leaving, mut staying) = (proxy.session()?, proxy.session()?);
-        let mut open = after(&proxy, "MULTI, INCR n")?;
-        let mut waiting = blocked(&proxy, "BLPOP list 0")?;
+        let mut open = client_after(&proxy, "MULTI, INCR n")?;
+        let mut waiting = blocked_client(&proxy, "BLPOP list 0")?;
         await_blocked(group, 1)?;
-        group.await_calm()?;
+        group.await_ready()?;
         group.delay.arm(crate::network::RoleChange::Pause);
-        group.ask("FAILOVER", "")?.text()?;
+        group.sentinel_cmd("FAILOVER", "")?.text()?;
         await_blocked_at(group, 0, 0)?;
         leaving.send(&["INCR", "n"])?;
         drop(leaving);
@@ -233,7 +237,7 @@ fn a_transaction_may_finish_and_the_commands_of_a_client_that_left_are_discarded
         contains(open.command(&["RPUSH", "list", "job"])?, ":1")?;
         contains(waiting.read()?, "job")?;
         let master = group.await_master(|master| master != 0)?;
-        contains(group.tell(master, "GET n")?, "2")
+        contains(group.server_cmd(master, "GET n")?, "2")
     });
 }
 
@@ -241,13 +245,13 @@ fn a_transaction_may_finish_and_the_commands_of_a_client_that_left_are_discarded
 fn an_aborted_switchover_resumes_on_the_same_connections() {
     with_async(|group| {
         let proxy = start_proxy(group, "")?;
-        let (mut client, mut waiting) = (proxy.session()?, blocked(&proxy, "BLPOP list 0")?);
+        let (mut client, mut waiting) = (proxy.session()?, blocked_client(&proxy, "BLPOP list 0")?);
         let id = client.command(&["CLIENT", "ID"])?;
-        group.await_calm()?;
+        group.await_ready()?;
         group.cut(0, 1);
         client.command(&["SET", "unreplicated", "1"])?;
         group
-            .ask("FAILOVER", &format!("TO {}", group.host_port(1)))?
+            .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(1)))?
             .text()?;
         proxy.await_metric("hold_seconds_count 1")?;
         client.command(&["RPUSH", "list", "job"])?.text()?;
@@ -259,17 +263,17 @@ fn an_aborted_switchover_resumes_on_the_same_connections() {
 
 #[test]
 fn idle_connections_survive_a_crash_but_not_a_kill() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let proxy = start_proxy(group, "")?;
-        let (mut idle, mut killed) = (after(&proxy, "SELECT 1, SET key kept")?, proxy.session()?);
+        let (mut idle, mut killed) = (client_after(&proxy, "SELECT 1, SET key kept")?, proxy.session()?);
         let id = killed.command(&["CLIENT", "ID"])?.text()?;
-        group.tell(0, &format!("CLIENT KILL ID {id}"))?;
+        group.server_cmd(0, &format!("CLIENT KILL ID {id}"))?;
         expect_closed(&mut killed)?;
-        let mut waiting = blocked(&proxy, "BLPOP list 0")?;
+        let mut waiting = blocked_client(&proxy, "BLPOP list 0")?;
         await_blocked(group, 1)?;
         for replica in [1, 2] {
             wait("the key is replicated", || {
-                contains(group.tell(replica, "INFO keyspace")?, "db1")
+                contains(group.server_cmd(replica, "INFO keyspace")?, "db1")
             })?;
         }
         group.kill(0)?;
@@ -316,21 +320,21 @@ fn work_together(release: &str, has_holds: bool) {
             let proxy = Proxy::start_program(&program, &group.sentinels, &options)?;
             if !is_proxy_older {
                 contains(
-                    Client::connect(replica_port, PATIENCE)?.command(&["ROLE"])?,
+                    Client::connect(replica_port, TIMEOUT)?.command(&["ROLE"])?,
                     "master",
                 )?;
             }
             let port = proxy.port();
             let writer = Writer::through(
-                move || Client::connect(port, PATIENCE),
+                move || Client::connect(port, TIMEOUT),
                 Duration::from_millis(5),
                 |_| Ok(true),
             );
             for _ in 0..2 {
-                writer.wait_more(20, PATIENCE)?;
+                writer.wait_more(20, TIMEOUT)?;
                 group.switch_over()?;
             }
-            writer.wait_more(20, PATIENCE)?;
+            writer.wait_more(20, TIMEOUT)?;
             let master = group.master()?;
             ensure!(
                 writer

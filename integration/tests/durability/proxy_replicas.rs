@@ -4,10 +4,10 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::proxy::Proxy;
 use integration::harness::resp::{Client, Value};
 
-use crate::group::{Group, with_async, with_both, with_servers};
+use crate::group::{Group, with_async, with_each_durability, with_servers};
 use crate::plain_clients::start_drivers_at;
 use crate::proxy_moves::start_proxy;
-use crate::{PATIENCE, contains, expect_closed, wait, words};
+use crate::{TIMEOUT, contains, expect_closed, wait, words};
 
 /// A proxy that uses both replicas, and the port of its replica address.
 fn start(group: &mut Group, options: &str) -> Result<(Proxy, u16)> {
@@ -18,7 +18,7 @@ fn start(group: &mut Group, options: &str) -> Result<(Proxy, u16)> {
 }
 
 fn connect(port: u16, count: usize) -> Result<Vec<Client>> {
-    (0..count).map(|_| Client::connect(port, PATIENCE)).collect()
+    (0..count).map(|_| Client::connect(port, TIMEOUT)).collect()
 }
 
 fn server_of(group: &Group, client: &mut Client) -> Result<usize> {
@@ -59,10 +59,10 @@ fn clients_leave_replicas_that_stop_qualifying_and_spread_out_again() {
         };
         downtime(600)?;
         await_spread(group, &mut clients, [0, 0, 6])?;
-        let mut subscriber = Client::connect(port, PATIENCE)?;
+        let mut subscriber = Client::connect(port, TIMEOUT)?;
         subscriber.command(&["SUBSCRIBE", "news"])?;
         group.cut(0, 2);
-        group.tell(0, &format!("SET large {}", "x".repeat(20_000)))?;
+        group.server_cmd(0, &format!("SET large {}", "x".repeat(20_000)))?;
         await_spread(group, &mut clients, [6, 0, 0])?;
         expect_closed(&mut subscriber)?;
         ensure!(clients[0].command(&["EVALSHA", &script, "0"])? == Value::Int(7));
@@ -77,7 +77,7 @@ fn clients_leave_replicas_that_stop_qualifying_and_spread_out_again() {
 
 #[test]
 fn a_killed_replica_fails_only_its_own_requests_in_flight() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let (proxy, port) = start(group, "")?;
         let mut clients = connect(port, 6)?;
         await_spread(group, &mut clients, [0, 3, 3])?;
@@ -85,7 +85,7 @@ fn a_killed_replica_fails_only_its_own_requests_in_flight() {
         let killed = server_of(group, &mut waiting)?;
         waiting.send(&words("XREAD BLOCK 0 STREAMS stream 0"))?;
         wait("it is blocked", || {
-            contains(group.tell(killed, "INFO clients")?, "blocked_clients:1")
+            contains(group.server_cmd(killed, "INFO clients")?, "blocked_clients:1")
         })?;
         group.kill(killed)?;
         expect_closed(&mut waiting)?;
@@ -108,7 +108,7 @@ fn a_stalled_or_promoted_replica_gets_no_new_connections() {
         await_spread(group, &mut connect(port, 4)?, [0, 0, 4])?;
         group.world.servers[1].process()?.thaw()?;
         proxy.await_metric("replicas 2")?;
-        group.tell(1, "REPLICAOF NO ONE")?;
+        group.server_cmd(1, "REPLICAOF NO ONE")?;
         connect(port, 4)?
             .iter_mut()
             .try_for_each(|client| contains(client.command(&["ROLE"])?, "slave"))
@@ -119,9 +119,9 @@ fn a_stalled_or_promoted_replica_gets_no_new_connections() {
 fn on_the_master_replies_are_still_confirmed() {
     with_servers(|group| {
         group.start_sentinels("sync")?;
-        group.await_calm()?;
+        group.await_ready()?;
         let (proxy, port) = start(group, "")?;
-        let mut client = Client::connect(port, PATIENCE)?;
+        let mut client = Client::connect(port, TIMEOUT)?;
         contains(client.command(&["ROLE"])?, "slave")?;
         [1, 2].into_iter().try_for_each(|replica| group.kill(replica))?;
         proxy.await_metric("replica_fallbacks_total 1")?;
@@ -133,7 +133,7 @@ fn on_the_master_replies_are_still_confirmed() {
 
 #[test]
 fn libraries_read_without_an_error_while_all_servers_restart() {
-    with_both(|group| {
+    with_each_durability(|group| {
         let (proxy, port) = start(group, "")?;
         let mut readers = start_drivers_at(
             port,
@@ -144,10 +144,10 @@ fn libraries_read_without_an_error_while_all_servers_restart() {
         )?;
         let mut await_reads = || {
             readers.iter_mut().try_for_each(|reader| {
-                reader.listen()?;
+                reader.poll_output()?;
                 let before = reader.reads();
                 wait("it reads from replicas", || {
-                    reader.listen()?;
+                    reader.poll_output()?;
                     ensure!(reader.reads() > before + 50);
                     Ok(())
                 })?;
@@ -160,7 +160,7 @@ fn libraries_read_without_an_error_while_all_servers_restart() {
             let (status, text) = group.cli(&format!("drain {}", group.relays[server].address()))?;
             ensure!([0, 3].contains(&status), "{text}");
             group.restart_from_snapshot(server)?;
-            group.await_calm()?;
+            group.await_ready()?;
             proxy.await_metric("replicas 2")?;
         }
         await_reads()?;

@@ -9,8 +9,8 @@ use integration::harness::resp::{Client, Value};
 use integration::harness::sentinel::{GROUP, Program};
 
 use crate::group::with_async;
-use crate::proxy_moves::{await_blocked, blocked};
-use crate::{PATIENCE, contains, wait, words};
+use crate::proxy_moves::{await_blocked, blocked_client};
+use crate::{TIMEOUT, contains, wait, words};
 
 #[test]
 fn ten_restarts_refuse_no_client() {
@@ -25,13 +25,13 @@ fn ten_restarts_refuse_no_client() {
             let mut count = 0;
             while !is_done.load(SeqCst) {
                 count += 1;
-                ensure!(Client::connect(port, PATIENCE)?.command(&["INCR", "n"])? == Value::Int(count));
-                contains(Client::connect(replicas, PATIENCE)?.command(&["PING"])?, "PONG")?;
+                ensure!(Client::connect(port, TIMEOUT)?.command(&["INCR", "n"])? == Value::Int(count));
+                contains(Client::connect(replicas, TIMEOUT)?.command(&["PING"])?, "PONG")?;
             }
             Ok(count)
         };
         let restart = |_| {
-            let mut worker = blocked(&proxy, "BLPOP jobs 0")?;
+            let mut worker = blocked_client(&proxy, "BLPOP jobs 0")?;
             await_blocked(group, 1)?;
             let mut old = proxy.start_successor()?;
             wait("the old proxy drains", || {
@@ -46,7 +46,7 @@ fn ten_restarts_refuse_no_client() {
             })?;
             proxy.session()?.command(&words("RPUSH jobs job"))?;
             contains(worker.read()?, "job")?;
-            ensure!(old.wait_exit(PATIENCE)?.success());
+            ensure!(old.wait_exit(TIMEOUT)?.success());
             proxy.await_page("/readyz", 200, "forwarding")
         };
         std::thread::scope(|scope| {

@@ -85,7 +85,9 @@ fn stateful_commands_pass_with_barriers() {
 fn a_large_value_is_never_whole_in_the_proxy() {
     with_async(|group| {
         // Redis itself stalls while it copies such a value.
-        group.ask("SET", "down-after-milliseconds 30000")?.text()?;
+        group
+            .sentinel_cmd("SET", "down-after-milliseconds 30000")?
+            .text()?;
         let proxy = Proxy::start(&group.sentinels, "")?;
         let (mut client, value) = (proxy.session()?, "x".repeat(100 << 20));
         let peak_kib = || {
@@ -111,7 +113,7 @@ fn slow_readers_on_a_busy_proxy_take_bounded_memory() {
     with_sync(|group, [master, ..]| {
         let proxy = Proxy::start(&group.sentinels, "")?;
         let value = "x".repeat(100_000);
-        group.tell(master, &format!("SET large {value}"))?;
+        group.server_cmd(master, &format!("SET large {value}"))?;
         let sessions = |count| {
             (0..count)
                 .map(|_| proxy.session())

@@ -61,7 +61,7 @@ fn a_suspended_master_confirms_nothing_when_it_wakes() {
 #[test]
 fn a_preferred_replica_that_lacks_a_write_is_passed_over() {
     with_sync(|group, [master, preferred, complete]| {
-        group.tell(preferred, "CONFIG SET replica-priority 1")?;
+        group.server_cmd(preferred, "CONFIG SET replica-priority 1")?;
         group.cut(master, preferred);
         group.await_writes()?;
         group.kill(master)?;
@@ -88,16 +88,16 @@ fn a_master_that_restarts_empty_is_not_copied() {
 
 #[test]
 fn a_master_that_restarts_from_a_snapshot_is_not_copied() {
-    a_stale_master_is_not_copied("", |group, master| group.tell(master, "SAVE").map(drop));
+    a_stale_master_is_not_copied("", |group, master| group.server_cmd(master, "SAVE").map(drop));
 }
 
 #[test]
 fn a_master_that_restarts_from_an_append_only_file_is_not_copied() {
     a_stale_master_is_not_copied("--appendonly yes", |group, master| {
-        group.tell(master, "CONFIG SET appendonly yes")?;
+        group.server_cmd(master, "CONFIG SET appendonly yes")?;
         group.await_info(master, "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")?;
         group.await_writes()?;
-        group.tell(master, "CONFIG SET appendonly no").map(drop)
+        group.server_cmd(master, "CONFIG SET appendonly no").map(drop)
     });
 }
 
@@ -113,12 +113,12 @@ fn losing_both_copies_holds_the_failover_until_the_loss_is_accepted() {
         group.kill(acknowledging)?;
         group.kill(master)?;
         group.start_parked(acknowledging)?;
-        group.expect_hold(
+        group.expect_blocked(
             master,
             &format!("{} has restarted", group.relays[acknowledging].address()),
         )?;
-        ensure!(group.ask("FAILOVER", "")?.error().is_some());
-        group.ask("ACCEPT-LOSS", "")?.text()?;
+        ensure!(group.sentinel_cmd("FAILOVER", "")?.error().is_some());
+        group.sentinel_cmd("ACCEPT-LOSS", "")?.text()?;
         group.await_master(|new| new == behind)?;
         group.expect_writes(behind, &early)?;
         contains(
@@ -135,7 +135,7 @@ fn losing_both_copies_holds_the_failover_until_the_loss_is_accepted() {
 fn a_master_isolated_with_one_replica_keeps_confirming() {
     with_sync(|group, [master, replica, _]| {
         group.isolate(&[master, replica]);
-        group.expect_hold(
+        group.expect_blocked(
             master,
             &format!("{} is unreachable", group.relays[replica].address()),
         )?;
@@ -151,9 +151,9 @@ fn a_replica_below_the_floor_is_not_promoted() {
         group.await_writes()?;
         group.kill(old)?;
         group.await_master(|master| master == new)?;
-        group.tell(new, "SAVE")?;
+        group.server_cmd(new, "SAVE")?;
         group.kill(new)?;
-        group.expect_hold(new, "has reached offset")?;
+        group.expect_blocked(new, "has reached offset")?;
         // The snapshot is at the floor, so restarting from it unblocks the failover.
         group.start_parked(new)?;
         group.start_parked(old)
@@ -164,8 +164,8 @@ fn a_replica_below_the_floor_is_not_promoted() {
 fn the_higher_offset_of_a_diverged_server_does_not_win() {
     with_sync(|group, [diverged, ..]| {
         group.isolate(&[diverged]);
-        group.tell(diverged, "CONFIG SET replica-priority 1")?;
-        group.tell(diverged, &format!("SET unconfirmed {}", "x".repeat(1 << 20)))?;
+        group.server_cmd(diverged, "CONFIG SET replica-priority 1")?;
+        group.server_cmd(diverged, &format!("SET unconfirmed {}", "x".repeat(1 << 20)))?;
         let second = group.await_failover(diverged)?;
         group.kill(second)?;
         group.relays[diverged].heal();
@@ -183,14 +183,14 @@ fn a_replica_keeps_its_data_when_the_master_dies_during_a_full_copy() {
         })?;
         group.cut(copying, master);
         group.cut(copying, complete);
-        group.tell(master, "CLIENT KILL TYPE replica")?;
+        group.server_cmd(master, "CLIENT KILL TYPE replica")?;
         group.await_writes()?;
-        group.tell(
+        group.server_cmd(
             master,
             "CONFIG SET repl-backlog-size 16384 rdbcompression no rdb-key-save-delay 200000",
         )?;
         for key in 0..100 {
-            group.tell(master, &format!("SET {key} {}", "x".repeat(20_000)))?;
+            group.server_cmd(master, &format!("SET {key} {}", "x".repeat(20_000)))?;
         }
         group.await_writes()?;
         group.relays[master].heal();

@@ -8,7 +8,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
     let reply = cluster
@@ -18,12 +18,12 @@ fn set(cluster: &Cluster, option: &str, value: &str) -> Result<()> {
     Ok(())
 }
 
-fn knows(cluster: &Cluster, replica: u16, expected: bool) -> Result<()> {
-    wait_for(&format!("all know {replica}: {expected}"), PATIENCE, || {
+fn wait_replica_listed(cluster: &Cluster, replica: u16, expected: bool) -> Result<()> {
+    wait_for(&format!("all know {replica}: {expected}"), TIMEOUT, || {
         for node in &cluster.nodes {
             let mut known = false;
-            for replica_of_it in node.command(&["SENTINEL", "REPLICAS", GROUP])?.array()? {
-                known |= replica_of_it.pairs()?["port"] == replica.to_string();
+            for listed in node.command(&["SENTINEL", "REPLICAS", GROUP])?.array()? {
+                known |= listed.pairs()?["port"] == replica.to_string();
             }
             ensure!(known == expected, "node {} knows it: {known}", node.index());
         }
@@ -40,8 +40,8 @@ fn failover_waits_for_an_operator_and_dead_replicas_are_forgotten() {
         set(cluster, "auto-failover", "no")?;
         let mut events = cluster.events()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
-        wait_for("each sentinel says what it waits for", PATIENCE, || {
+        events.wait("+odown", TIMEOUT, |event| event.name == "+odown")?;
+        wait_for("each sentinel says what it waits for", TIMEOUT, || {
             for node in &cluster.nodes {
                 let why = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
                 ensure!(why["obstacle"]["reason"] == "auto-failover-off", "{why}");
@@ -51,14 +51,14 @@ fn failover_waits_for_an_operator_and_dead_replicas_are_forgotten() {
         ensure!(cluster.master_port()? == old, "it was replaced");
         let reply = cluster.node(1)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
         ensure!(reply.is_ok(), "FAILOVER: {reply}");
-        let new = cluster.wait_new_master(old, PATIENCE)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
         ensure!(new != old, "the master is still {old}");
 
         set(cluster, "forget-replicas-after", "1500")?;
-        events.wait("+replica-forgotten", PATIENCE, |event| {
+        events.wait("+replica-forgotten", TIMEOUT, |event| {
             event.name == "+replica-forgotten" && event.payload.contains(&old.to_string())
         })?;
-        knows(cluster, old, false)?;
+        wait_replica_listed(cluster, old, false)?;
         // The sentinels have forgotten the old master, so it must be attached manually.
         cluster.server_at_mut(old)?.restart()?;
         let port = new.to_string();
@@ -66,6 +66,6 @@ fn failover_waits_for_an_operator_and_dead_replicas_are_forgotten() {
             .server_at(old)?
             .command(&["REPLICAOF", "127.0.0.1", &port])?;
         ensure!(reply.is_ok(), "{reply}");
-        knows(cluster, old, true)
+        wait_replica_listed(cluster, old, true)
     });
 }

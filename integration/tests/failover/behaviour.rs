@@ -13,7 +13,7 @@ use integration::harness::time::{ms_between, now, pause_ms};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn info_of(cluster: &Cluster, node: usize) -> Result<BTreeMap<String, String>> {
     let text = cluster.node(node)?.command(&["INFO", "sentinel"])?.text()?;
@@ -54,9 +54,9 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
     // TILT cannot begin earlier, whereas `+tilt` may arrive late.
     let thawed = now();
     cluster.node_mut(node)?.process()?.thaw()?;
-    events.wait("+tilt", PATIENCE, |e| e.node == node && e.name == "+tilt")?;
+    events.wait("+tilt", TIMEOUT, |e| e.node == node && e.name == "+tilt")?;
     let during = info_of(cluster, node)?;
-    let end = events.wait("-tilt", PATIENCE, |e| e.node == node && e.name == "-tilt")?;
+    let end = events.wait("-tilt", TIMEOUT, |e| e.node == node && e.name == "-tilt")?;
     let lasted = ms_between(thawed, end.at);
     let wanted = period_ms as f64;
     ensure!(
@@ -73,12 +73,12 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
     let count = |info: &BTreeMap<String, String>| info["sentinel_total_tilt"].parse::<u64>();
     ensure!(count(&after)? == count(&before)? + 1, "INFO: {after:?}");
     let wrong = ["+odown", "+try-failover", "+switch-master"];
-    let seen = events.first(|e| {
+    let unexpected = events.first(|e| {
         wrong.contains(&e.name.as_str()) || e.name == "+sdown" && e.payload.starts_with("master ")
     });
     ensure!(
-        seen.is_none(),
-        "a stall of a sentinel was held against the master: {seen:?}"
+        unexpected.is_none(),
+        "a stall of a sentinel was held against the master: {unexpected:?}"
     );
     Ok(())
 }
@@ -101,22 +101,22 @@ fn a_script_that_only_reads_is_killed_and_costs_no_failover() {
             let master = cluster.master_port()?;
             let mut events = cluster.events()?;
             let mut client = endless_script(cluster, master, "while true do end")?;
-            client.set_read_timeout(Some(PATIENCE))?;
+            client.set_read_timeout(Some(TIMEOUT))?;
             let reply = client.read()?;
             ensure!(
                 reply.error().is_some_and(|e| e.contains("killed")),
                 "EVAL was answered {reply}"
             );
-            wait_for("nobody calls the master busy any more", PATIENCE, || {
+            wait_for("nobody calls the master busy any more", TIMEOUT, || {
                 for node in 0..3 {
                     ensure!(flags(cluster, node)? == "master", "{}", flags(cluster, node)?);
                 }
                 Ok(())
             })?;
-            let seen = events.first(|e| e.name == "+sdown" && e.payload.starts_with("master "));
-            ensure!(seen.is_none(), "the master was marked down: {seen:?}");
-            let seen = events.first(|e| e.name == "+try-failover");
-            ensure!(seen.is_none(), "a failover began: {seen:?}");
+            let unexpected = events.first(|e| e.name == "+sdown" && e.payload.starts_with("master "));
+            ensure!(unexpected.is_none(), "the master was marked down: {unexpected:?}");
+            let unexpected = events.first(|e| e.name == "+try-failover");
+            ensure!(unexpected.is_none(), "a failover began: {unexpected:?}");
             ensure!(cluster.master_port()? == master, "the master was changed");
             Ok(())
         },
@@ -133,8 +133,8 @@ fn a_master_whose_script_cannot_be_killed_is_replaced() {
             let mut events = cluster.events()?;
             let script = "redis.call('SET','a','b') while true do end";
             let client = endless_script(cluster, old, script)?;
-            events.wait("+odown", PATIENCE, |e| e.name == "+odown")?;
-            wait_for("SCRIPT KILL was refused", PATIENCE, || {
+            events.wait("+odown", TIMEOUT, |e| e.name == "+odown")?;
+            wait_for("SCRIPT KILL was refused", TIMEOUT, || {
                 let logs = cluster
                     .nodes
                     .iter()
@@ -143,7 +143,7 @@ fn a_master_whose_script_cannot_be_killed_is_replaced() {
                 ensure!(logs.contains("SCRIPT KILL did not help: UNKILLABLE"), "{logs}");
                 Ok(())
             })?;
-            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.wait_new_master(old, TIMEOUT)?;
             drop(client);
             // The script cannot be stopped, so kill the server. It restarts empty and becomes a replica.
             cluster.server_at_mut(old)?.process()?.kill9()?;
@@ -179,22 +179,20 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
             )?;
             let mut events = cluster.events()?;
             cluster.server_at_mut(old)?.launch()?;
-            let reboot = events.wait("+reboot", PATIENCE, |e| e.name == "+reboot")?;
+            let reboot = events.wait("+reboot", TIMEOUT, |e| e.name == "+reboot")?;
             wait_for("the flag is shown", Duration::from_secs(1), || {
                 let shown = flags(cluster, reboot.node)?;
                 ensure!(shown.ends_with("master_reboot"), "flags are {shown}");
                 Ok(())
             })?;
-            let sdown = events.wait("+sdown", PATIENCE, |e| {
-                e.node == reboot.node && e.name == "+sdown"
-            })?;
+            let sdown = events.wait("+sdown", TIMEOUT, |e| e.node == reboot.node && e.name == "+sdown")?;
             let after = ms_between(reboot.at, sdown.at);
             ensure!(after >= 1_450.0, "+sdown {after:.0} ms after +reboot");
             latency::check("SDOWN beyond the reboot period", after - 1_500.0, 200.0)?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             wait_for(
                 "the failover does not wait for a server that loads",
-                PATIENCE,
+                TIMEOUT,
                 || {
                     let state = cluster.node(0)?.info_line()?;
                     ensure!(state.contains("status=ok"), "{state}");
@@ -205,7 +203,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
                     Ok(())
                 },
             )?;
-            wait_for("the old master is demoted once it has loaded", PATIENCE, || {
+            wait_for("the old master is demoted once it has loaded", TIMEOUT, || {
                 ensure!(cluster.server_at(old)?.role()? == "slave", "still a master");
                 Ok(())
             })?;
@@ -239,15 +237,15 @@ fn the_events_of_a_failover_come_in_sentinels_order_on_every_node() {
             let old = cluster.master_port()?;
             let mut events = cluster.events()?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             for node in cluster.running() {
-                events.wait("+sdown of the old master as a replica", PATIENCE, |e| {
+                events.wait("+sdown of the old master as a replica", TIMEOUT, |e| {
                     e.node == node
                         && e.name == "+sdown"
                         && e.payload.starts_with(&format!("slave 127.0.0.1:{old} "))
                 })?;
             }
-            events.wait("+failover-end", PATIENCE, |e| e.name == "+failover-end")?;
+            events.wait("+failover-end", TIMEOUT, |e| e.name == "+failover-end")?;
             let all: Vec<(usize, String, String)> = events
                 .all()
                 .iter()
@@ -309,15 +307,15 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
             ];
             ensure!(cluster.node(0)?.command(&set)?.is_ok(), "SET was refused");
             for node in cluster.running() {
-                wait_for("the links are gone", PATIENCE, || {
+                wait_for("the links are gone", TIMEOUT, || {
                     let shown = flags(cluster, node)?;
                     ensure!(shown == "master,disconnected", "flags are {shown}");
                     Ok(())
                 })?;
             }
             holds_for("nobody calls it down", Duration::from_secs(2), || {
-                let seen = events.first(|e| e.name == "+sdown" || e.name == "+odown");
-                ensure!(seen.is_none(), "{seen:?}");
+                let unexpected = events.first(|e| e.name == "+sdown" || e.name == "+odown");
+                ensure!(unexpected.is_none(), "{unexpected:?}");
                 Ok(())
             })?;
             let port = format!("127.0.0.1:{master} refuses this sentinel");

@@ -13,10 +13,10 @@ use integration::harness::time::{now, pause};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of writes that are pipelined once per `BATCH_INTERVAL`.
 const BATCH: u64 = 250;
-const EVERY: Duration = Duration::from_millis(5);
+const BATCH_INTERVAL: Duration = Duration::from_millis(5);
 const KEY: &str = "last";
 const PRIORITIES: [&str; 4] = ["100", "10", "50", "100"];
 
@@ -46,29 +46,29 @@ fn a_master_that_dies_under_heavy_writes_is_replaced_automatically() {
 
 fn kill_under_writes(cluster: &mut Cluster, round: usize) -> Result<()> {
     let old = cluster.master_port()?;
-    wait_for("a replica is good enough to write", PATIENCE, || {
+    wait_for("a replica is good enough to write", TIMEOUT, || {
         let info = cluster.server_at(old)?.info("replication")?;
         let good = info.get("min_slaves_good_slaves").map_or("none", String::as_str);
         ensure!(good == "3", "{good} good replicas");
         Ok(())
     })?;
     let flood = Flood::start(cluster.server_at(old)?.client()?);
-    wait_for("writes came", PATIENCE, || {
-        ensure!(last(cluster, old)? >= 50_000);
+    wait_for("writes came", TIMEOUT, || {
+        ensure!(last_number(cluster, old)? >= 50_000);
         Ok(())
     })?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
     let (acknowledged, took) = flood.end()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
-    let lost = acknowledged.saturating_sub(last(cluster, new)?);
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
+    let lost = acknowledged.saturating_sub(last_number(cluster, new)?);
     cluster.server_at_mut(old)?.restart()?;
     cluster.wait_ready()?;
-    let counted = wait_for("the failover is closed", PATIENCE, || recorded_loss(cluster))?;
+    let counted = wait_for("the failover is closed", TIMEOUT, || recorded_loss(cluster))?;
     println!(
         "round {round}: {acknowledged} writes in {} ms, {lost} of them lost, counted {counted:?} bytes",
         took.as_millis()
     );
-    let size = u64::try_from(one(0).len())?;
+    let size = u64::try_from(set_command(0).len())?;
     ensure!(
         counted.is_none_or(|bytes| bytes >= lost * size),
         "{lost} writes of {size} bytes were lost, and {counted:?} bytes are recorded"
@@ -84,14 +84,14 @@ fn kill_under_writes(cluster: &mut Cluster, round: usize) -> Result<()> {
 }
 
 /// The command that writes a number; each has the same length.
-fn one(number: u64) -> Vec<u8> {
+fn set_command(number: u64) -> Vec<u8> {
     let mut text = String::new();
     let _ = write!(text, "{number:012}");
     encode(&["SET", KEY, &text])
 }
 
 /// The last number that a server has.
-fn last(cluster: &Cluster, port: u16) -> Result<u64> {
+fn last_number(cluster: &Cluster, port: u16) -> Result<u64> {
     let reply = cluster.server_at(port)?.command(&["GET", KEY])?;
     Ok(reply.text().ok().and_then(|text| text.parse().ok()).unwrap_or(0))
 }
@@ -113,7 +113,7 @@ impl Flood {
             let (start, mut acknowledged) = (now(), 0);
             let mut due = start;
             loop {
-                let batch: Vec<u8> = (1..=BATCH).flat_map(|n| one(acknowledged + n)).collect();
+                let batch: Vec<u8> = (1..=BATCH).flat_map(|n| set_command(acknowledged + n)).collect();
                 if client.send_raw(&batch).is_err() {
                     return (acknowledged, start.elapsed());
                 }
@@ -123,7 +123,7 @@ impl Flood {
                         _ => return (acknowledged, start.elapsed()),
                     }
                 }
-                due += EVERY;
+                due += BATCH_INTERVAL;
                 pause(due.saturating_duration_since(now()));
             }
         }))

@@ -14,12 +14,12 @@ use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const FAILOVER: [&str; 4] = ["SENTINEL", "FAILOVER", GROUP, "COORDINATED"];
-const EVERY: Duration = Duration::from_millis(5);
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 
-fn ask(cluster: &Cluster, node: usize) -> Result<()> {
-    wait_for("the coordinated failover is accepted", PATIENCE, || {
+fn request_failover(cluster: &Cluster, node: usize) -> Result<()> {
+    wait_for("the coordinated failover is accepted", TIMEOUT, || {
         let reply = cluster.node(node)?.command(&FAILOVER)?;
         ensure!(reply.is_ok(), "it was answered {reply}");
         Ok(())
@@ -53,13 +53,13 @@ fn a_hand_over_loses_no_acknowledged_write_and_needs_no_full_resync() {
 fn one_hand_over(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let (old, syncs) = (cluster.master_port()?, full_syncs(cluster)?);
-    let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-    writer.wait_more(100, PATIENCE)?;
+    let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+    writer.wait_more(100, TIMEOUT)?;
     let asked = now();
-    ask(cluster, round % cluster.nodes.len())?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    request_failover(cluster, round % cluster.nodes.len())?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let switched = now();
-    writer.wait_more(100, PATIENCE)?;
+    writer.wait_more(100, TIMEOUT)?;
     let written = writer.stop()?;
     let missing = written.missing(new, None)?;
     println!(
@@ -95,7 +95,7 @@ fn one_hand_over(cluster: &mut Cluster, round: usize) -> Result<()> {
 }
 
 /// A deployment with a single replica, which the test will stall.
-fn standing_still(failover_timeout_ms: u64) -> ClusterOptions {
+fn single_replica(failover_timeout_ms: u64) -> ClusterOptions {
     let mut options = ClusterOptions {
         replicas: 1,
         ..ClusterOptions::default()
@@ -105,23 +105,23 @@ fn standing_still(failover_timeout_ms: u64) -> ClusterOptions {
 }
 
 /// A hand-over that waits for its replica.
-struct Waiting {
+struct StalledHandOver {
     master: u16,
     replica: u16,
     failover_leader: usize,
     events: Events,
 }
 
-fn begin(cluster: &mut Cluster) -> Result<Waiting> {
+fn stall_hand_over(cluster: &mut Cluster) -> Result<StalledHandOver> {
     let master = cluster.master_port()?;
-    let replica = *cluster.ports_but(master).first().context("no replica")?;
+    let replica = *cluster.ports_except(master).first().context("no replica")?;
     let failover_leader = cluster.raft_leader()?;
     let events = cluster.events()?;
     set_paused(cluster, replica, true)?;
     let mut client = cluster.server_at(master)?.client()?;
     client.command(&["SET", "not-yet", "replicated"])?;
-    ask(cluster, failover_leader)?;
-    wait_for("the master hands over", PATIENCE, || {
+    request_failover(cluster, failover_leader)?;
+    wait_for("the master hands over", TIMEOUT, || {
         let info = cluster.server_at(master)?.info("replication")?;
         let state = info.get("master_failover_state").context("no state")?;
         ensure!(state == "waiting-for-sync", "it says {state}");
@@ -133,7 +133,7 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
         flags == "master,failover_in_progress,coordinated_failover",
         "flags {flags}"
     );
-    Ok(Waiting {
+    Ok(StalledHandOver {
         master,
         replica,
         failover_leader,
@@ -141,9 +141,9 @@ fn begin(cluster: &mut Cluster) -> Result<Waiting> {
     })
 }
 
-fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
+fn set_paused(cluster: &Cluster, replica: u16, paused: bool) -> Result<()> {
     let server = cluster.server_at(replica)?;
-    let reply = if stand {
+    let reply = if paused {
         server.command(&["CLIENT", "PAUSE", "300000", "WRITE"])?
     } else {
         server.command(&["CLIENT", "UNPAUSE"])?
@@ -153,8 +153,10 @@ fn set_paused(cluster: &Cluster, replica: u16, stand: bool) -> Result<()> {
 }
 
 /// Checks that the failover aborts, the master accepts writes again, and a retry succeeds once the replica is unpaused.
-fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) -> Result<()> {
-    let aborted = waiting.events.wait(event, PATIENCE, |seen| seen.name == event)?;
+fn expect_rollback(cluster: &mut Cluster, waiting: &mut StalledHandOver, event: &str) -> Result<()> {
+    let aborted = waiting
+        .events
+        .wait(event, TIMEOUT, |published| published.name == event)?;
     ensure!(
         aborted.node == waiting.failover_leader,
         "node {} says {event}",
@@ -175,8 +177,8 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
     ensure!(cluster.master_port()? == waiting.master, "the master has changed");
     set_paused(cluster, waiting.replica, false)?;
     cluster.wait_ready()?;
-    ask(cluster, waiting.failover_leader)?;
-    let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
+    request_failover(cluster, waiting.failover_leader)?;
+    let new = cluster.wait_new_master(waiting.master, TIMEOUT)?;
     ensure!(new == waiting.replica, "{new} is the new master");
     let value = cluster.server_at(new)?.command(&["GET", "after"])?;
     ensure!(value.text()? == "it", "the write is lost: {value}");
@@ -186,12 +188,12 @@ fn expect_way_back(cluster: &mut Cluster, waiting: &mut Waiting, event: &str) ->
 #[test]
 fn a_hand_over_that_takes_too_long_is_undone() {
     let name = "a_hand_over_that_takes_too_long_is_undone";
-    scenario(name, standing_still(3_000), |cluster| {
-        let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-        writer.wait_more(20, PATIENCE)?;
-        let mut waiting = begin(cluster)?;
-        expect_way_back(cluster, &mut waiting, "-failover-abort-slave-timeout")?;
-        writer.wait_more(20, PATIENCE)?;
+    scenario(name, single_replica(3_000), |cluster| {
+        let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+        writer.wait_more(20, TIMEOUT)?;
+        let mut waiting = stall_hand_over(cluster)?;
+        expect_rollback(cluster, &mut waiting, "-failover-abort-slave-timeout")?;
+        writer.wait_more(20, TIMEOUT)?;
         let written = writer.stop()?;
         let missing = written.missing(cluster.master_port()?, None)?;
         ensure!(missing.is_empty(), "acknowledged writes are lost: {missing:?}");
@@ -202,26 +204,26 @@ fn a_hand_over_that_takes_too_long_is_undone() {
 #[test]
 fn a_frozen_replica_is_not_waited_for_until_the_timeout() {
     let name = "a_frozen_replica_is_not_waited_for_until_the_timeout";
-    scenario(name, standing_still(120_000), |cluster| {
-        let mut waiting = begin(cluster)?;
+    scenario(name, single_replica(120_000), |cluster| {
+        let mut waiting = stall_hand_over(cluster)?;
         let frozen = cluster.server_at_mut(waiting.replica)?.process()?;
         frozen.freeze()?;
-        let event = waiting.events.wait("it is called off", PATIENCE, |event| {
+        let event = waiting.events.wait("it is called off", TIMEOUT, |event| {
             event.name == "-failover-abort-slave-timeout"
         });
         cluster.server_at_mut(waiting.replica)?.process()?.thaw()?;
         event?;
-        expect_way_back(cluster, &mut waiting, "-failover-abort-slave-timeout")
+        expect_rollback(cluster, &mut waiting, "-failover-abort-slave-timeout")
     });
 }
 
 #[test]
 fn a_master_that_dies_while_it_hands_over_is_replaced() {
     let name = "a_master_that_dies_while_it_hands_over_is_replaced";
-    scenario(name, standing_still(120_000), |cluster| {
-        let waiting = begin(cluster)?;
+    scenario(name, single_replica(120_000), |cluster| {
+        let waiting = stall_hand_over(cluster)?;
         cluster.server_at_mut(waiting.master)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
+        let new = cluster.wait_new_master(waiting.master, TIMEOUT)?;
         ensure!(new == waiting.replica, "{new} is the new master");
         set_paused(cluster, new, false)?;
         cluster.server_at_mut(waiting.master)?.restart()?;
@@ -232,12 +234,12 @@ fn a_master_that_dies_while_it_hands_over_is_replaced() {
 #[test]
 fn a_new_failover_leader_finishes_the_hand_over() {
     let name = "a_new_failover_leader_finishes_the_hand_over";
-    scenario(name, standing_still(120_000), |cluster| {
-        let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-        writer.wait_more(20, PATIENCE)?;
-        let mut waiting = begin(cluster)?;
+    scenario(name, single_replica(120_000), |cluster| {
+        let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+        writer.wait_more(20, TIMEOUT)?;
+        let mut waiting = stall_hand_over(cluster)?;
         cluster.node_mut(waiting.failover_leader)?.process()?.kill9()?;
-        let successor = wait_for("another node executes the plan", PATIENCE, || {
+        let successor = wait_for("another node executes the plan", TIMEOUT, || {
             let next = cluster.raft_leader()?;
             let mut master = cluster.node(next)?.master()?;
             let flags = master.remove("flags").context("no flags")?;
@@ -247,13 +249,13 @@ fn a_new_failover_leader_finishes_the_hand_over() {
             Ok(next)
         })?;
         set_paused(cluster, waiting.replica, false)?;
-        let new = cluster.wait_new_master(waiting.master, PATIENCE)?;
+        let new = cluster.wait_new_master(waiting.master, TIMEOUT)?;
         ensure!(new == waiting.replica, "{new} is the new master");
-        writer.wait_more(20, PATIENCE)?;
+        writer.wait_more(20, TIMEOUT)?;
         let missing = writer.stop()?.missing(new, None)?;
         ensure!(missing.is_empty(), "acknowledged writes are lost: {missing:?}");
         let event = "+failover-end";
-        waiting.events.wait("the successor ends it", PATIENCE, |e| {
+        waiting.events.wait("the successor ends it", TIMEOUT, |e| {
             e.node == successor && e.name == event
         })?;
         cluster.node_mut(waiting.failover_leader)?.start()?;
@@ -283,9 +285,9 @@ fn without_the_command() -> Result<()> {
     }
     cluster.wait_ready()?;
     let (master, mut events) = (cluster.master_port()?, cluster.events()?);
-    ask(&cluster, 0)?;
+    request_failover(&cluster, 0)?;
     let event = "-failover-abort-slave-timeout";
-    events.wait(event, PATIENCE, |seen| seen.name == event)?;
+    events.wait(event, TIMEOUT, |published| published.name == event)?;
     let reply = cluster.server_at(master)?.command(&["SET", "k", "v"])?;
     ensure!(reply.is_ok(), "a write is answered {reply}");
     cluster.wait_ready()?;
@@ -293,7 +295,7 @@ fn without_the_command() -> Result<()> {
     // A plain failover does not need the FAILOVER command.
     let plain = cluster.node(0)?.command(&["SENTINEL", "FAILOVER", GROUP])?;
     ensure!(plain.is_ok(), "{plain}");
-    cluster.wait_new_master(master, PATIENCE)?;
+    cluster.wait_new_master(master, TIMEOUT)?;
     cluster.wait_ready()
 }
 
@@ -323,11 +325,11 @@ fn a_hand_over_works_without_permission_to_pause() {
         ensure!(reply.is_ok(), "{reply}");
         cluster.wait_ready()?;
         let old = cluster.master_port()?;
-        let writer = Writer::start(cluster.sentinel_ports(), EVERY, None);
-        writer.wait_more(50, PATIENCE)?;
-        ask(cluster, 0)?;
-        let new = cluster.wait_new_master(old, PATIENCE)?;
-        writer.wait_more(50, PATIENCE)?;
+        let writer = Writer::start(cluster.sentinel_ports(), WRITE_INTERVAL, None);
+        writer.wait_more(50, TIMEOUT)?;
+        request_failover(cluster, 0)?;
+        let new = cluster.wait_new_master(old, TIMEOUT)?;
+        writer.wait_more(50, TIMEOUT)?;
         let missing = writer.stop()?.missing(new, None)?;
         ensure!(missing.is_empty(), "acknowledged writes are lost: {missing:?}");
         let log = std::fs::read_to_string(cluster.server_at(new)?.log_path()).context("log")?;
@@ -349,11 +351,11 @@ fn a_manual_failover_is_adopted() {
         };
         scenario("a_manual_failover_is_adopted", options, |cluster| {
             let old = cluster.master_port()?;
-            let to = *cluster.ports_but(old).last().context("no replica")?;
+            let to = *cluster.ports_except(old).last().context("no replica")?;
             let words = ["FAILOVER", "TO", "127.0.0.1", &to.to_string()];
             let reply = cluster.server_at(old)?.command(&words)?;
             ensure!(reply.is_ok(), "{reply}");
-            wait_for("it is a master", PATIENCE, || {
+            wait_for("it is a master", TIMEOUT, || {
                 let role = cluster.server_at(to)?.role()?;
                 ensure!(role == "master", "it is a {role}");
                 Ok(())
@@ -361,7 +363,7 @@ fn a_manual_failover_is_adopted() {
             let server = cluster.server_at(to)?;
             let reply = server.command(&["SET", "since", "then"])?;
             ensure!(reply.is_ok(), "{reply}");
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new == to, "{new} is the new master, not {to}");
             cluster.wait_ready()?;
             let value = cluster.server_at(new)?.command(&["GET", "since"])?;

@@ -8,10 +8,10 @@ use integration::harness::resp::Value;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const KEYS: i64 = 100;
 
-fn holds_all(cluster: &Cluster, port: u16) -> Result<()> {
+fn expect_all_keys(cluster: &Cluster, port: u16) -> Result<()> {
     let size = cluster.server_at(port)?.command(&["DBSIZE"])?;
     ensure!(matches!(size, Value::Int(KEYS)), "{size:?} at {port}");
     Ok(())
@@ -25,11 +25,13 @@ fn heals(cluster: &mut Cluster) -> Result<()> {
         client.command(&["SET", &format!("data:{number}"), "x"])?;
     }
     for port in &ports {
-        wait_for("each server has the data", PATIENCE, || holds_all(cluster, *port))?;
+        wait_for("each server has the data", TIMEOUT, || {
+            expect_all_keys(cluster, *port)
+        })?;
     }
     let follow = ["REPLICAOF", "127.0.0.1", &replica.to_string()];
     ensure!(client.command(&follow)?.is_ok());
-    wait_for("they follow each other", PATIENCE, || {
+    wait_for("they follow each other", TIMEOUT, || {
         let info = cluster.server_at(master)?.info("replication")?;
         let link = info.get("master_link_status").map(String::as_str);
         ensure!(link == Some("up") && info.contains_key("slave0"), "{info:?}");
@@ -38,7 +40,7 @@ fn heals(cluster: &mut Cluster) -> Result<()> {
     for node in &mut cluster.nodes {
         node.launch()?;
     }
-    wait_for("one of them is a master", PATIENCE, || {
+    wait_for("one of them is a master", TIMEOUT, || {
         let mut masters = Vec::new();
         for server in &cluster.servers {
             if server.role()? == "master" {
@@ -53,7 +55,7 @@ fn heals(cluster: &mut Cluster) -> Result<()> {
     })?;
     cluster.wait_ready()?;
     for port in &ports {
-        wait_for("nothing is lost", PATIENCE, || holds_all(cluster, *port))?;
+        wait_for("nothing is lost", TIMEOUT, || expect_all_keys(cluster, *port))?;
     }
     let port = cluster.master_port()?;
     let reply = cluster.server_at(port)?.command(&["SET", "data:0", "y"])?;

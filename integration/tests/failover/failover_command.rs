@@ -7,7 +7,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn set(cluster: &Cluster, port: u16, name: &str, value: &str) -> Result<()> {
     let reply = cluster
@@ -20,7 +20,7 @@ fn set(cluster: &Cluster, port: u16, name: &str, value: &str) -> Result<()> {
 fn replicas(cluster: &Cluster) -> Result<(u16, [u16; 2])> {
     let master = cluster.master_port()?;
     let others: [u16; 2] = cluster
-        .ports_but(master)
+        .ports_except(master)
         .try_into()
         .ok()
         .context("two replicas")?;
@@ -36,7 +36,7 @@ fn a_priority_that_was_just_set_to_zero_is_honoured() {
             let (master, [preferred, other]) = replicas(cluster)?;
             set(cluster, preferred, "replica-priority", "10")?;
             set(cluster, other, "replica-priority", "100")?;
-            wait_for("the priorities are known", PATIENCE, || {
+            wait_for("the priorities are known", TIMEOUT, || {
                 let reply = cluster
                     .node(round % 3)?
                     .command(&["SENTINEL", "REPLICAS", GROUP])?;
@@ -56,7 +56,7 @@ fn a_priority_that_was_just_set_to_zero_is_honoured() {
                 .node(round % 3)?
                 .command(&["SENTINEL", "FAILOVER", GROUP])?;
             ensure!(reply.is_ok(), "{reply}");
-            let new = cluster.wait_new_master(master, PATIENCE)?;
+            let new = cluster.wait_new_master(master, TIMEOUT)?;
             ensure!(new == other, "{new} was promoted, whose priority is 0");
             set(cluster, preferred, "replica-priority", "100")?;
         }
@@ -94,10 +94,10 @@ fn the_receiving_sentinel_leads_the_failover() {
         let master = cluster.master_port()?;
         // It may die before it answers.
         let _ = cluster.node(asked)?.command(&["SENTINEL", "FAILOVER", GROUP]);
-        let status = cluster.node_mut(asked)?.process()?.wait_exit(PATIENCE)?;
+        let status = cluster.node_mut(asked)?.process()?.wait_exit(TIMEOUT)?;
         ensure!(status.code() == Some(99), "it ended with {status}");
         let others: Vec<usize> = (0..cluster.nodes.len()).filter(|node| *node != asked).collect();
-        cluster.wait_new_master_at(&others, master, PATIENCE)?;
+        cluster.wait_new_master_at(&others, master, TIMEOUT)?;
         cluster.node_mut(asked)?.start()?;
         cluster.wait_ready()
     });
@@ -114,12 +114,12 @@ fn an_operator_names_the_replica() {
             let words = ["SENTINEL", "FAILOVER", GROUP, "TO", "127.0.0.1", port];
             cluster.node(0)?.command(&words)
         };
-        let stranger = to("1")?;
-        let text = stranger.error().unwrap_or_default().to_owned();
-        ensure!(text.contains("is not a known replica"), "{stranger}");
+        let unknown = to("1")?;
+        let text = unknown.error().unwrap_or_default().to_owned();
+        ensure!(text.contains("is not a known replica"), "{unknown}");
         let reply = to(&named.to_string())?;
         ensure!(reply.is_ok(), "{reply}");
-        let new = cluster.wait_new_master(master, PATIENCE)?;
+        let new = cluster.wait_new_master(master, TIMEOUT)?;
         ensure!(new == named, "{new} was promoted, not {named}");
         cluster.wait_ready()
     });

@@ -12,7 +12,7 @@ use integration::harness::sentinel::{GROUP, Program, Settings};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn view(cluster: &Cluster) -> Result<Vec<BTreeMap<String, String>>> {
     let keys = ["ip", "port", "config-epoch", "num-other-sentinels", "num-slaves"];
@@ -36,7 +36,7 @@ fn a_redis_sentinel_on_the_same_master_is_reported_and_ignored() {
         scenario(
             "a_redis_sentinel_on_the_same_master_is_reported_and_ignored",
             options,
-            |cluster| redis_sentinel_beside_us(cluster, access),
+            |cluster| check_reported_and_ignored(cluster, access),
         );
     }
 }
@@ -48,24 +48,24 @@ fn a_failover_by_a_redis_sentinel_is_followed() {
         "a_failover_by_a_redis_sentinel_is_followed",
         ClusterOptions::default(),
         |cluster| {
-            cluster.recorded()?;
+            cluster.wait_recorded()?;
             let old = cluster.master_port()?;
             let mut redis_sentinel = Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
             redis_sentinel.write_config(old, &[], Access::Open, &cluster.options().settings)?;
             redis_sentinel.start()?;
-            wait_for("it accepts a failover", PATIENCE, || {
+            wait_for("it accepts a failover", TIMEOUT, || {
                 redis_sentinel.expect_ok(&["SENTINEL", "FAILOVER", GROUP])
             })?;
-            let new = wait_for("it names another master", PATIENCE, || {
+            let new = wait_for("it names another master", TIMEOUT, || {
                 let named = redis_sentinel.master_port()?;
                 ensure!(named != old, "not yet");
                 Ok(named)
             })?;
             cluster.server_at(new)?.expect_ok(&["SET", "after", "1"])?;
-            cluster.wait_new_master(old, PATIENCE)?;
+            cluster.wait_new_master(old, TIMEOUT)?;
             cluster.wait_ready()?;
             ensure!(cluster.master_port()? == new, "another server is the master");
-            wait_for("the old master has the write", PATIENCE, || {
+            wait_for("the old master has the write", TIMEOUT, || {
                 ensure!(cluster.server_at(old)?.ask(&["GET", "after"])? == "1");
                 Ok(())
             })
@@ -81,9 +81,9 @@ fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
         ..ClusterOptions::down_after(600_000)
     };
     scenario(name, options, |cluster| {
-        cluster.recorded()?;
+        cluster.wait_recorded()?;
         let old = cluster.master_port()?;
-        let others = cluster.ports_but(old);
+        let others = cluster.ports_except(old);
         for node in absent {
             cluster.node_mut(*node)?.stop()?;
         }
@@ -93,9 +93,9 @@ fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
         for replica in &others[1..] {
             let server = cluster.server_at(*replica)?;
             server.expect_ok(&["REPLICAOF", "127.0.0.1", &new.to_string()])?;
-            cluster.wait_replica(*replica, new, PATIENCE)?;
+            cluster.wait_replica(*replica, new, TIMEOUT)?;
         }
-        let all_name = |port| {
+        let all_report = |port| {
             running.iter().try_for_each(|node| {
                 ensure!(
                     cluster.node(*node)?.master_port()? == port,
@@ -105,14 +105,14 @@ fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
             })
         };
         holds_for("a promotion alone moves nothing", Duration::from_secs(1), || {
-            all_name(old)
+            all_report(old)
         })?;
         let hello = format!("127.0.0.1,1,{},0,{GROUP},127.0.0.1,{old},0", "9".repeat(40));
-        wait_for("all name the promoted replica", PATIENCE, || {
+        wait_for("all name the promoted replica", TIMEOUT, || {
             cluster
                 .server_at(new)?
                 .command(&["PUBLISH", "__sentinel__:hello", &hello])?;
-            all_name(new)
+            all_report(new)
         })
     });
 }
@@ -136,7 +136,7 @@ fn its_failover_is_followed_while_a_member_is_absent() {
     follows_before_down_after("its_failover_is_followed_while_a_member_is_absent", 2, &[2]);
 }
 
-fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()> {
+fn check_reported_and_ignored(cluster: &mut Cluster, access: Access) -> Result<()> {
     let master = cluster.master_port()?;
     let before = view(cluster)?;
     let mut events = cluster.events()?;
@@ -150,7 +150,7 @@ fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()>
     redis_sentinel.write_config(master, &[], access, &settings)?;
     redis_sentinel.start()?;
     let id = redis_sentinel.myid()?;
-    let warning = events.wait("+foreign-sentinel", PATIENCE, |e| e.name == "+foreign-sentinel")?;
+    let warning = events.wait("+foreign-sentinel", TIMEOUT, |e| e.name == "+foreign-sentinel")?;
     let expected = format!(
         "sentinel {id} 127.0.0.1 {} @ {GROUP} 127.0.0.1 {master} #",
         redis_sentinel.port()
@@ -186,7 +186,7 @@ fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()>
         );
     }
     for node in cluster.running() {
-        events.wait("+foreign-sentinel of the publisher", PATIENCE, |e| {
+        events.wait("+foreign-sentinel of the publisher", TIMEOUT, |e| {
             e.node == node && e.name == "+foreign-sentinel" && e.payload.contains(&"9".repeat(40))
         })?;
     }
@@ -199,5 +199,5 @@ fn redis_sentinel_beside_us(cluster: &mut Cluster, access: Access) -> Result<()>
         ensure!(count <= 1, "node {node} warned {count} times of one sentinel");
     }
     redis_sentinel.process()?.terminate()?;
-    wait_for("all is well", PATIENCE, || cluster.is_ready(0))
+    wait_for("all is well", TIMEOUT, || cluster.is_ready(0))
 }

@@ -12,7 +12,7 @@ use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn half_open_links_are_replaced_and_cost_no_failover() {
@@ -30,15 +30,15 @@ fn half_open_links_are_replaced_and_cost_no_failover() {
 }
 
 /// Checks that the new link has carried a reply. Losing two links without a reply in between would mean an unreachable server.
-fn answered_since(made: Instant, last_ok_ms: &str) -> Result<()> {
+fn answered_since(reconnected: Instant, last_ok_ms: &str) -> Result<()> {
     let ago = Duration::from_millis(last_ok_ms.parse()?);
-    ensure!(ago < made.elapsed(), "the last answer came {ago:?} ago");
+    ensure!(ago < reconnected.elapsed(), "the last answer came {ago:?} ago");
     Ok(())
 }
 
 /// Monitors the same server as a second master, which is reachable only through the relay.
-fn monitor_through(cluster: &Cluster, proxy: &Relay) -> Result<()> {
-    let port = proxy.port().to_string();
+fn monitor_through(cluster: &Cluster, relay: &Relay) -> Result<()> {
+    let port = relay.port().to_string();
     for words in [
         &["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "1"][..],
         &["SENTINEL", "SET", "proxied", "down-after-milliseconds", "3000"],
@@ -53,13 +53,13 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
     // Connections with a lower number drop all data but stay open.
     let first_alive = Arc::new(AtomicUsize::new(0));
     let alive = Arc::clone(&first_alive);
-    let proxy = Relay::start(format!("127.0.0.1:{server}"), move |link, bytes| {
+    let relay = Relay::start(format!("127.0.0.1:{server}"), move |link, bytes| {
         if link.number < alive.load(Ordering::Relaxed) {
             bytes.clear();
         }
         Verdict::Forward(bytes.len())
     })?;
-    monitor_through(cluster, &proxy)?;
+    monitor_through(cluster, &relay)?;
     let field = |name: &str| -> Result<String> {
         let reply = cluster.node(0)?.command(&["SENTINEL", "MASTER", "proxied"])?;
         reply.pairs()?.get(name).cloned().context("no such field")
@@ -72,7 +72,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
         );
         Ok(())
     };
-    wait_for("the server is reached through the proxy", PATIENCE, healthy)?;
+    wait_for("the server is reached through the proxy", TIMEOUT, healthy)?;
     let node = cluster.node(0)?;
     let (node_port, index) = (node.port(), node.index());
     let mut events = Events::new();
@@ -81,39 +81,39 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
         // The last round disables HELLO. Without RESP3, hello messages need a third connection.
         let expected = if round == 2 { 3 } else { 2 };
         if round == 2 {
-            let before = proxy.accepted();
+            let before = relay.accepted();
             let words = ["SENTINEL", "SET", "proxied", "rename-command", "HELLO", "none"];
             let reply = cluster.node(0)?.command(&words)?;
             ensure!(reply.is_ok(), "{words:?} was answered {reply}");
-            wait_for("a link for hellos is made", PATIENCE, || {
-                let links = proxy.accepted() - before;
+            wait_for("a link for hellos is made", TIMEOUT, || {
+                let links = relay.accepted() - before;
                 ensure!(links >= 3, "{links}");
                 Ok(())
             })?;
         }
-        let before = proxy.accepted();
-        first_alive.store(proxy.accepted(), Ordering::Relaxed);
+        let before = relay.accepted();
+        first_alive.store(relay.accepted(), Ordering::Relaxed);
         wait_for(
             "probe and command links, and that for hellos, are made again",
-            PATIENCE,
+            TIMEOUT,
             || {
-                let links = proxy.accepted() - before;
+                let links = relay.accepted() - before;
                 ensure!(links >= expected, "{links} in round {round}");
                 Ok(())
             },
         )?;
-        let made = now();
-        wait_for("the new link carried an answer", PATIENCE, || {
-            answered_since(made, &field("last-ok-ping-reply")?)
+        let reconnected = now();
+        wait_for("the new link carried an answer", TIMEOUT, || {
+            answered_since(reconnected, &field("last-ok-ping-reply")?)
         })?;
-        wait_for("it is healthy", PATIENCE, healthy)?;
+        wait_for("it is healthy", TIMEOUT, healthy)?;
     }
     holds_for("it stays healthy", Duration::from_secs(2), healthy)?;
     let wrong = ["+sdown", "+odown", "+try-failover"];
-    let seen = events.first(|e| wrong.contains(&e.name.as_str()) && e.payload.contains("proxied"));
+    let unexpected = events.first(|e| wrong.contains(&e.name.as_str()) && e.payload.contains("proxied"));
     ensure!(
-        seen.is_none(),
-        "a dead connection was taken for a dead server: {seen:?}"
+        unexpected.is_none(),
+        "a dead connection was taken for a dead server: {unexpected:?}"
     );
     Ok(())
 }

@@ -6,7 +6,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::data::{holds, tell, write};
+use integration::harness::data::{exec, wait_keys, write};
 use integration::harness::events::Events;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_between, now, pause, pause_ms};
@@ -15,7 +15,7 @@ use integration::harness::watch;
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const DOWN_AFTER_MS: u64 = 1000;
 const KEYS: i64 = 100;
 
@@ -40,11 +40,11 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
     let mut events = cluster.events()?;
     let frozen = now();
     cluster.server_at_mut(old)?.process()?.freeze()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
-    let sdown = events.wait("+sdown of the master", PATIENCE, |event| {
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
+    let sdown = events.wait("+sdown of the master", TIMEOUT, |event| {
         event.name == "+sdown" && event.payload.starts_with("master ")
     })?;
-    let odown = events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
+    let odown = events.wait("+odown", TIMEOUT, |event| event.name == "+odown")?;
     let noticed = ms_between(frozen, odown.at);
     println!(
         "hang: +sdown after {:.1} ms, +odown after {noticed:.1} ms",
@@ -53,10 +53,10 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
     latency::check("master hangs, to ODOWN", noticed, 1100.0)?;
     pause_ms(1000);
 
-    let watch = watch::demotion(old, None);
+    let observer = watch::demotion(old, None);
     let woken = now();
     cluster.server_at_mut(old)?.process()?.thaw()?;
-    let demotion = watch.wait("the old master is a replica", PATIENCE)?;
+    let demotion = observer.wait("the old master is a replica", TIMEOUT)?;
     let contact = events.wait("-sdown of the old master", Duration::from_secs(3), |event| {
         event.name == "-sdown" && event.payload.contains(&format!(":{old} ")) && event.at >= woken
     });
@@ -148,24 +148,24 @@ fn a_replica_that_hangs_in_its_promotion_follows_its_successor() {
             cluster.require_ours();
             let old = cluster.master_port()?;
             write(cluster, old, "key", KEYS)?;
-            let replicas = cluster.ports_but(old);
+            let replicas = cluster.ports_except(old);
             for port in &replicas {
-                holds(cluster, *port, KEYS)?;
+                wait_keys(cluster, *port, KEYS)?;
             }
             let chosen = *replicas.first().context("no replica")?;
-            tell(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
+            exec(cluster, chosen, &["CONFIG", "SET", "replica-priority", "1"])?;
             all_prefer(cluster, chosen)?;
             let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             ensure!(new != chosen, "{chosen} did not hang");
-            file.answer(PATIENCE)?;
+            file.unblock(TIMEOUT)?;
             // Like a sentinel's hello, this advances the offset of a master.
-            tell(cluster, chosen, &["PUBLISH", "news", "hello"])?;
+            exec(cluster, chosen, &["PUBLISH", "news", "hello"])?;
             cluster.server_at_mut(old)?.restart()?;
             cluster.wait_ready()?;
             ensure!(cluster.master_port()? == new, "the master changed again");
-            holds(cluster, chosen, KEYS)
+            wait_keys(cluster, chosen, KEYS)
         },
     );
 }
@@ -178,13 +178,13 @@ fn the_only_replica_becomes_the_master_however_late_it_answers() {
     (options.replicas, options.settings.failover_timeout_ms) = (1, 2_000);
     scenario(name, options, |cluster| {
         let old = cluster.master_port()?;
-        let chosen = *cluster.ports_but(old).first().context("no replica")?;
+        let chosen = *cluster.ports_except(old).first().context("no replica")?;
         write(cluster, old, "key", KEYS)?;
-        holds(cluster, chosen, KEYS)?;
+        wait_keys(cluster, chosen, KEYS)?;
         let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
         let mut events = cluster.events()?;
         cluster.server_at_mut(old)?.process()?.kill9()?;
-        events.wait("the order", PATIENCE, |e| {
+        events.wait("the order", TIMEOUT, |e| {
             e.name == "+failover-state-wait-promotion"
         })?;
         holds_for("the failover stays open", Duration::from_secs(5), || {
@@ -192,9 +192,9 @@ fn the_only_replica_becomes_the_master_however_late_it_answers() {
             ensure!(ended.is_none(), "it was closed without an answer");
             Ok(())
         })?;
-        file.answer(PATIENCE)?;
-        ensure!(cluster.wait_new_master(old, PATIENCE)? == chosen);
-        holds(cluster, chosen, KEYS)
+        file.unblock(TIMEOUT)?;
+        ensure!(cluster.wait_new_master(old, TIMEOUT)? == chosen);
+        wait_keys(cluster, chosen, KEYS)
     });
 }
 
@@ -207,11 +207,11 @@ fn a_planned_failover_to_a_replica_with_a_stalled_disk_is_aborted() {
         |cluster| {
             cluster.require_ours();
             let old = cluster.master_port()?;
-            let chosen = *cluster.ports_but(old).first().context("no replica")?;
+            let chosen = *cluster.ports_except(old).first().context("no replica")?;
             let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(2), None);
-            writer.wait_more(100, PATIENCE)?;
+            writer.wait_more(100, TIMEOUT)?;
             let file = HangingFile::in_place_of(cluster.server_at(chosen)?.file())?;
-            let order = [
+            let request = [
                 "SENTINEL",
                 "FAILOVER",
                 GROUP,
@@ -219,18 +219,18 @@ fn a_planned_failover_to_a_replica_with_a_stalled_disk_is_aborted() {
                 "127.0.0.1",
                 &chosen.to_string(),
             ];
-            let reply = cluster.node(0)?.command(&order)?;
+            let reply = cluster.node(0)?.command(&request)?;
             ensure!(reply.error().is_none(), "{reply}");
-            wait_for("the failover is called off", PATIENCE, || {
+            wait_for("the failover is called off", TIMEOUT, || {
                 ensure!(cluster.node(0)?.log_count("-failover-abort")? > 0, "not yet");
                 Ok(())
             })?;
-            writer.wait_more(100, PATIENCE)?;
+            writer.wait_more(100, TIMEOUT)?;
             ensure!(
                 cluster.node(0)?.log_count("+switch-master")? == 0,
                 "clients were sent there"
             );
-            file.answer(PATIENCE)?;
+            file.unblock(TIMEOUT)?;
             let missing = writer.stop()?.missing(old, None)?;
             ensure!(missing.is_empty(), "lost: {missing:?}");
             cluster.wait_ready()
@@ -239,7 +239,7 @@ fn a_planned_failover_to_a_replica_with_a_stalled_disk_is_aborted() {
 }
 
 fn all_prefer(cluster: &Cluster, port: u16) -> Result<()> {
-    wait_for("all sentinels know the preferred replica", PATIENCE, || {
+    wait_for("all sentinels know the preferred replica", TIMEOUT, || {
         for node in &cluster.nodes {
             for replica in node.command(&["SENTINEL", "REPLICAS", GROUP])?.array()? {
                 let fields = replica.pairs()?;
@@ -267,12 +267,10 @@ impl HangingFile {
     }
 
     /// Unblocks the server by writing the file's original contents.
-    fn answer(self, patience: Duration) -> Result<()> {
+    fn unblock(self, timeout: Duration) -> Result<()> {
         let (sent, written) = mpsc::channel();
         // Opening the FIFO blocks until the server reads it.
         std::thread::spawn(move || sent.send(std::fs::write(&self.path, &self.text)));
-        Ok(written
-            .recv_timeout(patience)
-            .context("nobody reads the file")??)
+        Ok(written.recv_timeout(timeout).context("nobody reads the file")??)
     }
 }

@@ -15,14 +15,14 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 use sentinel_node::net::outgoing::Outgoing;
-use sentinel_node::redis::hello::{Hearing, HelloEvent, HelloHeard, HelloPort, PublishResult};
+use sentinel_node::redis::hello::{HelloEvent, HelloPort, PublishResult, ReceivedHello, Reception};
 use sentinel_node::redis::link::{LinkHandle, LinkPorts, LinkSettings};
 use sentinel_node::redis::probe::ProbeRequest;
 use sentinel_proto::{HostPort, MasterName};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CHANNEL: &str = "__sentinel__:hello";
 
 /// The ACL permissions that Redis Sentinel's manual recommends.
@@ -42,27 +42,27 @@ const RIGHTS: &[&str] = &[
 ];
 
 /// A link to one server, with channels for its events.
-struct World {
+struct TestLink {
     link: LinkHandle,
     requests: UnboundedSender<ProbeRequest>,
     inputs: Receiver<String>,
-    news: Receiver<HelloEvent>,
+    hello_events: Receiver<HelloEvent>,
     _runtime: Runtime,
 }
 
-impl World {
+impl TestLink {
     fn new(port: u16, user: Option<&str>, renamed: &[(&str, &str)]) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()?;
         let (input, inputs) = channel();
-        let (one, news) = channel();
+        let (hello_sender, event) = channel();
         let renamed = renamed
             .iter()
             .map(|(command, name)| ((*command).to_owned(), (*name).to_owned()));
         let settings = LinkSettings {
-            answer_limit: std::time::Duration::from_secs(2),
+            reply_timeout: std::time::Duration::from_secs(2),
             address: HostPort::new("127.0.0.1", port),
             user: user.map(str::to_owned),
             password: user.map(|_| "pw".to_owned()),
@@ -75,37 +75,37 @@ impl World {
             hellos: Arc::new(HelloPort {
                 master: MasterName::new("m")?,
                 // Ignore the local address, which each new connection reports first.
-                sink: Arc::new(move |news| match news {
-                    HelloEvent::Local(_) => {}
-                    news => drop(one.send(news)),
+                sink: Arc::new(move |event| match event {
+                    HelloEvent::LocalIp(_) => {}
+                    event => drop(hello_sender.send(event)),
                 }),
-                hearing_changed: Arc::new(|| {}),
+                reception_changed: Arc::new(|| {}),
             }),
         };
         let (link, mut probe) = LinkHandle::start(settings.into(), runtime.handle(), ports);
-        let (requests, mut asked) = unbounded_channel();
+        let (requests, mut request_receiver) = unbounded_channel();
         // Drive the probe as the monitor actor does.
         runtime.spawn(async move {
             loop {
                 tokio::select! {
-                    news = poll_fn(|cx| probe.poll(cx)) => drop(input.send(format!("{news:?}"))),
-                    request = asked.recv() => match request {
+                    event = poll_fn(|cx| probe.poll(cx)) => drop(input.send(format!("{event:?}"))),
+                    request = request_receiver.recv() => match request {
                         Some(request) => probe.request(request),
                         None => return,
                     }
                 }
             }
         });
-        let world = Self {
+        let fixture = Self {
             link,
             requests,
             inputs,
-            news,
+            hello_events: event,
             _runtime: runtime,
         };
-        world.connect()?;
-        world.probe()?;
-        Ok(world)
+        fixture.connect()?;
+        fixture.probe()?;
+        Ok(fixture)
     }
 
     fn connect(&self) -> Result<()> {
@@ -113,11 +113,11 @@ impl World {
             generation: 1,
             timeout_ms: 5_000,
         })?;
-        self.next("LinkUp").map(drop)
+        self.expect_input("LinkUp").map(drop)
     }
 
-    fn next(&self, start: &str) -> Result<String> {
-        let input = self.inputs.recv_timeout(PATIENCE)?;
+    fn expect_input(&self, start: &str) -> Result<String> {
+        let input = self.inputs.recv_timeout(TIMEOUT)?;
         ensure!(input.starts_with(start), "{input} instead of {start}");
         Ok(input)
     }
@@ -127,7 +127,7 @@ impl World {
             generation: 1,
             with_role: true,
         })?;
-        let probed = self.next("Probed")?;
+        let probed = self.expect_input("Probed")?;
         ensure!(
             probed.contains("ping: Ok(\"PONG\"), role: Role(Master"),
             "{probed}"
@@ -135,9 +135,9 @@ impl World {
         Ok(())
     }
 
-    fn wait_hearing(&self, hearing: Hearing) -> Result<()> {
-        wait_for("the link knows what it hears", PATIENCE, || {
-            let now = self.link.hearing();
+    fn wait_hearing(&self, hearing: Reception) -> Result<()> {
+        wait_for("the link knows what it hears", TIMEOUT, || {
+            let now = self.link.reception();
             ensure!(now == hearing, "{now:?} instead of {hearing:?}");
             Ok(())
         })
@@ -146,15 +146,15 @@ impl World {
     fn publish(&self, text: &str) -> Result<PublishResult> {
         self.link.publish(Arc::from(text));
         loop {
-            if let HelloEvent::Published { result, .. } = self.news.recv_timeout(PATIENCE)? {
+            if let HelloEvent::Published { result, .. } = self.hello_events.recv_timeout(TIMEOUT)? {
                 return Ok(result);
             }
         }
     }
 
-    fn heard(&self) -> Result<String> {
-        match self.news.recv_timeout(PATIENCE)? {
-            HelloEvent::Heard(HelloHeard { payload, .. }) => Ok(payload),
+    fn next_hello(&self) -> Result<String> {
+        match self.hello_events.recv_timeout(TIMEOUT)? {
+            HelloEvent::Received(ReceivedHello { payload, .. }) => Ok(payload),
             other => anyhow::bail!("{other:?}"),
         }
     }
@@ -190,22 +190,22 @@ fn connection(server: &Daemon, name: &str) -> Result<Option<String>> {
         .map(str::to_owned))
 }
 
-fn hears_and_publishes(server: &Daemon, world: &World) -> Result<()> {
-    world.wait_hearing(Hearing::Pushed)?;
+fn hears_and_publishes(server: &Daemon, fixture: &TestLink) -> Result<()> {
+    fixture.wait_hearing(Reception::Pushed)?;
     for round in 0..50 {
         let text = format!("2,hello,{round}");
         server.command(&["PUBLISH", CHANNEL, &"x".repeat(100_000)])?;
         server.command(&["PUBLISH", CHANNEL, &text])?;
-        world.probe()?;
-        ensure!(world.heard()? == text);
+        fixture.probe()?;
+        ensure!(fixture.next_hello()? == text);
     }
-    ensure!(world.publish("2,mine")? == PublishResult::Published);
+    ensure!(fixture.publish("2,mine")? == PublishResult::Published);
     // A link receives its own hello, before or after the reply to PUBLISH. The previous hello may still arrive too.
-    world.link.publish(Arc::from("2,again"));
+    fixture.link.publish(Arc::from("2,again"));
     let (mut is_heard, mut is_published) = (false, false);
     while !(is_heard && is_published) {
-        match world.news.recv_timeout(PATIENCE)? {
-            HelloEvent::Heard(HelloHeard { payload, .. }) => is_heard |= payload == "2,again",
+        match fixture.hello_events.recv_timeout(TIMEOUT)? {
+            HelloEvent::Received(ReceivedHello { payload, .. }) => is_heard |= payload == "2,again",
             HelloEvent::Published { result, .. } => is_published = result == PublishResult::Published,
             other => anyhow::bail!("{other:?}"),
         }
@@ -219,19 +219,19 @@ fn a_link_hears_and_publishes_with_the_rights_of_the_manual() -> Result<()> {
     let server = server(&base)?;
     set_user(&server, "allchannels")?;
     for user in [None, Some("sentinel-user")] {
-        let world = World::new(server.port(), user, &[])?;
-        hears_and_publishes(&server, &world)?;
+        let fixture = TestLink::new(server.port(), user, &[])?;
+        hears_and_publishes(&server, &fixture)?;
         let line = connection(&server, "sentinel-12345678-probe")?.context("no probe")?;
         ensure!(line.contains(" sub=1 ") && line.contains(" resp=3"), "{line}");
     }
     // A failover kills the connection like this. The link must subscribe again when it reconnects.
-    let world = World::new(server.port(), None, &[])?;
-    world.wait_hearing(Hearing::Pushed)?;
+    let fixture = TestLink::new(server.port(), None, &[])?;
+    fixture.wait_hearing(Reception::Pushed)?;
     server.command(&["CLIENT", "KILL", "TYPE", "pubsub"])?;
-    world.next("LinkFailed")?;
-    world.connect()?;
-    world.probe()?;
-    world.wait_hearing(Hearing::Pushed)
+    fixture.expect_input("LinkFailed")?;
+    fixture.connect()?;
+    fixture.probe()?;
+    fixture.wait_hearing(Reception::Pushed)
 }
 
 #[test]
@@ -239,25 +239,25 @@ fn without_the_channel_probes_go_on_and_publishing_is_refused() -> Result<()> {
     let base = tempfile::tempdir()?;
     let server = server(&base)?;
     set_user(&server, "resetchannels")?;
-    let world = World::new(server.port(), Some("sentinel-user"), &[])?;
-    world.wait_hearing(Hearing::NoSubscription)?;
-    world.probe()?;
+    let fixture = TestLink::new(server.port(), Some("sentinel-user"), &[])?;
+    fixture.wait_hearing(Reception::NoSubscription)?;
+    fixture.probe()?;
     let line = connection(&server, "sentinel-12345678-probe")?.context("no probe")?;
     ensure!(line.contains(" sub=0 ") && line.contains(" resp=2"), "{line}");
-    let refused = world.publish("2,mine")?;
+    let refused = fixture.publish("2,mine")?;
     ensure!(
         matches!(&refused, PublishResult::Refused(why) if why.starts_with("NOPERM")),
         "{refused:?}"
     );
     // Revoking the channel permission closes the connection, but probes resume on the next one.
     set_user(&server, "allchannels")?;
-    let world = World::new(server.port(), Some("sentinel-user"), &[])?;
-    world.wait_hearing(Hearing::Pushed)?;
+    let fixture = TestLink::new(server.port(), Some("sentinel-user"), &[])?;
+    fixture.wait_hearing(Reception::Pushed)?;
     set_user(&server, "resetchannels")?;
-    world.next("LinkFailed")?;
-    world.connect()?;
-    world.probe()?;
-    world.wait_hearing(Hearing::NoSubscription)
+    fixture.expect_input("LinkFailed")?;
+    fixture.connect()?;
+    fixture.probe()?;
+    fixture.wait_hearing(Reception::NoSubscription)
 }
 
 #[test]
@@ -275,24 +275,24 @@ fn renamed_commands_are_used_by_their_names() -> Result<()> {
         .map(|(command, name)| format!("rename-command {command} {name}"))
         .collect();
     restart_with(&mut server, &lines.join("\n"))?;
-    let world = World::new(server.port(), None, &renamed)?;
-    world.wait_hearing(Hearing::Pushed)?;
-    ensure!(world.publish("2,mine")? == PublishResult::Published);
+    let fixture = TestLink::new(server.port(), None, &renamed)?;
+    fixture.wait_hearing(Reception::Pushed)?;
+    ensure!(fixture.publish("2,mine")? == PublishResult::Published);
     server.command(&["tell", CHANNEL, "2,other"])?;
-    wait_for("it is heard", PATIENCE, || {
-        let text = world.heard()?;
+    wait_for("it is heard", TIMEOUT, || {
+        let text = fixture.next_hello()?;
         ensure!(text == "2,other", "{text}");
         Ok(())
     })?;
     // A link that does not know the new names can still probe.
-    let world = World::new(server.port(), None, &[("ROLE", "who")])?;
-    world.wait_hearing(Hearing::NoResp3)?;
-    let refused = world.publish("2,mine")?;
+    let fixture = TestLink::new(server.port(), None, &[("ROLE", "who")])?;
+    fixture.wait_hearing(Reception::NoResp3)?;
+    let refused = fixture.publish("2,mine")?;
     ensure!(
         matches!(&refused, PublishResult::Refused(why) if why.contains("unknown command")),
         "{refused:?}"
     );
-    world.probe()
+    fixture.probe()
 }
 
 /// PUBLISH blocks on a master under CLIENT PAUSE, and must not delay the commands that end the pause.
@@ -300,28 +300,28 @@ fn renamed_commands_are_used_by_their_names() -> Result<()> {
 fn a_blocked_hello_does_not_delay_commands_to_a_paused_master() -> Result<()> {
     let base = tempfile::tempdir()?;
     let server = server(&base)?;
-    let world = World::new(server.port(), None, &[])?;
-    world.wait_hearing(Hearing::Pushed)?;
+    let fixture = TestLink::new(server.port(), None, &[])?;
+    fixture.wait_hearing(Reception::Pushed)?;
     server.command(&["CLIENT", "PAUSE", "60000", "WRITE"])?;
-    world.link.publish(Arc::from("2,mine"));
-    wait_for("the hello waits", PATIENCE, || {
+    fixture.link.publish(Arc::from("2,mine"));
+    wait_for("the hello waits", TIMEOUT, || {
         let line = connection(&server, "sentinel-12345678-cmd")?.context("not there")?;
         ensure!(line.contains("cmd=publish"), "{line}");
         Ok(())
     })?;
-    world.requests.send(ProbeRequest::Info { full: true })?;
-    world.next("FullInfo")?;
-    world.probe()?;
-    let news = world.news.recv_timeout(PATIENCE)?;
+    fixture.requests.send(ProbeRequest::Info { full: true })?;
+    fixture.expect_input("FullInfo")?;
+    fixture.probe()?;
+    let event = fixture.hello_events.recv_timeout(TIMEOUT)?;
     ensure!(
         matches!(
-            &news,
+            &event,
             HelloEvent::Published {
                 result: PublishResult::Unreachable(_),
                 ..
             }
         ),
-        "{news:?}"
+        "{event:?}"
     );
     Ok(())
 }
@@ -357,7 +357,7 @@ fn every_node_hears_on_every_server_without_another_connection() {
         |cluster| {
             let mut events = cluster.events()?;
             let cluster = &*cluster;
-            wait_for("all probes listen", PATIENCE, || {
+            wait_for("all probes listen", TIMEOUT, || {
                 for server in &cluster.servers {
                     let reply = server.command(&["PUBSUB", "NUMSUB", CHANNEL])?;
                     ensure!(format!("{reply:?}").contains("Int(3)"), "{reply:?}");
@@ -371,7 +371,7 @@ fn every_node_hears_on_every_server_without_another_connection() {
                     server.command(&["PUBLISH", CHANNEL, &hello])?;
                 }
                 for node in 0..cluster.nodes.len() {
-                    events.wait("+foreign-sentinel", PATIENCE, |e| {
+                    events.wait("+foreign-sentinel", TIMEOUT, |e| {
                         e.node == node && e.name == "+foreign-sentinel" && e.payload.contains(&id.repeat(40))
                     })?;
                 }
@@ -399,23 +399,23 @@ fn servers_without_resp3_are_heard_over_one_more_connection_to_one_of_them() -> 
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
     let mut events = cluster.events()?;
-    let listens = |cluster: &Cluster, but: u16| {
-        wait_for("each node listens once", PATIENCE, || {
+    let listens = |cluster: &Cluster, excluded: u16| {
+        wait_for("each node listens once", TIMEOUT, || {
             let found = connections(cluster, "pubsub")?;
             ensure!(
-                found.len() == cluster.nodes.len() && !found.contains(&master) && !found.contains(&but),
+                found.len() == cluster.nodes.len() && !found.contains(&master) && !found.contains(&excluded),
                 "{found:?}"
             );
             Ok(found)
         })
     };
-    let place = *listens(&cluster, 0)?.first().context("nowhere")?;
+    let subscribed_port = *listens(&cluster, 0)?.first().context("nowhere")?;
     let warned = |cluster: &Cluster, events: &mut integration::harness::events::Events, id: &str| {
         cluster
             .server_at(master)?
             .command(&["PUBLISH", CHANNEL, &foreign_hello(id)])?;
         for node in 0..cluster.nodes.len() {
-            events.wait("+foreign-sentinel", PATIENCE, |e| {
+            events.wait("+foreign-sentinel", TIMEOUT, |e| {
                 e.node == node && e.name == "+foreign-sentinel" && e.payload.contains(&id.repeat(40))
             })?;
         }
@@ -427,7 +427,7 @@ fn servers_without_resp3_are_heard_over_one_more_connection_to_one_of_them() -> 
         ensure!(found.len() == cluster.nodes.len(), "{found:?}");
         Ok(())
     })?;
-    cluster.server_at_mut(place)?.process()?.kill9()?;
-    listens(&cluster, place)?;
+    cluster.server_at_mut(subscribed_port)?.process()?.kill9()?;
+    listens(&cluster, subscribed_port)?;
     warned(&cluster, &mut events, "b")
 }

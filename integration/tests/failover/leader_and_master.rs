@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::time::{ms_since, now};
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const DOWN_AFTER_MS: f64 = 1000.0;
 const BUDGET_MS: f64 = 1500.0;
 
@@ -36,7 +36,7 @@ fn both_die(cluster: &mut Cluster, round: usize) -> Result<()> {
     let killed = now();
     cluster.server_at_mut(old)?.process()?.kill9_no_wait()?;
     cluster.node_mut(leader)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let took = ms_since(killed);
     println!("round {round}: new master on both survivors after {took:.0} ms");
     latency::check(

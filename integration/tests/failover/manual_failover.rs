@@ -10,7 +10,7 @@ use integration::harness::watch;
 use integration::harness::writer::Writer;
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_manual_failover_loses_no_acknowledged_write() {
@@ -30,19 +30,19 @@ fn one_failover(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     let writer = Writer::start(cluster.sentinel_ports(), Duration::from_millis(5), None);
-    writer.wait_more(100, PATIENCE)?;
+    writer.wait_more(100, TIMEOUT)?;
     let demotion = watch::demotion(old, None);
     let asked = now();
     let node = cluster.node(round % cluster.nodes.len())?;
-    wait_for("SENTINEL FAILOVER is accepted", PATIENCE, || {
+    wait_for("SENTINEL FAILOVER is accepted", TIMEOUT, || {
         let reply = node.command(&["SENTINEL", "FAILOVER", GROUP])?;
         ensure!(reply.is_ok(), "it was answered {reply}");
         Ok(())
     })?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let switched = now();
-    let demoted = demotion.wait("the old master is demoted", PATIENCE)?;
-    writer.wait_more(100, PATIENCE)?;
+    let demoted = demotion.wait("the old master is demoted", TIMEOUT)?;
+    writer.wait_more(100, TIMEOUT)?;
     let written = writer.stop()?;
     let missing = written.missing(new, None)?;
     let demoted_after = ms_between(switched, demoted.role_slave);

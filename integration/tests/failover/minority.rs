@@ -9,7 +9,7 @@ use integration::harness::time::{ms_since, now};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn one_of_three_nodes_answers_and_does_nothing() {
@@ -38,7 +38,7 @@ fn minority(cluster: &mut Cluster) -> Result<()> {
     reads_are_answered(cluster, survivor, master)?;
     connections_have_ended(cluster, survivor)?;
     writes_are_refused(cluster, survivor)?;
-    wait_for("CKQUORUM says that there is no quorum", PATIENCE, || {
+    wait_for("CKQUORUM says that there is no quorum", TIMEOUT, || {
         let reply = cluster
             .node(survivor)?
             .command(&["SENTINEL", "CKQUORUM", GROUP])?;
@@ -65,7 +65,7 @@ fn minority(cluster: &mut Cluster) -> Result<()> {
     );
 
     cluster.server_at_mut(master)?.process()?.kill9()?;
-    let replicas = cluster.ports_but(master);
+    let replicas = cluster.ports_except(master);
     holds_for("no failover without a majority", Duration::from_secs(5), || {
         for port in &replicas {
             let role = cluster.server_at(*port)?.role()?;
@@ -82,7 +82,7 @@ fn minority(cluster: &mut Cluster) -> Result<()> {
     for index in &dead {
         cluster.node_mut(*index)?.start()?;
     }
-    let new = cluster.wait_new_master(master, PATIENCE)?;
+    let new = cluster.wait_new_master(master, TIMEOUT)?;
     ensure!(replicas.contains(&new), "the new master is {new}");
     cluster.server_at_mut(master)?.restart()?;
     cluster.wait_ready()
@@ -109,7 +109,7 @@ fn connections_have_ended(cluster: &Cluster, survivor: usize) -> Result<()> {
     if !cluster.is_ours() {
         return Ok(());
     }
-    wait_for("the survivor has seen the connections end", PATIENCE, || {
+    wait_for("the survivor has seen the connections end", TIMEOUT, || {
         let sentinels = cluster
             .node(survivor)?
             .command(&["SENTINEL", "SENTINELS", GROUP])?;
@@ -128,7 +128,7 @@ fn writes_are_refused(cluster: &Cluster, survivor: usize) -> Result<()> {
     }
     for _ in 0..2 {
         let mut client = cluster.node(survivor)?.client()?;
-        client.set_read_timeout(Some(PATIENCE))?;
+        client.set_read_timeout(Some(TIMEOUT))?;
         let asked = now();
         let reply = client.command(&["SENTINEL", "SET", GROUP, "parallel-syncs", "2"])?;
         let took = ms_since(asked);

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const WRITES: u64 = 2_000;
 /// The writes must far exceed the socket buffers, because a frozen replica still receives their contents when it wakes.
 const VALUE_BYTES: usize = 16_384;
@@ -29,7 +29,7 @@ fn the_replica_that_lags_is_not_promoted() {
 fn lag_and_kill(cluster: &mut Cluster, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let master = cluster.master_port()?;
-    let replicas = cluster.ports_but(master);
+    let replicas = cluster.ports_except(master);
     let lagging = *replicas.get(round % replicas.len()).context("no replica")?;
     let complete = *replicas
         .iter()
@@ -41,7 +41,7 @@ fn lag_and_kill(cluster: &mut Cluster, round: usize) -> Result<()> {
     for number in 0..WRITES {
         client.command(&["SET", &format!("lag:{round}:{number}"), &value])?;
     }
-    wait_for("the other replica has everything", PATIENCE, || {
+    wait_for("the other replica has everything", TIMEOUT, || {
         let offset = |port: u16, field: &str| -> Result<u64> {
             let info = cluster.server_at(port)?.info("replication")?;
             info.get(field).context("no offset")?.parse().context("offset")
@@ -55,7 +55,7 @@ fn lag_and_kill(cluster: &mut Cluster, round: usize) -> Result<()> {
     })?;
     cluster.server_at_mut(master)?.process()?.kill9()?;
     cluster.server_at_mut(lagging)?.process()?.thaw()?;
-    let new = cluster.wait_new_master(master, PATIENCE)?;
+    let new = cluster.wait_new_master(master, TIMEOUT)?;
     ensure!(new == complete, "promoted {new}, which lagged behind {complete}");
     let count = format!("{:?}", cluster.server_at(new)?.command(&["DBSIZE"])?);
     println!("round {round}: promoted the complete replica; DBSIZE {count}");

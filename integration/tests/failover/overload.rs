@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::bench::scale::{CpuContention, crowd};
+use integration::bench::scale::{CpuContention, fail_over_under_load};
 use integration::harness::http::get;
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
@@ -13,7 +13,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
 const DOWN_AFTER_MS: u64 = 2_000;
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 #[test]
 fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
@@ -24,9 +24,9 @@ fn beside_busy_loops_no_healthy_master_is_replaced_and_a_dead_one_is() {
         // Sized for two CPUs.
         hogs: 3,
         length: Duration::from_secs(if is_soak { 600 } else { 10 }),
-        patience: Duration::from_secs(60),
+        timeout: Duration::from_secs(60),
     };
-    let replaced_ms = crowd(Path::new(env!("CARGO_BIN_EXE_bench-scale")), 90, &plan).unwrap();
+    let replaced_ms = fail_over_under_load(Path::new(env!("CARGO_BIN_EXE_bench-scale")), 90, &plan).unwrap();
     latency::check(
         "failover beside busy loops",
         replaced_ms,
@@ -56,7 +56,7 @@ fn masters_that_all_die_at_once_are_all_replaced_once() {
 
 /// Lets the sentinels run for a sixth of the time, as a CPU limit does, until `is_done`.
 fn starve(cluster: &mut Cluster, what: &str, is_done: impl Fn(&Cluster) -> Result<bool>) -> Result<()> {
-    wait_for(what, PATIENCE, || {
+    wait_for(what, TIMEOUT, || {
         cluster
             .nodes
             .iter_mut()

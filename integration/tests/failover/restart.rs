@@ -7,7 +7,7 @@ use integration::harness::time::pause_ms;
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn all_nodes_killed_at_odown_finish_the_plan() {
@@ -31,11 +31,11 @@ fn kill_all_after_odown(cluster: &mut Cluster, delay_ms: u64) -> Result<()> {
     let before = switches(cluster)?;
     let mut events = cluster.events()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    events.wait("+odown", PATIENCE, |event| event.name == "+odown")?;
+    events.wait("+odown", TIMEOUT, |event| event.name == "+odown")?;
     pause_ms(delay_ms);
     kill_all(cluster)?;
     start_all(cluster)?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     println!("killed {delay_ms} ms after +odown: {new} is the master");
     finish(cluster, old, new, &before)
 }
@@ -58,17 +58,14 @@ fn a_committed_choice_survives_the_death_of_all_nodes() {
             ])?;
             ensure!(reply.is_ok(), "SIMULATE-FAILURE was answered {reply}");
             cluster.server_at_mut(old)?.process()?.kill9()?;
-            let status = cluster
-                .node_mut(failover_leader)?
-                .process()?
-                .wait_exit(PATIENCE)?;
+            let status = cluster.node_mut(failover_leader)?.process()?.wait_exit(TIMEOUT)?;
             kill_all(cluster)?;
             ensure!(
                 status.code() == Some(99),
                 "the executor ended with {status}, not 99"
             );
             start_all(cluster)?;
-            let new = cluster.wait_new_master(old, PATIENCE)?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
             finish(cluster, old, new, &before)
         },
     );
@@ -79,7 +76,7 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
         cluster.node_mut(index)?.process()?.kill9_no_wait()?;
     }
     for node in &mut cluster.nodes {
-        node.process()?.wait_exit(PATIENCE)?;
+        node.process()?.wait_exit(TIMEOUT)?;
     }
     Ok(())
 }
@@ -125,7 +122,7 @@ fn finish(cluster: &mut Cluster, old: u16, new: u16, before: &[usize]) -> Result
             Ok(())
         },
     )?;
-    wait_for("no config epoch is forgotten", PATIENCE, || {
+    wait_for("no config epoch is forgotten", TIMEOUT, || {
         let now = epochs(cluster)?;
         ensure!(now == epoch, "config epochs were {epoch:?} and are {now:?}");
         Ok(())

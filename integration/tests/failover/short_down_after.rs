@@ -12,7 +12,7 @@ use integration::harness::watch::{self, Watch};
 use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
 const DOWN_AFTER: Duration = Duration::from_millis(200);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
 fn failovers_with_a_down_after_of_200_ms_are_single() {
@@ -44,30 +44,30 @@ fn one_failover(cluster: &mut Cluster) -> Result<bool> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     let mut events = cluster.events()?;
-    let others = cluster.ports_but(old);
-    let witnesses: Vec<_> = others
+    let others = cluster.ports_except(old);
+    let probers: Vec<_> = others
         .into_iter()
         .map(|port| watch::longest_silence(port, None))
         .collect();
     let killed = now();
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     println!("new master everywhere {:.0} ms after the kill", ms_since(killed));
     let stayed = holds_for(
         "the new master stays the master",
         Duration::from_millis(1500),
-        || is_master(cluster, new),
+        || expect_master(cluster, new),
     );
     cluster.server_at_mut(old)?.restart()?;
     cluster.wait_ready()?;
-    let silences = witnesses.into_iter().filter_map(Watch::end);
+    let silences = probers.into_iter().filter_map(Watch::end);
     let silence = silences.max().context("no witness")?;
     if silence > DOWN_AFTER / 2 {
         println!("a server was silent for {silence:?}: nothing can be said");
         return Ok(false);
     }
     stayed?;
-    is_master(cluster, new)?;
+    expect_master(cluster, new)?;
     for node in cluster.running() {
         for (name, wanted) in [("+switch-master", 1..=1), ("+odown", 0..=1)] {
             let count = events.count_at(node, name);
@@ -81,7 +81,7 @@ fn one_failover(cluster: &mut Cluster) -> Result<bool> {
     Ok(true)
 }
 
-fn is_master(cluster: &Cluster, port: u16) -> Result<()> {
+fn expect_master(cluster: &Cluster, port: u16) -> Result<()> {
     let named = cluster.master_port()?;
     ensure!(named == port, "{named} is the master now, not {port}");
     Ok(())

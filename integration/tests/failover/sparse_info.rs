@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::redis::Access;
 use integration::harness::relay::{Relay, Verdict};
 use integration::harness::resp::Value;
 use integration::harness::wait::wait_for;
 
 const NAME: &str = "mymaster";
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 const KEYS: i64 = 100;
 
 /// Substitutions in a server's replies. Both words of a pair have the same length.
@@ -30,7 +30,7 @@ const NO_POSITIONS: Renames = &[
 
 /// Applies `renames`, and holds back trailing bytes that may begin a match.
 fn rename(bytes: &mut [u8], renames: Renames) -> Verdict {
-    let mut held = 0;
+    let mut withheld = 0;
     for (word, other) in renames
         .iter()
         .map(|(word, other)| (word.as_bytes(), other.as_bytes()))
@@ -38,13 +38,13 @@ fn rename(bytes: &mut [u8], renames: Renames) -> Verdict {
         while let Some(at) = bytes.windows(word.len()).position(|window| window == word) {
             bytes[at..at + word.len()].copy_from_slice(other);
         }
-        held = held.max(
+        withheld = withheld.max(
             (1..word.len())
                 .rfind(|count| bytes.ends_with(&word[..*count]))
                 .unwrap_or(0),
         );
     }
-    Verdict::Forward(bytes.len() - held)
+    Verdict::Forward(bytes.len() - withheld)
 }
 
 fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
@@ -86,10 +86,12 @@ fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
         })?);
     }
     world.start_nodes(&nodes)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
-    wait_for("both act", PATIENCE, || world.acting(&nodes, NAME).map(drop))?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", TIMEOUT)?;
+    wait_for("both act", TIMEOUT, || {
+        world.check_enabled_on(&nodes, NAME).map(drop)
+    })?;
     world.servers[0].kill()?;
-    world.wait_new_master(&nodes, NAME, master, PATIENCE)?;
+    world.wait_new_master(&nodes, NAME, master, TIMEOUT)?;
     let new = world.nodes[nodes[0]].master_port_of(NAME)?;
     let chosen = relays.iter().position(|relay| relay.port() == new);
     ensure!(chosen.is_some(), "the master is at {new}, which is no relay");
@@ -97,7 +99,7 @@ fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
     ensure!(matches!(size, Value::Int(KEYS)), "the new master has {size} keys");
     // The old master must return as a replica.
     world.servers[0].start()?;
-    wait_for("the former master follows", PATIENCE, || {
+    wait_for("the former master follows", TIMEOUT, || {
         let info = world.servers[0].info("replication")?;
         let follows = info
             .get("master_port")
@@ -112,7 +114,7 @@ fn fails_over(world: &mut Deployment, renames: Renames) -> Result<()> {
 
 #[test]
 fn missing_info_fields_exclude_no_replica() {
-    side_by_side(
+    run_cases(
         "missing_info_fields_exclude_no_replica",
         &[
             ("everything_is_said", &|world| fails_over(world, &[])),

@@ -42,7 +42,7 @@ fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds:
 }
 
 /// The length of a freeze that must cause a failover, in per cent of down-after. `make test` allows for a busy machine.
-fn beyond() -> f64 {
+fn failover_percent() -> f64 {
     if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
         120.0
     } else {
@@ -50,7 +50,7 @@ fn beyond() -> f64 {
     }
 }
 
-fn stops(name: &str, down_after_ms: u64, percents: &[f64]) {
+fn check_freezes(name: &str, down_after_ms: u64, percents: &[f64]) {
     let rounds = runs(1, 100) as u64;
     scenario(name, ClusterOptions::down_after(down_after_ms), |cluster| {
         let mut wrong = Vec::new();
@@ -65,35 +65,35 @@ fn stops(name: &str, down_after_ms: u64, percents: &[f64]) {
 #[test]
 #[ignore = "make soak"]
 fn stops_within_200_ms_are_left_alone() {
-    stops("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
+    check_freezes("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
 }
 
 #[test]
 #[ignore = "make soak"]
 fn stops_beyond_200_ms_are_failed_over() {
-    stops("stops_beyond_200_ms_are_failed_over", 200, &[beyond()]);
+    check_freezes("stops_beyond_200_ms_are_failed_over", 200, &[failover_percent()]);
 }
 
 #[test]
 #[ignore = "make soak"]
 fn stops_within_1_s_are_left_alone() {
-    stops("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
+    check_freezes("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
 }
 
 #[test]
 #[ignore = "make soak"]
 fn stops_beyond_1_s_are_failed_over() {
-    stops("stops_beyond_1_s_are_failed_over", 1_000, &[beyond()]);
+    check_freezes("stops_beyond_1_s_are_failed_over", 1_000, &[failover_percent()]);
 }
 
 #[test]
 fn stops_within_2_s_are_left_alone() {
-    stops("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
+    check_freezes("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
 }
 
 #[test]
 fn stops_beyond_2_s_are_failed_over() {
-    stops("stops_beyond_2_s_are_failed_over", 2_000, &[beyond()]);
+    check_freezes("stops_beyond_2_s_are_failed_over", 2_000, &[failover_percent()]);
 }
 
 /// A request waits for two turns of the server's event loop, which take 70 % of down-after.

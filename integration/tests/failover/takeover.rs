@@ -10,7 +10,7 @@ use integration::harness::time::{ms_since, now};
 use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::{Cluster, ClusterOptions, latency, runs, scenario};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn takeover(name: &str, mode: &'static str) {
     let mut options = ClusterOptions::default();
@@ -39,16 +39,13 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
     let mut events = cluster.events()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
 
-    let status = cluster
-        .node_mut(failover_leader)?
-        .process()?
-        .wait_exit(PATIENCE)?;
+    let status = cluster.node_mut(failover_leader)?.process()?.wait_exit(TIMEOUT)?;
     let crashed = now();
     ensure!(
         status.code() == Some(99),
         "the executor ended with {status}, not 99"
     );
-    let new = cluster.wait_new_master(old, PATIENCE)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     let took = ms_since(crashed);
     println!("{mode}: new master on both survivors {took:.0} ms after the executor's end");
     latency::check("failover leader dies, to new master", took, 2000.0)?;
@@ -65,7 +62,7 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
         );
     }
     for node in cluster.running() {
-        events.wait("+switch-master of a survivor", PATIENCE, |event| {
+        events.wait("+switch-master of a survivor", TIMEOUT, |event| {
             event.node == node && event.name == "+switch-master"
         })?;
         let epochs = events.count_at(node, "+new-epoch");
@@ -73,7 +70,7 @@ fn one_takeover(cluster: &mut Cluster, mode: &str) -> Result<()> {
             epochs == 1,
             "node {node} published +new-epoch {epochs} times: more than one plan"
         );
-        wait_for("one more plan is in the history", PATIENCE, || {
+        wait_for("one more plan is in the history", TIMEOUT, || {
             let plans = history(cluster, node)?;
             ensure!(plans == plans_before + 1, "{plans} plans, {plans_before} before");
             Ok(())
@@ -91,7 +88,7 @@ fn expect_recovery(
     switches_before: &[usize],
 ) -> Result<()> {
     cluster.node_mut(failover_leader)?.start()?;
-    wait_for("the node that died agrees", PATIENCE, || {
+    wait_for("the node that died agrees", TIMEOUT, || {
         let port = cluster.node(failover_leader)?.master_port()?;
         ensure!(port == new, "it names {port}, not {new}");
         Ok(())
@@ -142,26 +139,26 @@ fn selected(cluster: &Cluster, failover_leader: usize, before: usize) -> Result<
 }
 
 #[test]
-fn executor_dies_after_open() {
-    takeover("executor_dies_after_open", "crash-after-open");
+fn failover_leader_dies_after_open() {
+    takeover("failover_leader_dies_after_open", "crash-after-open");
 }
 
 #[test]
-fn executor_dies_after_election() {
-    takeover("executor_dies_after_election", "crash-after-election");
+fn failover_leader_dies_after_election() {
+    takeover("failover_leader_dies_after_election", "crash-after-election");
 }
 
 #[test]
-fn executor_dies_after_choose() {
-    takeover("executor_dies_after_choose", "crash-after-choose");
+fn failover_leader_dies_after_choose() {
+    takeover("failover_leader_dies_after_choose", "crash-after-choose");
 }
 
 #[test]
-fn executor_dies_after_promotion() {
-    takeover("executor_dies_after_promotion", "crash-after-promotion");
+fn failover_leader_dies_after_promotion() {
+    takeover("failover_leader_dies_after_promotion", "crash-after-promotion");
 }
 
 #[test]
-fn executor_dies_after_switch() {
-    takeover("executor_dies_after_switch", "crash-after-switch");
+fn failover_leader_dies_after_switch() {
+    takeover("failover_leader_dies_after_switch", "crash-after-switch");
 }

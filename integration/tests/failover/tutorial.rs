@@ -12,7 +12,7 @@ use integration::harness::wait::{holds_for, wait_for};
 use integration::harness::watch;
 use integration::harness::{Cluster, ClusterOptions, latency, scenario};
 
-const SECONDS_20: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn options() -> ClusterOptions {
     let mut options = ClusterOptions {
@@ -38,19 +38,19 @@ fn tutorial(cluster: &mut Cluster) -> Result<()> {
 
     let mut events = cluster.events()?;
     cluster.server_at_mut(old)?.process()?.kill9()?;
-    let new = cluster.wait_new_master(old, SECONDS_20)?;
+    let new = cluster.wait_new_master(old, TIMEOUT)?;
     for index in cluster.running() {
         let at = format!("+switch-master of node {index}");
-        events.wait(&at, SECONDS_20, |event| {
+        events.wait(&at, TIMEOUT, |event| {
             event.node == index && event.name == "+switch-master"
         })?;
     }
     expect_odown(cluster, &mut events)?;
-    wait_for("INFO sentinel is ok again on every node", SECONDS_20, || {
+    wait_for("INFO sentinel is ok again on every node", TIMEOUT, || {
         expect_info(cluster, "ok", new)
     })?;
     expect_replication(cluster, old, new)?;
-    wait_for("the logs tell the failover in order", SECONDS_20, || {
+    wait_for("the logs tell the failover in order", TIMEOUT, || {
         expect_log_order(cluster)
     })?;
     expect_old_master_demoted(cluster, old)?;
@@ -97,7 +97,7 @@ fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
     }
     for index in 0..cluster.nodes.len() {
         let what = format!("node {index} has the down-after that was edited into node 0's file");
-        wait_for(&what, SECONDS_20, || {
+        wait_for(&what, TIMEOUT, || {
             let master = cluster.node(index)?.master()?;
             let value = master.get("down-after-milliseconds").context("no such field")?;
             ensure!(value == "1500", "it is {value}");
@@ -122,7 +122,7 @@ fn expect_odown(cluster: &mut Cluster, events: &mut Events) -> Result<()> {
 
 /// Checks `INFO replication` on the new master and on the remaining replica.
 fn expect_replication(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
-    wait_for("the remaining replica follows the new master", SECONDS_20, || {
+    wait_for("the remaining replica follows the new master", TIMEOUT, || {
         let master = cluster.server_at(new)?.info("replication")?;
         ensure!(
             master.get("role").map(String::as_str) == Some("master"),
@@ -133,7 +133,7 @@ fn expect_replication(cluster: &Cluster, old: u16, new: u16) -> Result<()> {
             "new master: {master:?}"
         );
         let other = cluster
-            .ports_but(new)
+            .ports_except(new)
             .into_iter()
             .find(|port| *port != old)
             .context("no other replica")?;
@@ -181,18 +181,18 @@ fn expect_log_order(cluster: &Cluster) -> Result<()> {
     let mut failover_leaders = 0;
     for node in &cluster.nodes {
         let messages = node.log_messages()?;
-        let executed = messages
+        let has_led = messages
             .iter()
             .any(|message| message.starts_with("+try-failover"));
-        failover_leaders += usize::from(executed);
-        let wanted: Vec<&[&str]> = if executed {
+        failover_leaders += usize::from(has_led);
+        let wanted: Vec<&[&str]> = if has_led {
             vec![&FAILOVER_LEADER, &AFTER_PROMOTION[0], &AFTER_PROMOTION[1]]
         } else {
             vec![&OBSERVER]
         };
         for order in wanted {
             expect_order(&messages, order)
-                .with_context(|| format!("node {} (executor: {executed})", node.index()))?;
+                .with_context(|| format!("node {} (executor: {has_led})", node.index()))?;
         }
         let switches = node.log_count("+switch-master")?;
         ensure!(
@@ -222,9 +222,9 @@ fn expect_order(messages: &[String], order: &[&str]) -> Result<()> {
 /// Restarts the old master from its own file. It must be a replica within 100 ms of a sentinel's first contact.
 fn expect_old_master_demoted(cluster: &mut Cluster, old: u16) -> Result<()> {
     let credentials = cluster.options().access.credentials();
-    let watch = watch::demotion(old, credentials);
+    let observer = watch::demotion(old, credentials);
     cluster.server_at_mut(old)?.launch()?;
-    let demotion = watch.wait("the old master is a replica", Duration::from_secs(30))?;
+    let demotion = observer.wait("the old master is a replica", Duration::from_secs(30))?;
     let after_contact = ms_between(demotion.first_contact, demotion.role_slave);
     let after_start = ms_between(demotion.first_answer, demotion.role_slave);
     println!(

@@ -12,7 +12,7 @@ use sentinel_proto::peer::{PEER_VERSION, PeerBody, PeerFrame, PeerHello, Stateme
 use sentinel_proto::types::{KeyHash, PublicKey};
 
 /// The timeout of each step. The node's own timeouts are shorter.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The domain separator at the start of the signed bytes.
 const DOMAIN: &[u8] = b"sentinel on raft: proof of a peer";
 
@@ -43,9 +43,9 @@ pub(crate) struct Link {
 
 /// Opens a TCP connection with timeouts.
 pub(crate) fn connect(port: u16) -> Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    let stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 
@@ -67,7 +67,7 @@ impl Link {
     }
 
     /// Sends one frame.
-    pub(crate) fn say(&mut self, body: PeerBody) -> Result<()> {
+    pub(crate) fn send(&mut self, body: PeerBody) -> Result<()> {
         let bytes = codec::encode(&PeerFrame { id: 0, body })?;
         let length = u32::try_from(bytes.len())?.to_be_bytes();
         self.stream
@@ -76,12 +76,12 @@ impl Link {
     }
 
     /// Sends bytes without framing.
-    pub(crate) fn say_raw(&mut self, bytes: &[u8]) -> Result<()> {
+    pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> Result<()> {
         self.stream.write_all(bytes).context("say")
     }
 
     /// The next frame; an error when the connection ends.
-    pub(crate) fn hear(&mut self) -> Result<PeerBody> {
+    pub(crate) fn receive(&mut self) -> Result<PeerBody> {
         let mut length = [0; 4];
         self.reader.read_exact(&mut length).context("hear")?;
         let length = usize::try_from(u32::from_be_bytes(length))?;
@@ -92,7 +92,7 @@ impl Link {
     }
 
     /// Exchanges hellos and signatures, and returns the peer's hello. `tamper` may alter the bytes before they are signed.
-    pub(crate) fn prove(&mut self, key: &Key, lie: impl FnOnce(&mut Vec<u8>)) -> Result<PeerHello> {
+    pub(crate) fn handshake(&mut self, key: &Key, tamper: impl FnOnce(&mut Vec<u8>)) -> Result<PeerHello> {
         let ours = PeerHello {
             key: key.public()?,
             nonce: rand::random(),
@@ -101,8 +101,8 @@ impl Link {
             dialed: None,
             boot: 1,
         };
-        self.say(PeerBody::Hello(ours.clone()))?;
-        let theirs = match self.hear()? {
+        self.send(PeerBody::Hello(ours.clone()))?;
+        let theirs = match self.receive()? {
             PeerBody::Hello(hello) => hello,
             other => bail!("not a hello: {other:?}"),
         };
@@ -115,18 +115,18 @@ impl Link {
             signed.extend_from_slice(&u64::try_from(bytes.len())?.to_be_bytes());
             signed.extend_from_slice(&bytes);
         }
-        lie(&mut signed);
-        self.say(PeerBody::Proof(key.0.sign(&signed).as_ref().to_vec()))?;
-        match self.hear()? {
+        tamper(&mut signed);
+        self.send(PeerBody::Proof(key.0.sign(&signed).as_ref().to_vec()))?;
+        match self.receive()? {
             PeerBody::Proof(_) => Ok(theirs),
             other => bail!("not a proof: {other:?}"),
         }
     }
 
     /// Exchanges statements, in which each node describes itself and its cluster. Returns the peer's.
-    pub(crate) fn state(&mut self, statement: Statement) -> Result<Statement> {
-        self.say(PeerBody::Statement(Box::new(statement)))?;
-        match self.hear()? {
+    pub(crate) fn exchange_statements(&mut self, statement: Statement) -> Result<Statement> {
+        self.send(PeerBody::Statement(Box::new(statement)))?;
+        match self.receive()? {
             PeerBody::Statement(statement) => Ok(*statement),
             other => bail!("not a statement: {other:?}"),
         }
@@ -134,13 +134,13 @@ impl Link {
 
     /// Returns the frames received until the peer closes the connection.
     pub(crate) fn until_closed(&mut self) -> Vec<PeerBody> {
-        let mut heard = Vec::new();
-        while let Ok(body) = self.hear() {
-            heard.push(body);
-            if heard.len() > 1_000 {
+        let mut received = Vec::new();
+        while let Ok(body) = self.receive() {
+            received.push(body);
+            if received.len() > 1_000 {
                 break;
             }
         }
-        heard
+        received
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::resp::Client;
 use integration::harness::runs;
 use integration::harness::time::{now, pause_ms};
@@ -22,7 +22,7 @@ use sentinel_proto::peer::{ClusterStatement, JoinAnswer, MasterStatement, Opinio
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
 use super::attacker::{Key, Link, connect};
-use super::files::{self, NAME, PATIENCE, SECRET};
+use super::files::{self, NAME, SECRET, TIMEOUT};
 use integration::harness::ports::Port;
 use integration::harness::relay::{Relay, Verdict};
 
@@ -31,23 +31,23 @@ const HALF_OPEN: usize = 200;
 
 /// The state that an attack must not change.
 #[derive(Debug, PartialEq, Eq)]
-struct Group {
+struct ClusterState {
     cluster_id: Option<String>,
-    roll: BTreeMap<String, String>,
+    member_roles: BTreeMap<String, String>,
     master: u16,
     config_epoch: u64,
     flags: String,
     sentinels: String,
 }
 
-fn group(world: &Deployment, node: usize) -> Result<Group> {
+fn cluster_state(world: &Deployment, node: usize) -> Result<ClusterState> {
     let daemon = &world.nodes[node];
     // If a busy machine stalls the Raft leader for half a second, there is a brief election.
-    wait_for("it acts", Duration::from_secs(5), || daemon.acts_on(NAME))?;
+    wait_for("it acts", Duration::from_secs(5), || daemon.check_enabled(NAME))?;
     let members = daemon.members()?;
     let mut master = daemon.master_of(NAME)?;
-    Ok(Group {
-        roll: members.roll(),
+    Ok(ClusterState {
+        member_roles: members.roles_by_id(),
         cluster_id: members.cluster_id,
         master: daemon.master_port_of(NAME)?,
         config_epoch: daemon.master_number(NAME, "config-epoch")?,
@@ -71,7 +71,7 @@ fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
     let servers = world.servers.iter().map(|server| server.port());
     Ok(Target {
         ports: nodes.iter().map(|node| world.nodes[*node].port()).collect(),
-        cluster_id: world.acting(nodes, NAME)?,
+        cluster_id: world.check_enabled_on(nodes, NAME)?,
         ids: nodes
             .iter()
             .map(|node| world.nodes[*node].myid())
@@ -85,14 +85,14 @@ fn target(world: &Deployment, nodes: &[usize]) -> Result<Target> {
 type Attack = Box<dyn Fn(&Target, u16) -> Result<()> + Send>;
 
 /// Runs each attack in its own thread until `finish` is called.
-struct Siege {
+struct Attackers {
     stop: Arc<AtomicBool>,
     count: Arc<AtomicU64>,
     threads: Vec<JoinHandle<Result<()>>>,
 }
 
-impl Siege {
-    fn lay(target: &Target, attacks: Vec<(&'static str, Attack)>) -> Self {
+impl Attackers {
+    fn start(target: &Target, attacks: Vec<(&'static str, Attack)>) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let count = Arc::new(AtomicU64::new(0));
         let threads = attacks.into_iter().map(|(what, attack)| {
@@ -112,7 +112,7 @@ impl Siege {
         Self { stop, count, threads }
     }
 
-    fn lift(self) -> Result<()> {
+    fn finish(self) -> Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         println!("{} attacks", self.count.load(Ordering::Relaxed));
         for thread in self.threads {
@@ -125,47 +125,50 @@ impl Siege {
 /// Checks that the attacks change nothing, that a failover during them is on time, and that the membership stays the same.
 fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static str, Attack)>) -> Result<()> {
     let target = target(world, nodes)?;
-    let before: Vec<Group> = nodes
+    let before: Vec<ClusterState> = nodes
         .iter()
-        .map(|node| group(world, *node))
+        .map(|node| cluster_state(world, *node))
         .collect::<Result<_>>()?;
-    let siege = Siege::lay(&target, attacks);
+    let attackers = Attackers::start(&target, attacks);
     let length = Duration::from_secs(u64::try_from(runs(10, 60))?);
-    let held = holds_for("the group is the same", length, || {
+    let unchanged = holds_for("the group is the same", length, || {
         for (node, before) in nodes.iter().zip(&before) {
-            let seen = group(world, *node).with_context(|| format!("node {node}"))?;
-            ensure!(seen == *before, "node {node}: {seen:?} instead of {before:?}");
+            let current = cluster_state(world, *node).with_context(|| format!("node {node}"))?;
+            ensure!(
+                current == *before,
+                "node {node}: {current:?} instead of {before:?}"
+            );
         }
         Ok(())
     });
-    let moved = held.and_then(|()| files::fails_over_on_time(world, nodes));
-    let lifted = siege.lift();
+    let moved = unchanged.and_then(|()| files::fails_over_on_time(world, nodes));
+    let stopped = attackers.finish();
     let (old, new) = moved?;
-    lifted?;
-    world.return_as_replica(old, new, PATIENCE)?;
-    wait_for("the group is content", PATIENCE, || {
+    stopped?;
+    world.return_as_replica(old, new, TIMEOUT)?;
+    wait_for("the group is content", TIMEOUT, || {
         for (node, before) in nodes.iter().zip(&before) {
-            let seen = group(world, *node)?;
+            let current = cluster_state(world, *node)?;
             ensure!(
-                seen.cluster_id == before.cluster_id && seen.roll == before.roll,
-                "{seen:?}"
+                current.cluster_id == before.cluster_id && current.member_roles == before.member_roles,
+                "{current:?}"
             );
             ensure!(
-                seen.config_epoch == before.config_epoch + 1,
-                "{seen:?}: more than one failover"
+                current.config_epoch == before.config_epoch + 1,
+                "{current:?}: more than one failover"
             );
         }
         Ok(())
     })?;
-    let foreign = nodes.iter().map(|node| world.nodes[*node].logged("+odown"));
-    println!("+odown on each node: {:?}", foreign.collect::<Vec<_>>());
+    let odown_counts = nodes.iter().map(|node| world.nodes[*node].logged("+odown"));
+    println!("+odown on each node: {:?}", odown_counts.collect::<Vec<_>>());
     Ok(())
 }
 
 /// Forges a statement, a node's description of itself and its cluster, for the sentinel `id`.
 ///
 /// With `claims_lead`, it claims to be the Raft leader and to have the newest membership.
-fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Statement> {
+fn statement(target: &Target, id: &str, raft_id: u64, claims_lead: bool) -> Result<Statement> {
     let name = MasterStatement {
         monitored: true,
         enabled: true,
@@ -173,11 +176,11 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         config_epoch: 1 << 40,
         replicas: [HostPort::new("127.0.0.1", target.master)].into(),
         is_master: true,
-        hears_itself: true,
-        hears_cluster: false,
-        hears_anybody: false,
-        meets_unjoined: false,
-        redis_sentinel: BTreeMap::new(),
+        hears_own_hellos: true,
+        hears_other_cluster: false,
+        hears_other_sentinels: false,
+        knows_unjoined: false,
+        redis_sentinels: BTreeMap::new(),
     };
     let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;
     Ok(Statement {
@@ -186,25 +189,25 @@ fn statement(target: &Target, id: &str, raft_id: u64, boast: bool) -> Result<Sta
         raft_id: NodeId(raft_id),
         cluster_id,
         rank: 1,
-        left: Vec::new(),
+        former_memberships: Vec::new(),
         monitors_all: true,
-        names: [(MasterName::new(NAME)?, name)].into(),
-        group: boast.then(|| ClusterStatement {
+        masters: [(MasterName::new(NAME)?, name)].into(),
+        cluster: claims_lead.then(|| ClusterStatement {
             term: 1 << 40,
-            last: (1 << 40, 1 << 40),
+            last_log_id: (1 << 40, 1 << 40),
             config_index: 1 << 40,
             members: [NodeId(raft_id)].into(),
-            leads: true,
+            is_leader: true,
             raft_leader: Some(HostPort::new("127.0.0.1", 1)),
             raft_leader_key: Some(KeyHash::default()),
             enable_in_log: true,
             dissolved: true,
             predecessors: vec![cluster_id],
-            met: Vec::new(),
+            known_clusters: Vec::new(),
         }),
-        expects: None,
-        lines_applied: true,
-        vouches: BTreeMap::new(),
+        expected_keys: None,
+        config_applied: true,
+        vouched_keys: BTreeMap::new(),
     })
 }
 
@@ -219,29 +222,32 @@ fn opinion(target: &Target) -> Result<Opinion> {
         refused_count: 100,
         silent_ms: Some(60_000),
         promotable_replicas: 2,
-        holds_candidate: false,
+        delays_promotion: false,
     })
 }
 
 /// Sends the messages that only members may send, and checks that a request to join is not granted.
-fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
+fn send_member_messages(link: &mut Link, target: &Target) -> Result<()> {
     // The other side may close at any of these.
     for epoch in 0..3 {
         let opinion = Opinion {
             config_epoch: epoch,
             ..opinion(target)?
         };
-        let _ = link.say(PeerBody::Opinions(vec![opinion]));
+        let _ = link.send(PeerBody::Opinions(vec![opinion]));
     }
-    let _ = link.say(PeerBody::Raft(vec![2; 64]));
-    let _ = link.say(PeerBody::RaftReply(vec![2; 64]));
+    let _ = link.send(PeerBody::Raft(vec![2; 64]));
+    let _ = link.send(PeerBody::RaftReply(vec![2; 64]));
     let cluster_id = u64::from_str_radix(&target.cluster_id, 16)?;
-    let _ = link.say(PeerBody::Join { cluster_id });
-    let _ = link.say(PeerBody::Ping);
+    let _ = link.send(PeerBody::Join { cluster_id });
+    let _ = link.send(PeerBody::Ping);
     let mut length = 0;
-    while let Ok(body) = link.hear() {
+    while let Ok(body) = link.receive() {
         if let PeerBody::JoinAnswer { answer, .. } = &body {
-            ensure!(matches!(answer, JoinAnswer::No(_)), "it was let in: {answer:?}");
+            ensure!(
+                matches!(answer, JoinAnswer::Refused(_)),
+                "it was let in: {answer:?}"
+            );
         }
         length += 1;
         if length > 20 || matches!(body, PeerBody::Pong | PeerBody::Goodbye(_)) {
@@ -252,7 +258,7 @@ fn speak_as_member(link: &mut Link, target: &Target) -> Result<()> {
 }
 
 /// Requests the upgrade with missing or insufficient credentials.
-fn refused(login: &'static [&'static str]) -> Attack {
+fn bad_login(login: &'static [&'static str]) -> Attack {
     Box::new(move |target, port| {
         for cluster_id in ["-", target.cluster_id.as_str()] {
             match Link::open(port, cluster_id, login)? {
@@ -265,24 +271,27 @@ fn refused(login: &'static [&'static str]) -> Attack {
 }
 
 /// Impersonates each member in turn, with the attacker's own key.
-fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
+fn impersonation(login: &'static [&'static str], number: u8) -> Attack {
     Box::new(move |target, port| {
         let claims = target
             .ids
             .iter()
             .enumerate()
             .flat_map(|claim| [(claim, false), (claim, true)]);
-        for ((index, id), boast) in claims {
+        for ((index, id), claims_lead) in claims {
             let Ok(mut link) = Link::open(port, &target.cluster_id, login)? else {
                 continue;
             };
             // Handshakes may be limited while others are under way.
-            let Ok(_) = link.prove(&Key::new(number)?, |_| ()) else {
+            let Ok(_) = link.handshake(&Key::new(number)?, |_| ()) else {
                 continue;
             };
             let raft_id = u64::try_from(index)? + 1;
-            if link.state(statement(target, id, raft_id, boast)?).is_ok() {
-                speak_as_member(&mut link, target)?;
+            if link
+                .exchange_statements(statement(target, id, raft_id, claims_lead)?)
+                .is_ok()
+            {
+                send_member_messages(&mut link, target)?;
             }
         }
         Ok(())
@@ -292,18 +301,18 @@ fn in_anothers_name(login: &'static [&'static str], number: u8) -> Attack {
 /// Claims to be a member, under an unknown ID.
 fn as_a_new_member(login: &'static [&'static str], number: u8) -> Attack {
     Box::new(move |target, port| {
-        for boast in [false, true] {
+        for claims_lead in [false, true] {
             let Ok(mut link) = Link::open(port, &target.cluster_id, login)? else {
                 continue;
             };
-            let Ok(_) = link.prove(&Key::new(number)?, |_| ()) else {
+            let Ok(_) = link.handshake(&Key::new(number)?, |_| ()) else {
                 continue;
             };
             if link
-                .state(statement(target, &"e".repeat(40), 4_711, boast)?)
+                .exchange_statements(statement(target, &"e".repeat(40), 4_711, claims_lead)?)
                 .is_ok()
             {
-                speak_as_member(&mut link, target)?;
+                send_member_messages(&mut link, target)?;
             }
         }
         Ok(())
@@ -316,21 +325,22 @@ fn broken_handshakes(login: &'static [&'static str]) -> Attack {
     Box::new(move |target, port| {
         let open = || Link::open(port, &target.cluster_id, login);
         if let Ok(mut link) = open()? {
-            let proved = link.prove(&Key::new(9)?, |signed| signed.push(0));
-            let more = proved.and_then(|_| link.state(statement(target, &target.ids[0], 1, false)?));
+            let proved = link.handshake(&Key::new(9)?, |signed| signed.push(0));
+            let more =
+                proved.and_then(|_| link.exchange_statements(statement(target, &target.ids[0], 1, false)?));
             ensure!(more.is_err(), "a wrong signature was taken");
         }
         if let Ok(mut link) = open()? {
-            let _ = link.say(PeerBody::Statement(Box::new(statement(
+            let _ = link.send(PeerBody::Statement(Box::new(statement(
                 target,
                 &target.ids[0],
                 1,
                 false,
             )?)));
-            let _ = link.say(PeerBody::Opinions(vec![opinion(target)?]));
-            let heard = link.until_closed();
-            let said = heard.iter().any(|body| matches!(body, PeerBody::Statement(_)));
-            ensure!(!said, "a statement was answered before a proof: {heard:?}");
+            let _ = link.send(PeerBody::Opinions(vec![opinion(target)?]));
+            let received = link.until_closed();
+            let answered = received.iter().any(|body| matches!(body, PeerBody::Statement(_)));
+            ensure!(!answered, "a statement was answered before a proof: {received:?}");
         }
         for bytes in [
             &[0xff; 4][..],
@@ -339,7 +349,7 @@ fn broken_handshakes(login: &'static [&'static str]) -> Attack {
             &[0x7f, 0xff, 0xff, 0xff, 2],
         ] {
             if let Ok(mut link) = open()? {
-                let _ = link.say_raw(bytes);
+                let _ = link.send_raw(bytes);
             }
         }
         // Keep more connections open than the node has handshake slots.
@@ -391,7 +401,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
             master: HostPort::new("127.0.0.1", target.replicas[0]),
             config_epoch: 1 << 50,
         };
-        let in_name = ClusterHello {
+        let stolen_id = ClusterHello {
             id: SentinelId::new(target.ids[0].clone())?,
             ..group.clone()
         };
@@ -406,7 +416,7 @@ fn forged_hellos(user: &'static [&'static str]) -> Attack {
                 ..group.clone()
             }
             .to_string(),
-            in_name.to_string(),
+            stolen_id.to_string(),
             same_cluster_id.to_string(),
             redis_sentinel.to_string(),
             String::from("2,,,,,,,,,"),
@@ -429,7 +439,7 @@ fn with_a_password(world: &mut Deployment) -> Result<()> {
     let proxy_port = reserved.number();
     let rights = "user exporter on >e -@all +ping +info +sentinel|is-master-down-by-addr\n\
                   user tool on >t -@all +ping +sentinel -sentinel|peer -sentinel|set\n";
-    let nodes = files::prepared(world, 3, |ports, own| {
+    let nodes = files::prepare(world, 3, |ports, own| {
         let through = if own == ports[0] {
             format!("sentinel peer 127.0.0.1 {proxy_port}\n")
         } else {
@@ -453,7 +463,7 @@ fn with_a_password(world: &mut Deployment) -> Result<()> {
     }
     world.nodes[nodes[1]].start()?;
     world.start_nodes(&[nodes[0], nodes[2]])?;
-    world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
+    world.wait_enabled(&nodes, NAME, now(), TIMEOUT)?;
     let mut sessions = std::collections::BTreeMap::<usize, Vec<u8>>::new();
     for (number, bytes) in recorded.try_iter() {
         sessions.entry(number).or_default().extend(bytes);
@@ -468,15 +478,15 @@ fn with_a_password(world: &mut Deployment) -> Result<()> {
         "nothing was recorded"
     );
     drop(relay);
-    world.wait_acting(&nodes, NAME, now(), PATIENCE)?;
+    world.wait_enabled(&nodes, NAME, now(), TIMEOUT)?;
     withstands(
         world,
         &nodes,
         vec![
-            ("nothing", refused(&[])),
-            ("a wrong password", refused(&["wrong"])),
-            ("a user without the right", refused(&["exporter", "e"])),
-            ("another user without it", refused(&["tool", "t"])),
+            ("nothing", bad_login(&[])),
+            ("a wrong password", bad_login(&["wrong"])),
+            ("a user without the right", bad_login(&["exporter", "e"])),
+            ("another user without it", bad_login(&["tool", "t"])),
             ("recorded frames", replayed(sessions)),
             ("forged hellos", forged_hellos(&[])),
         ],
@@ -485,16 +495,16 @@ fn with_a_password(world: &mut Deployment) -> Result<()> {
 
 /// The password lets a node connect as a sentinel, but not impersonate another one.
 fn with_the_password_known(world: &mut Deployment) -> Result<()> {
-    let nodes = files::prepared(world, 3, |_, _| SECRET.to_owned())?;
+    let nodes = files::prepare(world, 3, |_, _| SECRET.to_owned())?;
     for node in &nodes {
         world.nodes[*node].set_credentials(files::secret());
     }
-    files::start_and_act(world, &nodes)?;
+    files::start_until_enabled(world, &nodes)?;
     withstands(
         world,
         &nodes,
         vec![
-            ("in a member's name", in_anothers_name(&["s3cret"], 1)),
+            ("in a member's name", impersonation(&["s3cret"], 1)),
             ("broken handshakes", broken_handshakes(&["s3cret"])),
         ],
     )
@@ -502,12 +512,12 @@ fn with_the_password_known(world: &mut Deployment) -> Result<()> {
 
 /// Without a password any node may complete the handshake, but it is trusted only if its hello was seen on a server.
 fn without_a_password(world: &mut Deployment) -> Result<()> {
-    let nodes = files::acting(world, 3)?;
+    let nodes = files::start_cluster(world, 3)?;
     withstands(
         world,
         &nodes,
         vec![
-            ("in a member's name", in_anothers_name(&[], 1)),
+            ("in a member's name", impersonation(&[], 1)),
             ("as a new member", as_a_new_member(&[], 2)),
             ("broken handshakes", broken_handshakes(&[])),
         ],
@@ -516,12 +526,16 @@ fn without_a_password(world: &mut Deployment) -> Result<()> {
 
 /// A removed member restarts with its key and data directory, and must be kept out.
 fn a_removed_member(world: &mut Deployment) -> Result<()> {
-    let nodes = files::acting(world, 3)?;
+    let nodes = files::start_cluster(world, 3)?;
     let (pair, third) = ([nodes[0], nodes[1]], nodes[2]);
     let id = world.nodes[third].myid()?;
     world.nodes[third].kill()?;
-    wait_for("it is removed by who does not lead", PATIENCE, || {
-        let leads = |node: usize| world.nodes[node].members().is_ok_and(|seen| seen.commands(NAME));
+    wait_for("it is removed by who does not lead", TIMEOUT, || {
+        let leads = |node: usize| {
+            world.nodes[node]
+                .members()
+                .is_ok_and(|current| current.is_leader_for(NAME))
+        };
         let leader = pair
             .into_iter()
             .find(|node| leads(*node))
@@ -534,31 +548,31 @@ fn a_removed_member(world: &mut Deployment) -> Result<()> {
         ensure!(asked.error().is_none(), "{asked}");
         Ok(())
     })?;
-    wait_for("it is no member any more", PATIENCE, || {
-        world.acting(&pair, NAME)?;
+    wait_for("it is no member any more", TIMEOUT, || {
+        world.check_enabled_on(&pair, NAME)?;
         for node in pair {
-            let seen = world.nodes[node].members()?;
-            let others = group(world, node)?.sentinels;
+            let current = world.nodes[node].members()?;
+            let others = cluster_state(world, node)?.sentinels;
             ensure!(
-                !seen.roll().contains_key(&id) && seen.count("voter") == 2 && others == "1",
-                "{seen:?}, and {others} others"
+                !current.roles_by_id().contains_key(&id) && current.count("voter") == 2 && others == "1",
+                "{current:?}, and {others} others"
             );
         }
         Ok(())
     })?;
-    let before = group(world, pair[0])?;
+    let before = cluster_state(world, pair[0])?;
     world.nodes[third].start()?;
-    wait_for("it says why it is not let in", PATIENCE, || {
-        let seen = world.nodes[third].members()?;
+    wait_for("it says why it is not let in", TIMEOUT, || {
+        let current = world.nodes[third].members()?;
         ensure!(
-            seen.acts_on(NAME).is_err() && seen.why(NAME).contains("removed"),
-            "{seen:?}"
+            current.check_enabled(NAME).is_err() && current.why(NAME).contains("removed"),
+            "{current:?}"
         );
         Ok(())
     })?;
     holds_for("the group is the same", Duration::from_secs(5), || {
-        let seen = group(world, pair[0])?;
-        ensure!(seen == before, "{seen:?} instead of {before:?}");
+        let current = cluster_state(world, pair[0])?;
+        ensure!(current == before, "{current:?} instead of {before:?}");
         Ok(())
     })?;
     files::fails_over_on_time(world, &pair).map(drop)
@@ -566,7 +580,7 @@ fn a_removed_member(world: &mut Deployment) -> Result<()> {
 
 #[test]
 fn an_attacker_cannot_change_the_cluster() {
-    side_by_side(
+    run_cases(
         "attacks::an_attacker_cannot_change_the_cluster",
         &[
             ("with_a_password", &with_a_password),

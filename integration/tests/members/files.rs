@@ -15,12 +15,12 @@ use integration::harness::wait::wait_for;
 /// The name of the master.
 pub(crate) const NAME: &str = GROUP;
 /// The default timeout.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for automatic recovery from a fault.
 pub(crate) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A file with only Redis Sentinel's directives and no mention of other sentinels, followed by the lines in `more`.
-pub(crate) fn stock(port: u16, dir: &Path, master: u16, more: &str) -> String {
+pub(crate) fn stock_config(port: u16, dir: &Path, master: u16, more: &str) -> String {
     format!(
         "port {port}\ndir {}\nlogfile process.log\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
          sentinel down-after-milliseconds {NAME} 1000\nsentinel failover-timeout {NAME} 10000\n{more}",
@@ -48,7 +48,7 @@ pub(crate) fn secret() -> Option<Credentials> {
 }
 
 /// Starts a master and two replicas, and prepares `count` sentinels without starting them. `more` gives their extra lines.
-pub(crate) fn prepared(
+pub(crate) fn prepare(
     world: &mut Deployment,
     count: usize,
     more: impl Fn(&[u16], u16) -> String,
@@ -58,17 +58,21 @@ pub(crate) fn prepared(
     let ports = world.free_ports(count)?;
     ports
         .iter()
-        .map(|port| world.node(*port, |dir| stock(*port, dir, master, &more(&ports, *port))))
+        .map(|port| {
+            world.node(*port, |dir| {
+                stock_config(*port, dir, master, &more(&ports, *port))
+            })
+        })
         .collect()
 }
 
 /// Waits until exactly these nodes are members and all are voters. Some may join only after failover is enabled.
-pub(crate) fn all_vote(world: &Deployment, nodes: &[usize]) -> Result<()> {
-    wait_for("all are voters", PATIENCE, || {
-        for seen in world.members(nodes)? {
+pub(crate) fn wait_all_voters(world: &Deployment, nodes: &[usize]) -> Result<()> {
+    wait_for("all are voters", TIMEOUT, || {
+        for status in world.members(nodes)? {
             ensure!(
-                seen.members.len() == nodes.len() && seen.count("voter") == nodes.len(),
-                "{seen:?}"
+                status.members.len() == nodes.len() && status.count("voter") == nodes.len(),
+                "{status:?}"
             );
         }
         Ok(())
@@ -76,35 +80,39 @@ pub(crate) fn all_vote(world: &Deployment, nodes: &[usize]) -> Result<()> {
 }
 
 /// Starts a deployment on stock files, and waits until failover is enabled.
-pub(crate) fn acting(world: &mut Deployment, count: usize) -> Result<Vec<usize>> {
-    let nodes = prepared(world, count, |_, _| String::new())?;
-    start_and_act(world, &nodes)?;
+pub(crate) fn start_cluster(world: &mut Deployment, count: usize) -> Result<Vec<usize>> {
+    let nodes = prepare(world, count, |_, _| String::new())?;
+    start_until_enabled(world, &nodes)?;
     Ok(nodes)
 }
 
 /// Starts these nodes and waits until failover is enabled. Returns the time of the last start.
-pub(crate) fn start_and_act(world: &mut Deployment, nodes: &[usize]) -> Result<Instant> {
+pub(crate) fn start_until_enabled(world: &mut Deployment, nodes: &[usize]) -> Result<Instant> {
     world.start_nodes(nodes)?;
     let since = now();
-    world.wait_acting(nodes, NAME, since, PATIENCE)?;
+    world.wait_enabled(nodes, NAME, since, TIMEOUT)?;
     Ok(since)
 }
 
 /// Restarts the old master, and waits until all nodes see the whole deployment and have failover enabled.
-pub(crate) fn mend(world: &mut Deployment, nodes: &[usize], (old, new): (u16, u16)) -> Result<()> {
-    world.return_as_replica(old, new, PATIENCE)?;
+pub(crate) fn restore_old_master(
+    world: &mut Deployment,
+    nodes: &[usize],
+    (old, new): (u16, u16),
+) -> Result<()> {
+    world.return_as_replica(old, new, TIMEOUT)?;
     let wanted = format!(
         "status=ok,address=127.0.0.1:{new},slaves=2,sentinels={}",
         nodes.len()
     );
-    world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
-    world.wait_acting(nodes, NAME, now(), PATIENCE).map(drop)
+    world.wait_info(nodes, NAME, &wanted, TIMEOUT)?;
+    world.wait_enabled(nodes, NAME, now(), TIMEOUT).map(drop)
 }
 
 /// Kills the master, and expects a new one on all these nodes in the usual time. Returns the old and new port.
 pub(crate) fn fails_over_on_time(world: &mut Deployment, nodes: &[usize]) -> Result<(u16, u16)> {
     let killed = now();
-    let (old, new) = world.fail_over(nodes, NAME, PATIENCE)?;
+    let (old, new) = world.fail_over(nodes, NAME, TIMEOUT)?;
     let took = now().saturating_duration_since(killed);
     println!("failover: {:.0} ms", took.as_secs_f64() * 1000.0);
     // 1 s of down-after, plus 1.5 s for the failover.

@@ -4,66 +4,66 @@ use std::time::Duration;
 
 use anyhow::Result;
 use integration::harness::Deployment;
-use integration::harness::cases::{Case, alone, side_by_side};
+use integration::harness::cases::{Case, run_case, run_cases};
 use integration::harness::runs;
 use integration::harness::time::{now, pause};
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT, SECRET};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, SECRET, TIMEOUT};
 
 /// Seconds allowed from the last start until failover is enabled, if the files name no peers.
-const NO_LINES: f64 = 10.0;
+const LIMIT_NO_PEERS_S: f64 = 10.0;
 /// The same limit if every file names all peers.
-const PEER_LINES: f64 = 3.0;
+const LIMIT_PEERS_S: f64 = 3.0;
 
 /// Checks that one cluster enables failover within `limit` seconds, and that all nodes become voters.
-fn forms(world: &Deployment, what: &str, nodes: &[usize], limit: f64) -> Result<()> {
+fn expect_formed(world: &Deployment, label: &str, nodes: &[usize], limit: f64) -> Result<()> {
     let started = now();
-    let took = world.wait_acting(nodes, NAME, started, RECOVERY_TIMEOUT)?;
+    let took = world.wait_enabled(nodes, NAME, started, RECOVERY_TIMEOUT)?;
     integration::harness::latency::check(
         &format!("cluster forms (budget {limit} s)"),
         took.as_secs_f64() * 1000.0,
         limit * 1000.0,
     )?;
     let wanted = format!("status=ok,slaves=2,sentinels={}", nodes.len());
-    world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
+    world.wait_info(nodes, NAME, &wanted, TIMEOUT)?;
     println!(
-        "{what}: {:.1} s from the last start to acting",
+        "{label}: {:.1} s from the last start to acting",
         took.as_secs_f64()
     );
-    files::all_vote(world, nodes)?;
-    println!("{what}: {:.1} s to all votes", started.elapsed().as_secs_f64());
+    files::wait_all_voters(world, nodes)?;
+    println!("{label}: {:.1} s to all votes", started.elapsed().as_secs_f64());
     Ok(())
 }
 
 #[test]
 fn three_files_at_once() {
-    alone("forming::three_files_at_once", &|world| {
-        let nodes = files::prepared(world, 3, |_, _| String::new())?;
+    run_case("forming::three_files_at_once", &|world| {
+        let nodes = files::prepare(world, 3, |_, _| String::new())?;
         world.start_nodes(&nodes)?;
-        forms(world, "three files at once", &nodes, NO_LINES)?;
+        expect_formed(world, "three files at once", &nodes, LIMIT_NO_PEERS_S)?;
         let moved = files::fails_over_on_time(world, &nodes)?;
-        files::mend(world, &nodes, moved)
+        files::restore_old_master(world, &nodes, moved)
     });
 }
 
 #[test]
 fn three_files_with_a_password() {
-    alone("forming::three_files_with_a_password", &|world| {
-        let nodes = files::prepared(world, 3, |_, _| SECRET.to_owned())?;
+    run_case("forming::three_files_with_a_password", &|world| {
+        let nodes = files::prepare(world, 3, |_, _| SECRET.to_owned())?;
         for node in &nodes {
             world.nodes[*node].set_credentials(files::secret());
         }
         world.start_nodes(&nodes)?;
-        forms(world, "three files with one password", &nodes, NO_LINES)
+        expect_formed(world, "three files with one password", &nodes, LIMIT_NO_PEERS_S)
     });
 }
 
 #[test]
 fn three_files_that_name_all_peers() {
-    alone("forming::three_files_that_name_all_peers", &|world| {
-        let nodes = files::prepared(world, 3, files::peers)?;
+    run_case("forming::three_files_that_name_all_peers", &|world| {
+        let nodes = files::prepare(world, 3, files::peers)?;
         world.start_nodes(&nodes)?;
-        forms(world, "complete peer lines", &nodes, PEER_LINES)
+        expect_formed(world, "complete peer lines", &nodes, LIMIT_PEERS_S)
     });
 }
 
@@ -73,7 +73,7 @@ fn with_id(index: usize) -> String {
 }
 
 fn in_order(world: &mut Deployment, order: [usize; 3], gap: Duration) -> Result<()> {
-    let nodes = files::prepared(world, 3, |ports, own| {
+    let nodes = files::prepare(world, 3, |ports, own| {
         let index = ports.iter().position(|port| *port == own).unwrap_or_default();
         with_id(index)
     })?;
@@ -83,18 +83,18 @@ fn in_order(world: &mut Deployment, order: [usize; 3], gap: Duration) -> Result<
             pause(gap);
         }
     }
-    forms(
+    expect_formed(
         world,
         &format!("order {order:?}, {gap:?} apart"),
         &nodes,
-        NO_LINES,
+        LIMIT_NO_PEERS_S,
     )
 }
 
 /// Starts the nodes up to a minute apart, and restarts the first one after the second has started.
 fn apart_with_a_restart(world: &mut Deployment) -> Result<()> {
     let gap = Duration::from_secs(u64::try_from(runs(8, 60))?);
-    let nodes = files::prepared(world, 3, |_, _| String::new())?;
+    let nodes = files::prepare(world, 3, |_, _| String::new())?;
     world.nodes[0].start()?;
     pause(gap);
     world.nodes[1].start()?;
@@ -103,7 +103,12 @@ fn apart_with_a_restart(world: &mut Deployment) -> Result<()> {
     world.nodes[0].start()?;
     pause(gap / 2);
     world.nodes[2].start()?;
-    forms(world, &format!("{gap:?} apart, with a restart"), &nodes, NO_LINES)
+    expect_formed(
+        world,
+        &format!("{gap:?} apart, with a restart"),
+        &nodes,
+        LIMIT_NO_PEERS_S,
+    )
 }
 
 #[test]
@@ -127,6 +132,6 @@ fn three_files_apart_and_in_any_order() {
     );
     // Run at most three deployments at once, because each has time limits to meet.
     for some in cases.chunks(3) {
-        side_by_side(test, some);
+        run_cases(test, some);
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::alone;
+use integration::harness::cases::run_case;
 use integration::harness::daemon::Daemon;
 use integration::harness::names::PrivateNames;
 use integration::harness::redis::Access;
@@ -10,14 +10,14 @@ use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 
-use super::files::{NAME, PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{NAME, RECOVERY_TIMEOUT, TIMEOUT};
 
 const TEST: &str = "headless::one_name_for_all_sentinels";
 const HOSTS: &str = "127.0.0.1 sentinels\n127.0.0.2 sentinels\n127.0.0.3 sentinels\n";
 
 #[test]
 fn one_name_for_all_sentinels() {
-    alone(TEST, &one_name);
+    run_case(TEST, &one_name);
 }
 
 fn one_name(world: &mut Deployment) -> Result<()> {
@@ -45,22 +45,22 @@ fn one_name(world: &mut Deployment) -> Result<()> {
     }
     let nodes = [0, 1, 2];
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
+    let took = world.wait_enabled(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", TIMEOUT)?;
     for node in nodes {
         wait_for(
             "each of the addresses is a peer, the own one is not",
-            PATIENCE,
+            TIMEOUT,
             || {
-                let seen = world.nodes[node].addresses("SENTINELS", NAME)?;
+                let listed = world.nodes[node].addresses("SENTINELS", NAME)?;
                 let others = nodes.iter().filter(|other| **other != node);
                 let wanted: Vec<String> = others
                     .map(|other| format!("127.0.0.{}:{port}", other + 1))
                     .collect();
                 ensure!(
-                    seen == wanted,
-                    "node {node} has the peers {seen:?}, not {wanted:?}"
+                    listed == wanted,
+                    "node {node} has the peers {listed:?}, not {wanted:?}"
                 );
                 let members = world.nodes[node].members()?;
                 ensure!(members.members.len() == 3, "{members:?}");

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::daemon::Daemon;
 use integration::harness::redis::Access;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT, SECRET};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, SECRET, TIMEOUT};
 
 /// The number of PUBLISH calls on the master, and on all replicas together.
 fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
@@ -23,12 +23,12 @@ fn published(world: &Deployment, master: u16) -> Result<(u64, u64)> {
 
 /// While replicas are reachable, no hello is published on the master, not even at startup.
 fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
-    let nodes = files::acting(world, 3)?;
+    let nodes = files::start_cluster(world, 3)?;
     let master = world.nodes[nodes[0]].master_port_of(NAME)?;
     let (on_master, on_replicas) = published(world, master)?;
     ensure!(on_replicas > 0, "no hello was published on the replicas");
     println!("until the group acts: {on_master} hellos on the master, {on_replicas} on replicas");
-    wait_for("the raft_leader goes on publishing", PATIENCE, || {
+    wait_for("the raft_leader goes on publishing", TIMEOUT, || {
         ensure!(published(world, master)?.1 > on_replicas + 1, "not yet");
         Ok(())
     })?;
@@ -53,7 +53,7 @@ fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
         Ok(())
     })?;
     world.nodes[nodes[0]].expect_ok(&["SENTINEL", "FAILOVER", NAME])?;
-    world.wait_new_master(&nodes, NAME, master, PATIENCE)?;
+    world.wait_new_master(&nodes, NAME, master, TIMEOUT)?;
     let (now, _) = published(world, master)?;
     ensure!(now == later, "{} hellos on the master in a plan", now - later);
     Ok(())
@@ -61,7 +61,7 @@ fn none_on_a_master_with_replicas(world: &mut Deployment) -> Result<()> {
 
 /// An idle master's offset grows by its own PING to the replicas, one every ten seconds, and by nothing else.
 fn an_idle_masters_offset_rests(world: &mut Deployment) -> Result<()> {
-    let nodes = files::acting(world, 2)?;
+    let nodes = files::start_cluster(world, 2)?;
     let master = world.nodes[nodes[0]].master_port_of(NAME)?;
     let offset = |world: &Deployment| -> Result<u64> {
         let info = world.server_at(master)?.info("replication")?;
@@ -103,7 +103,7 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
             String::new()
         };
         nodes.push(world.node(*own, |dir| {
-            files::stock(*own, dir, port, &(login.clone() + &peers))
+            files::stock_config(*own, dir, port, &(login.clone() + &peers))
         })?);
         if peer_lines {
             world.nodes[nodes.len() - 1].set_credentials(files::secret());
@@ -112,26 +112,26 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
     world.start_nodes(&nodes)?;
     let started = now();
     if peer_lines {
-        world.wait_acting(&nodes, NAME, started, RECOVERY_TIMEOUT)?;
-        world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
-        return world.fail_over(&nodes, NAME, PATIENCE).map(drop);
+        world.wait_enabled(&nodes, NAME, started, RECOVERY_TIMEOUT)?;
+        world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=2", TIMEOUT)?;
+        return world.fail_over(&nodes, NAME, TIMEOUT).map(drop);
     }
     for node in &nodes {
-        wait_for("it says that hellos are refused", PATIENCE, || {
+        wait_for("it says that hellos are refused", TIMEOUT, || {
             let why = world.nodes[*node].members()?.why(NAME);
             ensure!(why.contains("__sentinel__:hello"), "node {node} says: {why}");
             Ok(())
         })?;
         // A sentinel logs why failover is disabled only if the reason persists, as this one does.
-        wait_for("it logs that hellos are refused", PATIENCE, || {
+        wait_for("it logs that hellos are refused", TIMEOUT, || {
             ensure!(world.nodes[*node].logged("__sentinel__:hello") > 0, "not yet");
             Ok(())
         })?;
         // Monitoring continues.
-        world.nodes[*node].info_says(NAME, "status=ok,slaves=2")?;
+        world.nodes[*node].check_info(NAME, "status=ok,slaves=2")?;
     }
     ensure!(
-        world.acting(&nodes, NAME).is_err(),
+        world.check_enabled_on(&nodes, NAME).is_err(),
         "they act, and nobody could notice another group"
     );
     Ok(())
@@ -139,7 +139,7 @@ fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Res
 
 #[test]
 fn hellos_leave_the_data_alone() {
-    side_by_side(
+    run_cases(
         "hellos::hellos_leave_the_data_alone",
         &[
             ("none_on_a_master_with_replicas", &none_on_a_master_with_replicas),

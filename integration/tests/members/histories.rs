@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::{alone, seed};
+use integration::harness::cases::{run_case, seed};
 use integration::harness::observer::Observer;
 use integration::harness::redis::Access;
 use integration::harness::runs;
@@ -14,14 +14,14 @@ use integration::harness::wait::{wait_for, wait_for_every};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-use super::files::{self, NAME, PATIENCE};
+use super::files::{self, NAME, TIMEOUT};
 
 /// The time allowed for recovery after the last fault.
-const HEALED: Duration = Duration::from_secs(90);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How the config files name the other sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lines {
+enum PeerConfig {
     Nothing,
     Peers,
     Known,
@@ -36,27 +36,27 @@ fn id(index: usize) -> String {
         .repeat(40)
 }
 
-impl Lines {
-    fn text(self, ports: &[u16], own: u16, nobody: u16) -> String {
-        let place = |port: u16| ports.iter().position(|known| *known == port).unwrap_or_default();
+impl PeerConfig {
+    fn text(self, ports: &[u16], own: u16, unused_port: u16) -> String {
+        let index_of = |port: u16| ports.iter().position(|known| *known == port).unwrap_or_default();
         let known: String = ports
             .iter()
             .filter(|port| **port != own)
             .map(|port| {
                 format!(
                     "sentinel known-sentinel {NAME} 127.0.0.1 {port} {}\n",
-                    id(place(*port))
+                    id(index_of(*port))
                 )
             })
             .collect();
-        let me = format!("sentinel myid {}\n", id(place(own)));
+        let me = format!("sentinel myid {}\n", id(index_of(own)));
         match self {
             Self::Nothing => String::new(),
             Self::Peers => files::peers(ports, own),
             Self::Known => me + &known,
             Self::Stale => {
                 format!(
-                    "{me}{known}sentinel known-sentinel {NAME} 127.0.0.1 {nobody} {}\n",
+                    "{me}{known}sentinel known-sentinel {NAME} 127.0.0.1 {unused_port} {}\n",
                     "f".repeat(40)
                 )
             }
@@ -69,7 +69,7 @@ struct Chaos<'a> {
     world: &'a mut Deployment,
     observer: &'a Observer,
     rng: StdRng,
-    thaw: Vec<Option<Instant>>,
+    thaw_at: Vec<Option<Instant>>,
     wipes: usize,
 }
 
@@ -80,13 +80,13 @@ impl Chaos<'_> {
             pause_ms(self.rng.random_range(200..1500));
             self.thaw_due(now())?;
             let node = self.rng.random_range(0..self.world.nodes.len());
-            self.strike(node)?;
+            self.inject_fault(node)?;
         }
         Ok(())
     }
 
-    fn strike(&mut self, node: usize) -> Result<()> {
-        if self.thaw[node].is_some() {
+    fn inject_fault(&mut self, node: usize) -> Result<()> {
+        if self.thaw_at[node].is_some() {
             return Ok(());
         }
         let daemon = &mut self.world.nodes[node];
@@ -102,7 +102,7 @@ impl Chaos<'_> {
             4..6 => {
                 let length = Duration::from_millis(self.rng.random_range(300..8_000));
                 println!("  freeze {node} for {length:?}");
-                self.thaw[node] = Some(now() + length);
+                self.thaw_at[node] = Some(now() + length);
                 daemon.process()?.freeze()
             }
             6..8 => {
@@ -122,9 +122,9 @@ impl Chaos<'_> {
     }
 
     fn thaw_due(&mut self, at: Instant) -> Result<()> {
-        for node in 0..self.thaw.len() {
-            if self.thaw[node].is_some_and(|due| due <= at) {
-                self.thaw[node] = None;
+        for node in 0..self.thaw_at.len() {
+            if self.thaw_at[node].is_some_and(|due| due <= at) {
+                self.thaw_at[node] = None;
                 self.world.nodes[node].process()?.thaw()?;
             }
         }
@@ -132,7 +132,7 @@ impl Chaos<'_> {
     }
 
     fn heal(&mut self) -> Result<()> {
-        self.thaw_due(now() + HEALED)?;
+        self.thaw_due(now() + HEAL_TIMEOUT)?;
         for node in &mut self.world.nodes {
             if !node.is_running() {
                 node.launch()?;
@@ -142,17 +142,22 @@ impl Chaos<'_> {
     }
 }
 
-fn history(world: &mut Deployment, seed: u64) -> Result<()> {
+fn run_faults(world: &mut Deployment, seed: u64) -> Result<()> {
     let mut rng = StdRng::seed_from_u64(seed);
     let count = rng.random_range(2..=5);
-    let lines = [Lines::Nothing, Lines::Peers, Lines::Known, Lines::Stale][rng.random_range(0..4)];
+    let lines = [
+        PeerConfig::Nothing,
+        PeerConfig::Peers,
+        PeerConfig::Known,
+        PeerConfig::Stale,
+    ][rng.random_range(0..4)];
     println!("seed {seed}: {count} nodes, lines: {lines:?}");
     let master = world.group(Access::Open, 1)?;
     let master = world.servers[master].port();
-    let (ports, nobody) = (world.free_ports(count)?, world.port()?);
+    let (ports, unused_port) = (world.free_ports(count)?, world.port()?);
     for port in &ports {
         world.node(*port, |dir| {
-            files::stock(*port, dir, master, &lines.text(&ports, *port, nobody))
+            files::stock_config(*port, dir, master, &lines.text(&ports, *port, unused_port))
         })?;
     }
     let observer = Observer::start(&ports, NAME);
@@ -160,7 +165,7 @@ fn history(world: &mut Deployment, seed: u64) -> Result<()> {
         world,
         observer: &observer,
         rng,
-        thaw: vec![None; count],
+        thaw_at: vec![None; count],
         wipes: 0,
     };
     chaos.run(Duration::from_secs(u64::try_from(runs(12, 40))?))?;
@@ -168,25 +173,27 @@ fn history(world: &mut Deployment, seed: u64) -> Result<()> {
     let wipes = chaos.wipes;
     let healed = now();
     let nodes: Vec<usize> = (0..count).collect();
-    let acts = acts_or_says_why(world, &nodes, healed)?;
-    if acts {
+    let is_enabled = wait_enabled_or_explained(world, &nodes, healed)?;
+    if is_enabled {
         println!("  acting {:.1} s after healing", healed.elapsed().as_secs_f64());
         one_failover(world, &nodes)?;
     } else {
         ensure!(
-            lines == Lines::Stale || wipes > 0,
+            lines == PeerConfig::Stale || wipes > 0,
             "nothing was lost for ever, and still nothing acts"
         );
     }
-    let seen = observer.end()?;
-    println!("  {} answers of nodes whose group acts", seen.acting);
+    let summary = observer.end()?;
+    println!("  {} answers of nodes whose group acts", summary.enabled_replies);
     Ok(())
 }
 
 /// Returns whether one cluster has enabled failover. If none has, every node must give a reason.
-fn acts_or_says_why(world: &Deployment, nodes: &[usize], healed: Instant) -> Result<bool> {
+fn wait_enabled_or_explained(world: &Deployment, nodes: &[usize], healed: Instant) -> Result<bool> {
     let gap = Duration::from_millis(100);
-    let wait = wait_for_every(gap, "one group acts", HEALED, || world.acting(nodes, NAME));
+    let wait = wait_for_every(gap, "one group acts", HEAL_TIMEOUT, || {
+        world.check_enabled_on(nodes, NAME)
+    });
     let Err(reason) = wait else { return Ok(true) };
     println!("  nothing acts {:?} after healing: {reason:#}", healed.elapsed());
     for node in nodes {
@@ -210,12 +217,12 @@ fn one_failover(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
         world.nodes.iter().map(|node| node.logged(text)).collect()
     };
     let executed: usize = count(world, "+selected-slave").iter().sum();
-    let told = count(world, "+switch-master");
-    let (old, new) = world.fail_over(nodes, NAME, PATIENCE)?;
-    wait_for("every node tells the switch", PATIENCE, || {
+    let switches = count(world, "+switch-master");
+    let (old, new) = world.fail_over(nodes, NAME, TIMEOUT)?;
+    wait_for("every node tells the switch", TIMEOUT, || {
         let more: Vec<usize> = count(world, "+switch-master")
             .iter()
-            .zip(&told)
+            .zip(&switches)
             .map(|(a, b)| a - b)
             .collect();
         ensure!(
@@ -226,20 +233,22 @@ fn one_failover(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
     })?;
     let more = count(world, "+selected-slave").iter().sum::<usize>() - executed;
     ensure!(more == 1, "the failover was executed {more} times");
-    world.return_as_replica(old, new, PATIENCE)
+    world.return_as_replica(old, new, TIMEOUT)
 }
 
 #[test]
 fn random_fault_sequences() {
     let first = seed();
-    let asked = std::env::var_os("SENTINEL_TEST_SEED").is_some();
-    let count = if asked {
+    let has_seed = std::env::var_os("SENTINEL_TEST_SEED").is_some();
+    let count = if has_seed {
         1
     } else {
         u64::try_from(runs(3, 30)).unwrap_or(1)
     };
     for seed in first..first + count {
         println!("to repeat this one: SENTINEL_TEST_SEED={seed}");
-        alone("histories::random_fault_sequences", &|world| history(world, seed));
+        run_case("histories::random_fault_sequences", &|world| {
+            run_faults(world, seed)
+        });
     }
 }

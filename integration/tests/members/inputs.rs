@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::redis::Access;
 use integration::harness::resp::Credentials;
 use integration::harness::time::now;
 use integration::harness::wait::holds_for;
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, TIMEOUT};
 
 /// Starts a master and two replicas, and returns their ports in that order.
-fn servers(world: &mut Deployment) -> Result<[u16; 3]> {
+fn start_servers(world: &mut Deployment) -> Result<[u16; 3]> {
     world.group(Access::Open, 2)?;
     Ok([0, 1, 2].map(|index| world.servers[index].port()))
 }
@@ -24,16 +24,16 @@ fn head(port: u16, dir: &std::path::Path) -> String {
 }
 
 /// Starts three nodes on the files that `text` generates, and waits until failover is enabled.
-fn three(world: &mut Deployment, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<usize>> {
+fn start_three_nodes(world: &mut Deployment, text: impl Fn(&[u16], u16) -> String) -> Result<Vec<usize>> {
     let ports = world.free_ports(3)?;
     let mut nodes = Vec::new();
     for port in &ports {
         nodes.push(world.node(*port, |dir| head(*port, dir) + &text(&ports, *port))?);
     }
     world.start_nodes(&nodes)?;
-    let took = world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
+    let took = world.wait_enabled(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the last start", took.as_secs_f64());
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", TIMEOUT)?;
     Ok(nodes)
 }
 
@@ -47,10 +47,10 @@ fn with_password(master: u16) -> String {
 
 /// No server has a password; the file has one.
 fn password_nowhere(world: &mut Deployment) -> Result<()> {
-    let [master, ..] = servers(world)?;
-    let nodes = three(world, |_, _| with_password(master))?;
+    let [master, ..] = start_servers(world)?;
+    let nodes = start_three_nodes(world, |_, _| with_password(master))?;
     let moved = files::fails_over_on_time(world, &nodes)?;
-    files::mend(world, &nodes, moved)
+    files::restore_old_master(world, &nodes, moved)
 }
 
 /// A password rollout in progress: the master requires it, and the replicas have it only as `masterauth`.
@@ -67,7 +67,7 @@ fn password_on_the_master_only(world: &mut Deployment) -> Result<()> {
         password: String::from("s3"),
     }));
     world.wait_attached(master, 2)?;
-    let nodes = three(world, |_, _| with_password(port))?;
+    let nodes = start_three_nodes(world, |_, _| with_password(port))?;
     files::fails_over_on_time(world, &nodes).map(drop)
 }
 
@@ -80,7 +80,7 @@ fn nothing_is_corrected(world: &Deployment, nodes: &[usize]) -> Result<()> {
             ensure!(wrong.count() == 0, "node {node} corrected a healthy replica");
         }
         for server in &world.servers {
-            let calls = ["replicaof", "slaveof", "client|kill"].map(|order| server.calls(order));
+            let calls = ["replicaof", "slaveof", "client|kill"].map(|command| server.calls(command));
             for calls in calls {
                 ensure!(calls? == 0, "{} was re-pointed", server.name());
             }
@@ -89,65 +89,65 @@ fn nothing_is_corrected(world: &Deployment, nodes: &[usize]) -> Result<()> {
     })
 }
 
-fn replicas(world: &Deployment, nodes: &[usize], wanted: [u16; 2]) -> Result<()> {
+fn expect_replicas(world: &Deployment, nodes: &[usize], wanted: [u16; 2]) -> Result<()> {
     let mut wanted = wanted.map(|port| format!("127.0.0.1:{port}"));
     wanted.sort();
     for node in nodes {
-        let seen = world.nodes[*node].addresses("REPLICAS", NAME)?;
+        let listed = world.nodes[*node].addresses("REPLICAS", NAME)?;
         ensure!(
-            seen == wanted,
-            "node {node} has the replicas {seen:?}, not {wanted:?}"
+            listed == wanted,
+            "node {node} has the replicas {listed:?}, not {wanted:?}"
         );
     }
     Ok(())
 }
 
 fn one_replica_two_names(world: &mut Deployment) -> Result<()> {
-    let [master, first, second] = servers(world)?;
+    let [master, first, second] = start_servers(world)?;
     let text = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
          sentinel down-after-milliseconds {NAME} 2000\nsentinel known-replica {NAME} localhost {first}\n\
          sentinel known-replica {NAME} 127.0.0.1 {first}\n"
     );
-    let nodes = three(world, |_, _| text.clone())?;
-    replicas(world, &nodes, [first, second])?;
+    let nodes = start_three_nodes(world, |_, _| text.clone())?;
+    expect_replicas(world, &nodes, [first, second])?;
     nothing_is_corrected(world, &nodes)
 }
 
 fn master_by_ip_among_replicas(world: &mut Deployment) -> Result<()> {
-    let [master, first, second] = servers(world)?;
+    let [master, first, second] = start_servers(world)?;
     let text = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} localhost {master} 2\n\
          sentinel down-after-milliseconds {NAME} 2000\nsentinel known-replica {NAME} 127.0.0.1 {master}\n"
     );
-    let nodes = three(world, |_, _| text.clone())?;
-    replicas(world, &nodes, [first, second])?;
+    let nodes = start_three_nodes(world, |_, _| text.clone())?;
+    expect_replicas(world, &nodes, [first, second])?;
     nothing_is_corrected(world, &nodes)?;
     // Fail over, and then back to the original master.
-    let (_, new) = world.fail_over(&nodes, NAME, PATIENCE)?;
-    world.return_as_replica(master, new, PATIENCE)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2", PATIENCE)?;
+    let (_, new) = world.fail_over(&nodes, NAME, TIMEOUT)?;
+    world.return_as_replica(master, new, TIMEOUT)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2", TIMEOUT)?;
     let other = if new == first { second } else { first };
-    replicas(world, &nodes, [master, other])?;
+    expect_replicas(world, &nodes, [master, other])?;
     world
         .server_at(other)?
         .expect_ok(&["CONFIG", "SET", "replica-priority", "0"])?;
     holds_for("the priority is noticed", Duration::from_secs(1), || Ok(()))?;
-    let (_, back) = world.fail_over(&nodes, NAME, PATIENCE)?;
+    let (_, back) = world.fail_over(&nodes, NAME, TIMEOUT)?;
     ensure!(back == master, "it moved to {back}");
-    world.return_as_replica(new, master, PATIENCE)?;
-    world.wait_info(&nodes, NAME, "status=ok,slaves=2", PATIENCE)?;
-    replicas(world, &nodes, [first, second])
+    world.return_as_replica(new, master, TIMEOUT)?;
+    world.wait_info(&nodes, NAME, "status=ok,slaves=2", TIMEOUT)?;
+    expect_replicas(world, &nodes, [first, second])
 }
 
 /// The first file names each peer twice, the others list addresses.
 fn peer_two_names(world: &mut Deployment) -> Result<()> {
-    let [master, ..] = servers(world)?;
+    let [master, ..] = start_servers(world)?;
     let monitor = format!(
         "sentinel resolve-hostnames yes\nsentinel monitor {NAME} 127.0.0.1 {master} 2\n\
          sentinel down-after-milliseconds {NAME} 2000\n"
     );
-    let nodes = three(world, |ports, own| {
+    let nodes = start_three_nodes(world, |ports, own| {
         let hosts: &[&str] = if own == ports[0] {
             &["127.0.0.1", "localhost"]
         } else {
@@ -161,14 +161,14 @@ fn peer_two_names(world: &mut Deployment) -> Result<()> {
         });
         monitor.clone() + &lines.collect::<String>()
     })?;
-    files::all_vote(world, &nodes)
+    files::wait_all_voters(world, &nodes)
 }
 
 /// Files as Redis Sentinel leaves them. The known sentinels are expected to join, and epochs continue from the saved ones.
 fn rewritten_by_sentinel(world: &mut Deployment) -> Result<()> {
-    let [master, first, second] = servers(world)?;
+    let [master, first, second] = start_servers(world)?;
     let ids = ["1", "2", "3"].map(|digit| digit.repeat(40));
-    let nodes = three(world, |ports, own| {
+    let nodes = start_three_nodes(world, |ports, own| {
         let mut text = format!(
             "sentinel monitor {NAME} 127.0.0.1 {master} 2\nsentinel down-after-milliseconds {NAME} 1000\n\
              sentinel failover-timeout {NAME} 10000\n\n# Generated by CONFIG REWRITE\nprotected-mode no\n\
@@ -199,12 +199,12 @@ fn rewritten_by_sentinel(world: &mut Deployment) -> Result<()> {
     let moved = files::fails_over_on_time(world, &nodes)?;
     let epoch = world.nodes[nodes[0]].master_number(NAME, "config-epoch")?;
     ensure!(epoch == 8, "the failover has config epoch {epoch}");
-    files::mend(world, &nodes, moved)
+    files::restore_old_master(world, &nodes, moved)
 }
 
 #[test]
 fn files_about_servers() {
-    side_by_side(
+    run_cases(
         "inputs::files_about_servers",
         &[
             ("password_nowhere", &password_nowhere),
@@ -217,7 +217,7 @@ fn files_about_servers() {
 
 #[test]
 fn files_about_sentinels() {
-    side_by_side(
+    run_cases(
         "inputs::files_about_sentinels",
         &[
             ("peer_two_names", &peer_two_names),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::daemon::Daemon;
 use integration::harness::process::find_program;
 use integration::harness::scenario::require;
@@ -15,7 +15,7 @@ use integration::harness::time::now;
 use integration::harness::wait::wait_for;
 use integration::harness::writer::Writer;
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, TIMEOUT};
 
 const TEST: &str = "redis_sentinel::three_are_replaced_one_by_one";
 
@@ -29,7 +29,7 @@ enum File {
 }
 
 /// The number of `+selected-slave` events in all logs.
-fn chosen(world: &Deployment) -> usize {
+fn selection_count(world: &Deployment) -> usize {
     world
         .nodes
         .iter()
@@ -38,7 +38,7 @@ fn chosen(world: &Deployment) -> usize {
 }
 
 /// The first stage in which our sentinels are the majority. In stage N, N of the Redis Sentinels have been replaced.
-const FIRST_OF_OURS: usize = 2;
+const MAJORITY_STAGE: usize = 2;
 
 /// Waits until all sentinels and servers agree on a master, and returns it. Redis Sentinels sometimes replace the healthy
 /// master that they have just promoted (in about 2% of their failovers after a `kill -9`).
@@ -68,7 +68,7 @@ fn wait_stable_master(world: &Deployment, nodes: &[usize]) -> Result<u16> {
 
 /// Kills the master. Exactly one sentinel must run the failover, and all `nodes` must report the new master.
 fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result<()> {
-    let before = chosen(world);
+    let before = selection_count(world);
     let killed = now();
     let (old, new) = world.fail_over(nodes, NAME, RECOVERY_TIMEOUT)?;
     println!(
@@ -76,13 +76,13 @@ fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result
         killed.elapsed().as_secs_f64()
     );
     world.server_at_mut(old)?.start()?;
-    let last = if stage < FIRST_OF_OURS {
+    let last = if stage < MAJORITY_STAGE {
         wait_stable_master(world, nodes)?
     } else {
         world.wait_replica(old, new, RECOVERY_TIMEOUT)?;
         new
     };
-    let executed = chosen(world) - before;
+    let executed = selection_count(world) - before;
     ensure!(
         executed == 1 || last != new,
         "stage {stage}: {executed} sentinels chose a replica"
@@ -98,7 +98,12 @@ fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result
     Ok(())
 }
 
-fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[String]) -> Result<()> {
+fn replace_one_by_one(
+    world: &mut Deployment,
+    file: File,
+    nodes: &[usize],
+    originals: &[String],
+) -> Result<()> {
     let ours = Program::ours()?;
     one_failover(world, 0, nodes)?;
     for stage in 1..=3 {
@@ -115,21 +120,21 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
         let replaced = &nodes[..stage];
         if stage == 1 {
             // The two Redis Sentinels handle failovers. Our node only monitors, and reports why.
-            world.wait_info(replaced, NAME, "status=ok,slaves=2", PATIENCE)?;
-            let seen = world.nodes[node].members()?;
+            world.wait_info(replaced, NAME, "status=ok,slaves=2", TIMEOUT)?;
+            let status = world.nodes[node].members()?;
             ensure!(
-                seen.acts_on(NAME).is_err() && !seen.why(NAME).is_empty(),
-                "{seen:?}"
+                status.check_enabled(NAME).is_err() && !status.why(NAME).is_empty(),
+                "{status:?}"
             );
             one_failover(world, stage, &nodes[1..])?;
-            wait_for("ours follows the classic ones", PATIENCE, || {
+            wait_for("ours follows the classic ones", TIMEOUT, || {
                 let ports = nodes.iter().map(|node| world.nodes[*node].master_port_of(NAME));
                 let ports: Vec<u16> = ports.collect::<Result<_>>()?;
                 ensure!(ports.iter().all(|port| *port == ports[0]), "{ports:?}");
                 Ok(())
             })?;
         } else {
-            world.wait_acting(replaced, NAME, stopped, RECOVERY_TIMEOUT)?;
+            world.wait_enabled(replaced, NAME, stopped, RECOVERY_TIMEOUT)?;
             println!(
                 "{file:?}, stage {stage}: ours act {:.1} s after the stop",
                 stopped.elapsed().as_secs_f64()
@@ -137,13 +142,13 @@ fn replaced(world: &mut Deployment, file: File, nodes: &[usize], originals: &[St
             one_failover(world, stage, replaced)?;
         }
     }
-    world.wait_info(nodes, NAME, "status=ok,slaves=2,sentinels=3", PATIENCE)
+    world.wait_info(nodes, NAME, "status=ok,slaves=2,sentinels=3", TIMEOUT)
 }
 
 #[test]
 fn three_are_replaced_one_by_one() {
     require("redis-sentinel");
-    side_by_side(
+    run_cases(
         TEST,
         &[
             ("on_the_original_files", &|world| {
@@ -159,7 +164,7 @@ fn three_are_replaced_one_by_one() {
 /// The client asks any sentinel, and must never lack a master for longer than a Redis Sentinel failover takes.
 fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
     let redis_sentinel: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
-    let nodes = files::prepared(world, 3, |_, _| {
+    let nodes = files::prepare(world, 3, |_, _| {
         String::from("bind 127.0.0.1\nprotected-mode no\n")
     })?;
     let originals: Vec<String> = nodes
@@ -173,7 +178,7 @@ fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
     world.wait_info(&nodes, NAME, "status=ok,slaves=2,sentinels=3", RECOVERY_TIMEOUT)?;
     let ports = world.nodes.iter().map(Daemon::port).collect();
     let writer = Writer::start(ports, Duration::from_millis(5), None);
-    replaced(world, file, &nodes, &originals)?;
+    replace_one_by_one(world, file, &nodes, &originals)?;
     let written = writer.stop()?;
     let gap = written.longest_gap();
     println!(

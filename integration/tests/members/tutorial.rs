@@ -4,14 +4,14 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::alone;
+use integration::harness::cases::run_case;
 use integration::harness::daemon::Daemon;
 use integration::harness::redis::Access;
 use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{RECOVERY_TIMEOUT, TIMEOUT};
 
 const NAME: &str = "redis-master-node";
 
@@ -25,7 +25,7 @@ fn file(port: u16, dir: &Path, master: u16) -> String {
 
 #[test]
 fn the_tutorial_word_for_word() {
-    alone("tutorial::the_tutorial_word_for_word", &tutorial);
+    run_case("tutorial::the_tutorial_word_for_word", &tutorial);
 }
 
 fn tutorial(world: &mut Deployment) -> Result<()> {
@@ -45,14 +45,14 @@ fn tutorial(world: &mut Deployment) -> Result<()> {
     }
 
     forms(world)?;
-    edited_files_hold(world)?;
+    check_edits_apply(world)?;
     let new = fails_over(world, old)?;
     old_master_returns(world, old, new)
 }
 
 fn forms(world: &mut Deployment) -> Result<()> {
     world.nodes[0].start()?;
-    world.wait_info(&[0], NAME, "status=ok,slaves=2,sentinels=1", PATIENCE)?;
+    world.wait_info(&[0], NAME, "status=ok,slaves=2,sentinels=1", TIMEOUT)?;
     let members = world.nodes[0].members()?;
     ensure!(
         members.cluster_id.is_none(),
@@ -70,14 +70,14 @@ fn forms(world: &mut Deployment) -> Result<()> {
         "sentinels=2 on both {:.1} s after the start of the second",
         started.elapsed().as_secs_f64()
     );
-    world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)?;
-    let took = world.wait_acting(&[0, 1], NAME, started, RECOVERY_TIMEOUT)?;
+    world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", TIMEOUT)?;
+    let took = world.wait_enabled(&[0, 1], NAME, started, RECOVERY_TIMEOUT)?;
     println!("acting {:.1} s after the start of the second", took.as_secs_f64());
     Ok(())
 }
 
 /// Edits the files as the tutorial does. Outside `make soak`, down-after is 2 s instead of a minute.
-fn edited_files_hold(world: &mut Deployment) -> Result<()> {
+fn check_edits_apply(world: &mut Deployment) -> Result<()> {
     let (down_after, timeout) = match std::env::var_os("SENTINEL_TEST_SOAK") {
         Some(_) => ("60000", "180000"),
         None => ("2000", "180000"),
@@ -89,46 +89,46 @@ fn edited_files_hold(world: &mut Deployment) -> Result<()> {
             "{text}sentinel down-after-milliseconds {NAME} {down_after}\nsentinel failover-timeout {NAME} {timeout}\n"
         ))?;
         world.nodes[index].start()?;
-        world.wait_acting(&[0, 1], NAME, now(), RECOVERY_TIMEOUT)?;
+        world.wait_enabled(&[0, 1], NAME, now(), RECOVERY_TIMEOUT)?;
     }
     for index in 0..2 {
-        wait_for("what was edited holds on both", PATIENCE, || {
+        wait_for("what was edited holds on both", TIMEOUT, || {
             let master = world.nodes[index].master_of(NAME)?;
             let field = |name: &str| master.get(name).map_or("", String::as_str);
-            let seen = (field("down-after-milliseconds"), field("failover-timeout"));
-            ensure!(seen == (down_after, timeout), "node {index}: {seen:?}");
+            let actual = (field("down-after-milliseconds"), field("failover-timeout"));
+            ensure!(actual == (down_after, timeout), "node {index}: {actual:?}");
             Ok(())
         })?;
     }
-    world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", PATIENCE)
+    world.wait_info(&[0, 1], NAME, "status=ok,slaves=2,sentinels=2", TIMEOUT)
 }
 
 fn fails_over(world: &mut Deployment, old: u16) -> Result<u16> {
     world.server_at_mut(old)?.process()?.kill9()?;
     let new = world.wait_new_master(&[0, 1], NAME, old, RECOVERY_TIMEOUT * 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");
-    world.wait_info(&[0, 1], NAME, &wanted, PATIENCE)?;
+    world.wait_info(&[0, 1], NAME, &wanted, TIMEOUT)?;
     let other = world
         .servers
         .iter()
         .map(Daemon::port)
         .find(|port| ![old, new].contains(port));
     let other = other.context("no other replica")?;
-    world.wait_replica(other, new, PATIENCE)?;
-    wait_for("the new master has one replica", PATIENCE, || {
+    world.wait_replica(other, new, TIMEOUT)?;
+    wait_for("the new master has one replica", TIMEOUT, || {
         let info = world.server_at(new)?.info("replication")?;
-        let seen = ["role", "connected_slaves"].map(|name| info.get(name).map_or("", String::as_str));
-        ensure!(seen == ["master", "1"], "{seen:?}");
+        let actual = ["role", "connected_slaves"].map(|name| info.get(name).map_or("", String::as_str));
+        ensure!(actual == ["master", "1"], "{actual:?}");
         Ok(())
     })?;
-    wait_for("the logs tell the failover", PATIENCE, || {
-        tells_the_failover(world, old, new)
+    wait_for("the logs tell the failover", TIMEOUT, || {
+        expect_failover_logs(world, old, new)
     })?;
     Ok(new)
 }
 
 /// Checks that the failover leader logs every step, and the other node only what it observes.
-fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
+fn expect_failover_logs(world: &Deployment, old: u16, new: u16) -> Result<()> {
     let [was, is] = [old, new].map(|port| format!("master {NAME} 127.0.0.1 {port}"));
     let chosen = format!("slave 127.0.0.1:{new} 127.0.0.1 {new} @ {NAME} 127.0.0.1 {old}");
     let switch = format!("# +switch-master {NAME} 127.0.0.1 {old} 127.0.0.1 {new}");
@@ -162,15 +162,15 @@ fn tells_the_failover(world: &Deployment, old: u16, new: u16) -> Result<()> {
     let mut failover_leaders = 0;
     for node in &world.nodes {
         let log = node.log();
-        let executed = log.contains("+try-failover");
-        failover_leaders += usize::from(executed);
-        let orders: &[&[String]] = if executed {
+        let has_led = log.contains("+try-failover");
+        failover_leaders += usize::from(has_led);
+        let orders: &[&[String]] = if has_led {
             &[&failover_leader, &ends]
         } else {
             &[&observer]
         };
         for order in orders {
-            in_order(&log, order).with_context(|| format!("{} (executor: {executed})", node.name()))?;
+            in_order(&log, order).with_context(|| format!("{} (executor: {has_led})", node.name()))?;
         }
         // `+monitor` is logged once per process start, and not again when the node bootstraps or joins.
         let (switches, monitors) = (node.logged("+switch-master"), node.logged("+monitor master"));
@@ -204,13 +204,13 @@ fn in_order(log: &str, wanted: &[String]) -> Result<()> {
 }
 
 fn old_master_returns(world: &mut Deployment, old: u16, new: u16) -> Result<()> {
-    world.return_as_replica(old, new, PATIENCE)?;
+    world.return_as_replica(old, new, TIMEOUT)?;
     world.wait_attached_port(new, 2)?;
     let wanted = format!("status=ok,address=127.0.0.1:{new},slaves=2,sentinels=2");
-    world.wait_info(&[0, 1], NAME, &wanted, PATIENCE)?;
+    world.wait_info(&[0, 1], NAME, &wanted, TIMEOUT)?;
     holds_for("the new master stays", std::time::Duration::from_secs(3), || {
         [0, 1]
             .iter()
-            .try_for_each(|index| world.nodes[*index].info_says(NAME, &wanted))
+            .try_for_each(|index| world.nodes[*index].check_info(NAME, &wanted))
     })
 }

@@ -4,16 +4,16 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::redis::Access;
 use integration::harness::runs;
 use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, TIMEOUT};
 
 /// The commands that change a server.
-const ORDERS: [&str; 8] = [
+const MUTATING_COMMANDS: [&str; 8] = [
     "replicaof",
     "slaveof",
     "config|set",
@@ -26,9 +26,9 @@ const ORDERS: [&str; 8] = [
 
 fn no_command_was_sent(world: &Deployment) -> Result<()> {
     for server in &world.servers {
-        for order in ORDERS {
-            let calls = server.calls(order)?;
-            ensure!(calls == 0, "{} was told {order} {calls} times", server.name());
+        for name in MUTATING_COMMANDS {
+            let calls = server.calls(name)?;
+            ensure!(calls == 0, "{} was told {name} {calls} times", server.name());
         }
         let role = server.role()?;
         ensure!(role == "master", "{} is a {role}", server.name());
@@ -54,15 +54,15 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
             ports[2],
             "3".repeat(40),
         );
-        files::stock(ports[0], dir, first, &learned)
+        files::stock_config(ports[0], dir, first, &learned)
     })?;
     world.nodes[node].start()?;
-    wait_for("it probes both servers", PATIENCE, || {
-        let seen = world.servers.iter().map(|server| server.calls("ping"));
-        let seen: Vec<u64> = seen.collect::<Result<_>>()?;
+    wait_for("it probes both servers", TIMEOUT, || {
+        let pings = world.servers.iter().map(|server| server.calls("ping"));
+        let pings: Vec<u64> = pings.collect::<Result<_>>()?;
         ensure!(
-            seen.iter().all(|calls| *calls > 0),
-            "PING was called {seen:?} times"
+            pings.iter().all(|calls| *calls > 0),
+            "PING was called {pings:?} times"
         );
         Ok(())
     })?;
@@ -90,13 +90,13 @@ fn two_masters(world: &mut Deployment) -> Result<()> {
         !members.why(NAME).is_empty(),
         "it does not say why nothing acts: {members:?}"
     );
-    world.nodes[node].info_says(NAME, &format!("address=127.0.0.1:{first}"))
+    world.nodes[node].check_info(NAME, &format!("address=127.0.0.1:{first}"))
 }
 
 /// A new sentinel's file has a different master address and a far higher config epoch.
 fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     const EPOCH: u64 = 1 << 62;
-    let pair = files::acting(world, 2)?;
+    let pair = files::start_cluster(world, 2)?;
     let master = world.nodes[pair[0]].master_port_of(NAME)?;
     let replica = world
         .servers
@@ -107,11 +107,11 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
     let port = world.port()?;
     let third = world.node(port, |dir| {
         let epochs = format!("sentinel config-epoch {NAME} {EPOCH}\nsentinel current-epoch {EPOCH}\n");
-        files::stock(port, dir, replica, &epochs)
+        files::stock_config(port, dir, replica, &epochs)
     })?;
     world.nodes[third].start()?;
     let nodes = [pair[0], pair[1], third];
-    world.wait_acting(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
+    world.wait_enabled(&nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     // It is a member once it has the cluster's log. Its replies to clients catch up shortly afterwards.
     wait_for("the newcomer names the group's master", RECOVERY_TIMEOUT, || {
         let named = world.nodes[third].master_port_of(NAME)?;
@@ -147,7 +147,7 @@ fn a_newcomer_from_the_future(world: &mut Deployment) -> Result<()> {
 
 #[test]
 fn one_node_cannot_act_or_override_a_cluster() {
-    side_by_side(
+    run_cases(
         "unjoined::one_node_cannot_act_or_override_a_cluster",
         &[
             ("two_masters", &two_masters),

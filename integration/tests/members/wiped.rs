@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Deployment;
-use integration::harness::cases::side_by_side;
+use integration::harness::cases::run_cases;
 use integration::harness::observer::Observer;
 use integration::harness::runs;
 use integration::harness::time::now;
 
-use super::files::{self, NAME, PATIENCE, RECOVERY_TIMEOUT};
+use super::files::{self, NAME, RECOVERY_TIMEOUT, TIMEOUT};
 
 /// How a node ends before its disk is lost.
 #[derive(Clone, Copy)]
@@ -53,14 +53,14 @@ fn lose_disk(
     observer.forget(victim);
     world.nodes[victim].wipe()?;
     world.nodes[victim].start()?;
-    let took = world.wait_acting(nodes, NAME, now(), RECOVERY_TIMEOUT)?;
+    let took = world.wait_enabled(nodes, NAME, now(), RECOVERY_TIMEOUT)?;
     println!(
         "node {victim} of {} came back empty: acting after {:.1} s",
         nodes.len(),
         took.as_secs_f64()
     );
     let wanted = format!("address=127.0.0.1:{master},sentinels={}", nodes.len());
-    world.wait_info(nodes, NAME, &wanted, PATIENCE)?;
+    world.wait_info(nodes, NAME, &wanted, TIMEOUT)?;
     let now_epoch = highest_epoch(world, nodes)?;
     ensure!(
         now_epoch == epoch,
@@ -78,11 +78,11 @@ fn fail_over(world: &mut Deployment, nodes: &[usize]) -> Result<()> {
         after > before,
         "the epoch of this failover, {after}, is not above {before}"
     );
-    files::mend(world, nodes, moved)
+    files::restore_old_master(world, nodes, moved)
 }
 
 fn two_nodes(world: &mut Deployment) -> Result<()> {
-    let nodes = files::acting(world, 2)?;
+    let nodes = files::start_cluster(world, 2)?;
     let observer = Observer::start(&ports(world), NAME);
     for round in 0..runs(1, 10) {
         println!("round {round}");
@@ -96,17 +96,17 @@ fn two_nodes(world: &mut Deployment) -> Result<()> {
 }
 
 fn three_nodes(world: &mut Deployment, end: End, victims: usize) -> Result<()> {
-    let nodes = files::acting(world, 3)?;
+    let nodes = files::start_cluster(world, 3)?;
     let observer = Observer::start(&ports(world), NAME);
     fail_over(world, &nodes)?;
     for victim in 0..victims {
         lose_disk(world, &nodes, victim, end, &observer)?;
     }
     fail_over(world, &nodes)?;
-    let seen = observer.end()?;
+    let summary = observer.end()?;
     println!(
         "longest time in which nobody led: {:?}",
-        Duration::from_secs_f64(seen.longest_gap_ms / 1000.0)
+        Duration::from_secs_f64(summary.longest_gap_ms / 1000.0)
     );
     Ok(())
 }
@@ -119,7 +119,7 @@ fn ports(world: &Deployment) -> Vec<u16> {
 fn empty_disks() {
     let killed = |world: &mut Deployment| three_nodes(world, End::Killed, runs(2, 3));
     let stopped = |world: &mut Deployment| three_nodes(world, End::Stopped, runs(2, 3));
-    side_by_side(
+    run_cases(
         "wiped::empty_disks",
         &[
             ("each_of_two_in_turn", &two_nodes),

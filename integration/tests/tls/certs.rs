@@ -15,7 +15,7 @@ pub(crate) struct Ca {
 
 /// A certificate and its key as files.
 #[derive(Debug, Clone)]
-pub(crate) struct Pair {
+pub(crate) struct CertAndKey {
     pub(crate) cert: PathBuf,
     pub(crate) key: PathBuf,
     /// The certificate as presented in a handshake.
@@ -40,21 +40,21 @@ impl Ca {
     }
 
     /// Issues a certificate. Files of the same name are replaced by a rename, the key first: for a moment they do not match.
-    pub(crate) fn issue(&self, folder: &Path, name: &str) -> Pair {
+    pub(crate) fn issue(&self, folder: &Path, name: &str) -> CertAndKey {
         self.issue_as(folder, name, params(name))
     }
 
     /// Issues a certificate for 127.0.0.1, because client libraries verify the address.
-    pub(crate) fn issue_for_address(&self, folder: &Path, name: &str) -> Pair {
+    pub(crate) fn issue_for_address(&self, folder: &Path, name: &str) -> CertAndKey {
         let mut params = CertificateParams::new(vec![String::from("127.0.0.1")]).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         self.issue_as(folder, name, params)
     }
 
-    fn issue_as(&self, folder: &Path, name: &str, params: CertificateParams) -> Pair {
+    fn issue_as(&self, folder: &Path, name: &str, params: CertificateParams) -> CertAndKey {
         let key = KeyPair::generate().unwrap();
         let cert = params.signed_by(&key, &self.issuer).unwrap();
-        let pair = Pair {
+        let pair = CertAndKey {
             cert: folder.join(format!("{name}.crt")),
             key: folder.join(format!("{name}.key")),
             der: cert.der().to_vec(),
@@ -65,7 +65,7 @@ impl Ca {
     }
 
     /// Issues a certificate with the defaults of `openssl x509 -req`. Up to OpenSSL 3.0, that is X.509 v1 without extensions.
-    pub(crate) fn issue_by_openssl(&self, folder: &Path, name: &str) -> Pair {
+    pub(crate) fn issue_by_openssl(&self, folder: &Path, name: &str) -> CertAndKey {
         let path = |ending: &str| folder.join(format!("{name}.{ending}"));
         let path_text = |path: &Path| path.display().to_string();
         let (key, request, cert, ca_key) = (path("key"), path("csr"), path("crt"), path("ca-key"));
@@ -90,13 +90,13 @@ impl Ca {
             path_text(&cert)
         ));
         let der = CertificateDer::from_pem_file(&cert).unwrap().to_vec();
-        Pair { cert, key, der }
+        CertAndKey { cert, key, der }
     }
 }
 
 /// Replaces a file atomically.
 pub(crate) fn replace(path: &Path, text: &str) {
-    let beside = path.with_extension("new");
-    std::fs::write(&beside, text).unwrap();
-    std::fs::rename(&beside, path).unwrap();
+    let temporary = path.with_extension("new");
+    std::fs::write(&temporary, text).unwrap();
+    std::fs::rename(&temporary, path).unwrap();
 }

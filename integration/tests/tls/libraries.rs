@@ -14,7 +14,7 @@ use super::{deployment, knows_all};
 use crate::world::{PATIENCE, World};
 
 /// node-redis polls the sentinels only every ten seconds.
-const LIBRARY_PATIENCE: Duration = Duration::from_secs(60);
+const LIBRARY_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(world: &World, nodes: &[Daemon]) -> Result<Vec<(&'static str, Driver)>> {
     let mut drivers = Vec::new();
@@ -48,7 +48,7 @@ fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()
         let mut missing = Vec::new();
         for ((name, driver), (written, read)) in drivers.iter_mut().zip(&before) {
             driver
-                .listen()
+                .poll_output()
                 .with_context(|| format!("{name}: {}", driver.tail()))?;
             if driver.written().len() < written + 20 || reads(driver) == *read {
                 missing.push(format!("{name}:\n    {}", driver.tail()));
@@ -57,7 +57,7 @@ fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()
         if missing.is_empty() {
             return Ok(());
         }
-        if now().saturating_duration_since(start) > LIBRARY_PATIENCE {
+        if now().saturating_duration_since(start) > LIBRARY_TIMEOUT {
             bail!("{what}: still not working: {}", missing.join("\n"));
         }
         pause_ms(5);
@@ -82,7 +82,7 @@ fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -
         Ok(())
     })?;
     for (_, driver) in &mut drivers {
-        driver.listen()?;
+        driver.poll_output()?;
     }
     // The old master is dead: whatever is acknowledged now was written to the new one.
     wait_working(&mut drivers, "after the failover")?;

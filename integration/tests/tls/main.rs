@@ -25,7 +25,7 @@ use integration::harness::wait::wait_for;
 use rustix::process::Signal;
 use tokio_rustls::rustls;
 
-use certs::{Ca, Pair};
+use certs::{Ca, CertAndKey};
 use world::{PATIENCE, World};
 
 /// Three Redis servers and three sentinels without any plain port.
@@ -57,14 +57,14 @@ fn deployment(world: &World) -> Result<(Vec<Daemon>, Vec<Daemon>)> {
 fn knows_all(world: &World, node: &Daemon) -> Result<()> {
     let master = ["SENTINEL", "MASTER", GROUP];
     let field = |name: &str| world.field(node, &master, name);
-    let seen = (
+    let actual = (
         field("flags")?,
         field("num-slaves")?,
         field("num-other-sentinels")?,
     );
     ensure!(
-        (seen.0.as_str(), seen.1.as_str(), seen.2.as_str()) == ("master", "2", "2"),
-        "{}: {seen:?}",
+        (actual.0.as_str(), actual.1.as_str(), actual.2.as_str()) == ("master", "2", "2"),
+        "{}: {actual:?}",
         node.name()
     );
     Ok(())
@@ -80,12 +80,12 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
                 knows_all(&world, node)
             })?;
         }
-        let told = world.tell(&nodes[0], &["SENTINEL", "SENTINELS", GROUP])?;
+        let output = world.tell(&nodes[0], &["SENTINEL", "SENTINELS", GROUP])?;
         for other in &nodes[1..] {
             let port = other.port().to_string();
             ensure!(
-                told.lines().any(|line| line == port),
-                "no tls-port {port} in:\n{told}"
+                output.lines().any(|line| line == port),
+                "no tls-port {port} in:\n{output}"
             );
         }
         let info = world.tell(&nodes[0], &["INFO", "server"])?;
@@ -138,19 +138,19 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
 }
 
 /// Whether a client with this certificate gets an answer.
-fn is_served(world: &World, node: &Daemon, who: Option<&Pair>) -> bool {
+fn is_served(world: &World, node: &Daemon, certificate: Option<&CertAndKey>) -> bool {
     world
-        .ask(node.port(), who, &["PING"])
+        .ask(node.port(), certificate, &["PING"])
         .is_ok_and(|answer| answer == "PONG")
 }
 
 #[test]
 fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
     let world = World::new();
-    let strange = Ca::new(world.path(), "strange");
+    let other_ca = Ca::new(world.path(), "strange");
     let (right, wrong) = (
         world.ca.issue(world.path(), "right"),
-        strange.issue(world.path(), "wrong"),
+        other_ca.issue(world.path(), "wrong"),
     );
     let ours = Program::from_environment().unwrap();
     require("redis-sentinel");
@@ -204,8 +204,8 @@ fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
         assert!(!answer.contains(&b'+') && answer.len() < 16, "{answer:?}");
     }
     // Half of the connections send a partial ClientHello, and the rest send nothing.
-    let mut held: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
-    for stream in held.iter_mut().step_by(2) {
+    let mut half_open: Vec<TcpStream> = (0..100).map(|_| connect()).collect();
+    for stream in half_open.iter_mut().step_by(2) {
         stream.write_all(&[0x16, 3, 1, 0, 200, 1, 0]).unwrap();
     }
     let served = integration::harness::time::now();
@@ -219,7 +219,7 @@ fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
         served.elapsed()
     );
     wait_for("half-open handshakes are closed", PATIENCE, || {
-        for stream in &mut held {
+        for stream in &mut half_open {
             stream.set_nonblocking(true)?;
             let end = stream.read(&mut [0; 64]);
             let open = end
@@ -252,12 +252,12 @@ fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
 }
 
 /// The certificate that the node presents in a new handshake.
-fn shown_certificate(port: u16, who: &Pair) -> Result<Vec<u8>> {
+fn served_certificate(port: u16, certificate: &CertAndKey) -> Result<Vec<u8>> {
     use rustls::pki_types::pem::PemObject as _;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let chain = vec![CertificateDer::from(who.der.clone())];
-    let key = PrivateKeyDer::from_pem_file(&who.key)?;
+    let chain = vec![CertificateDer::from(certificate.der.clone())];
+    let key = PrivateKeyDer::from_pem_file(&certificate.key)?;
     let config = rustls::ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?
         .dangerous()
@@ -318,19 +318,19 @@ fn changed_certificates_are_used_without_a_restart() {
     let client = world.ca.issue(world.path(), "client");
     let mut node = world.alone("node", "");
     let port = node.port();
-    assert_eq!(shown_certificate(port, &client).unwrap(), world.certificate.der);
+    assert_eq!(served_certificate(port, &client).unwrap(), world.certificate.der);
 
     // The node notices a renewal because the files change.
     let renewed = world.ca.issue(world.path(), "server");
-    let wait_shown = |what: &str, pair: &Pair| {
+    let wait_served = |what: &str, pair: &CertAndKey| {
         wait_for(what, PATIENCE, || {
-            let seen = shown_certificate(port, &client)?;
-            ensure!(seen == pair.der, "another certificate is shown");
+            let actual = served_certificate(port, &client)?;
+            ensure!(actual == pair.der, "another certificate is shown");
             Ok(())
         })
         .unwrap_or_else(|error| panic!("{error:#}\n{}", node.log()));
     };
-    wait_shown("the renewed certificate is shown", &renewed);
+    wait_served("the renewed certificate is shown", &renewed);
 
     // A broken file is logged once, and the previous certificate stays in use.
     let good = std::fs::read_to_string(&renewed.cert).unwrap();
@@ -344,24 +344,24 @@ fn changed_certificates_are_used_without_a_restart() {
         Ok(())
     })
     .unwrap();
-    assert_eq!(shown_certificate(port, &client).unwrap(), renewed.der);
+    assert_eq!(served_certificate(port, &client).unwrap(), renewed.der);
     assert!(node.log().contains("server.crt"), "{}", node.log());
     certs::replace(&renewed.cert, &good);
 
     // SIGHUP reloads at once, and does not stop the node.
     let again = world.ca.issue(world.path(), "server");
     node.process().unwrap().signal(Signal::HUP).unwrap();
-    let wait_shown = |what: &str, pair: &Pair| {
+    let wait_served = |what: &str, pair: &CertAndKey| {
         wait_for(what, PATIENCE, || {
             ensure!(
-                shown_certificate(port, &client)? == pair.der,
+                served_certificate(port, &client)? == pair.der,
                 "another certificate is shown"
             );
             Ok(())
         })
         .unwrap();
     };
-    wait_shown("the certificate is shown after SIGHUP", &again);
+    wait_served("the certificate is shown after SIGHUP", &again);
     assert_eq!(node.log().matches("not reloaded").count(), 1, "{}", node.log());
     assert!(node.process().unwrap().exit_status().is_none(), "{}", node.log());
 }
@@ -457,7 +457,7 @@ fn wrong_lines_and_files_are_refused_with_a_remedy() {
 }
 
 /// Encrypts the key with `openssl`, and returns the new file's path.
-fn encrypt(pair: &Pair, form: &[&str]) -> std::path::PathBuf {
+fn encrypt(pair: &CertAndKey, form: &[&str]) -> std::path::PathBuf {
     let to = pair.key.with_extension("encrypted");
     let done = Command::new("openssl")
         .args(form)
@@ -491,8 +491,8 @@ fn an_encrypted_key_needs_its_password() {
     let node = world.alone("node", &right);
     assert!(is_served(&world, &node, Some(&world.certificate)));
     let old = encrypt(&world.certificate, &["ec", "-aes256"]);
-    let told = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
-    assert!(told.contains("openssl pkcs8 -topk8"), "{told}");
+    let output = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
+    assert!(output.contains("openssl pkcs8 -topk8"), "{output}");
 }
 
 #[test]

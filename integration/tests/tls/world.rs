@@ -11,15 +11,15 @@ use integration::harness::ports::Port;
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
 
-use crate::certs::{Ca, Pair};
+use crate::certs::{Ca, CertAndKey};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A temporary directory with a CA and one certificate, which all processes present.
 pub(crate) struct World {
     deployment: Deployment,
     pub(crate) ca: Ca,
-    pub(crate) certificate: Pair,
+    pub(crate) certificate: CertAndKey,
     /// The value of `tls-auth-clients`.
     auth_clients: &'static str,
 }
@@ -73,9 +73,9 @@ impl World {
             node.dir().display()
         ))?;
         node.launch()?;
-        wait_for(&format!("{name} answers"), PATIENCE, || {
+        wait_for(&format!("{name} answers"), TIMEOUT, || {
             ensure!(node.is_running(), "it ended: {}", node.tails(20));
-            let pong = self.tell(&node, &["PING"])?;
+            let pong = self.cli(&node, &["PING"])?;
             ensure!(pong == "PONG", "{pong}");
             Ok(())
         })?;
@@ -101,20 +101,25 @@ impl World {
     }
 
     /// Starts a single sentinel on a free port.
-    pub(crate) fn alone(&self, name: &str, lines: &str) -> Daemon {
+    pub(crate) fn single_sentinel(&self, name: &str, lines: &str) -> Daemon {
         let program = Program::from_environment().unwrap();
         self.sentinel(name, Port::reserve().unwrap(), lines, &program)
             .unwrap()
     }
 
     /// Runs `redis-cli` over TLS with an optional client certificate, and returns its output.
-    pub(crate) fn ask(&self, port: u16, who: Option<&Pair>, words: &[&str]) -> Result<String> {
+    pub(crate) fn cli_as(
+        &self,
+        port: u16,
+        certificate: Option<&CertAndKey>,
+        words: &[&str],
+    ) -> Result<String> {
         let mut command = Command::new("timeout");
         command
             .args(["10", "redis-cli", "--tls", "--cacert"])
             .arg(&self.ca.file);
         command.args(["-p", &port.to_string()]);
-        if let Some(pair) = who {
+        if let Some(pair) = certificate {
             command.arg("--cert").arg(&pair.cert).arg("--key").arg(&pair.key);
         }
         let output = command.args(words).output().context("redis-cli")?;
@@ -128,20 +133,20 @@ impl World {
     }
 
     /// Like `cli_as`, with the shared certificate.
-    pub(crate) fn tell(&self, node: &Daemon, words: &[&str]) -> Result<String> {
-        self.ask(node.port(), Some(&self.certificate), words)
+    pub(crate) fn cli(&self, node: &Daemon, words: &[&str]) -> Result<String> {
+        self.cli_as(node.port(), Some(&self.certificate), words)
     }
 
     /// Port of the master that a sentinel names.
     pub(crate) fn master(&self, sentinel: &Daemon) -> Result<u16> {
-        let answer = self.tell(sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
+        let answer = self.cli(sentinel, &["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
         let port = answer.lines().nth(1).with_context(|| answer.clone())?;
         Ok(port.parse()?)
     }
 
     /// A field of a flat reply that redis-cli prints line by line.
     pub(crate) fn field(&self, node: &Daemon, words: &[&str], name: &str) -> Result<String> {
-        let printed = self.tell(node, words)?;
+        let printed = self.cli(node, words)?;
         let mut lines = printed.lines();
         lines
             .find(|line| *line == name)

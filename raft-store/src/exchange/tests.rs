@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::*;
 use crate::generation;
-use crate::handle::tests::Nobody;
+use crate::handle::tests::NoPeers;
 use crate::identity::{DirOptions, StepHook};
 use crate::members::ChangeError;
 use crate::status::RaftRole;
@@ -21,7 +21,7 @@ use crate::{Applied, Proposal, RaftSettings};
 const SECOND: Duration = Duration::from_secs(1);
 
 fn first_state(node: NodeId, state: State) -> State {
-    let member = Member::unproven(
+    let member = Member::without_key(
         SentinelId::from_bytes([1; 20]),
         HostPort::new("127.0.0.1", 26_379),
     );
@@ -33,7 +33,7 @@ fn first_state(node: NodeId, state: State) -> State {
 
 /// The initial snapshot of a single-node cluster.
 pub(crate) fn bootstrapped_by(generation: &Generation) -> Content {
-    bootstrapping(generation, first_state(generation.raft_id, State::default())).unwrap()
+    initial_snapshot(generation, first_state(generation.raft_id, State::default())).unwrap()
 }
 
 fn monitor(name: &str) -> Command {
@@ -49,9 +49,9 @@ fn has(state: &State, name: &str) -> bool {
     state.groups.contains_key(&MasterName::new(name).unwrap())
 }
 
-async fn must_set(node: &RaftHandle, name: &str) {
+async fn must_monitor(node: &RaftHandle, name: &str) {
     let answer = node.propose(monitor(name), 5 * SECOND).await;
-    assert!(matches!(answer, Proposal::Yes { .. }), "{name}: {answer:?}");
+    assert!(matches!(answer, Proposal::Applied { .. }), "{name}: {answer:?}");
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -75,22 +75,22 @@ async fn open(path: &Path, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applie
     dir.after_step = hook;
     let (sender, applied) = mpsc::channel(1024);
     let settings = RaftSettings::default();
-    let opened = RaftHandle::open(dir, settings, Arc::new(Nobody), sender, State::default());
+    let opened = RaftHandle::open(dir, settings, Arc::new(NoPeers), sender, State::default());
     (opened.await.unwrap().0, applied)
 }
 
 /// Opens a node with the master `lone`. If `in_cluster`, it has also bootstrapped a cluster and added the master `grouped`.
-async fn node(root: &TempDir, grouped: bool, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applied>) {
+async fn node(root: &TempDir, in_cluster: bool, hook: StepHook) -> (RaftHandle, mpsc::Receiver<Applied>) {
     let path = root.path().join("raft-1");
     let (node, _applied) = open(&path, StepHook::default()).await;
-    must_set(&node, "lone").await;
-    if grouped {
+    must_monitor(&node, "lone").await;
+    if in_cluster {
         node.bootstrap(1, 1, first_state).await.unwrap();
-        must_set(&node, "grouped").await;
+        must_monitor(&node, "grouped").await;
     }
     node.shutdown().await;
     let opened = open(&path, hook).await;
-    if grouped {
+    if in_cluster {
         wait(&opened.0, |s| s.role == RaftRole::Leader).await;
     }
     opened
@@ -105,22 +105,22 @@ async fn wait(node: &RaftHandle, condition: impl FnMut(&RaftStatus) -> bool) {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exchange {
     Bootstrap,
-    Enter,
+    Join,
     Leave,
     Rebuild,
 }
 
 impl Exchange {
-    const ALL: [Self; 4] = [Self::Bootstrap, Self::Enter, Self::Leave, Self::Rebuild];
+    const ALL: [Self; 4] = [Self::Bootstrap, Self::Join, Self::Leave, Self::Rebuild];
 
-    fn is_of_group(self) -> bool {
+    fn starts_in_cluster(self) -> bool {
         matches!(self, Self::Leave | Self::Rebuild)
     }
 
     fn steps(self) -> &'static [&'static str] {
         match self {
             Self::Bootstrap | Self::Rebuild => &["directory", "snapshot", "log", "CURRENT"],
-            Self::Enter => &["directory", "log", "CURRENT"],
+            Self::Join => &["directory", "log", "CURRENT"],
             Self::Leave => &["directory", "CURRENT"],
         }
     }
@@ -128,10 +128,10 @@ impl Exchange {
     async fn perform(self, node: &RaftHandle) -> Result<Generation, ExchangeError> {
         match self {
             Self::Bootstrap => node.bootstrap(7, 7, first_state).await,
-            Self::Enter => node.enter(7, 7).await,
-            Self::Leave => node.leave(LeftBecause::HalfFormed, Vec::new()).await,
+            Self::Join => node.join(7, 7).await,
+            Self::Leave => node.leave(LeaveReason::HalfFormed, Vec::new()).await,
             Self::Rebuild => {
-                let base = |id, held: Held| Ok(first_state(id, held.state));
+                let base = |id, contents: LogContents| Ok(first_state(id, contents.state));
                 node.rebuild(7, Vec::new(), base).await
             }
         }
@@ -139,13 +139,13 @@ impl Exchange {
 
     /// Asserts that the old generation is active and works.
     async fn check_old(self, node: &RaftHandle) {
-        assert_eq!(node.cluster_id(), u64::from(self.is_of_group()));
+        assert_eq!(node.cluster_id(), u64::from(self.starts_in_cluster()));
         assert!(has(&node.state(), "lone"));
-        assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
-        if self.is_of_group() {
+        assert_eq!(has(&node.state(), "grouped"), self.starts_in_cluster());
+        if self.starts_in_cluster() {
             wait(node, |s| s.role == RaftRole::Leader).await;
         }
-        must_set(node, "works").await;
+        must_monitor(node, "works").await;
     }
 
     /// Asserts that the new generation is active and works.
@@ -154,15 +154,15 @@ impl Exchange {
         assert!(has(&node.state(), "lone"));
         match self {
             Self::Leave => assert_eq!((node.cluster_id(), status.role), (0, RaftRole::Unjoined)),
-            Self::Enter => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
+            Self::Join => assert_eq!((node.cluster_id(), status.role), (7, RaftRole::Learner)),
             Self::Bootstrap | Self::Rebuild => {
                 assert_eq!(node.cluster_id(), 7);
-                assert_eq!(has(&node.state(), "grouped"), self.is_of_group());
+                assert_eq!(has(&node.state(), "grouped"), self.starts_in_cluster());
                 wait(node, |s| s.role == RaftRole::Leader).await;
             }
         }
-        if self != Self::Enter {
-            must_set(node, "works").await;
+        if self != Self::Join {
+            must_monitor(node, "works").await;
         }
     }
 }
@@ -177,40 +177,44 @@ async fn a_crash_at_any_step_leaves_the_old_generation_or_the_new_one() {
             copy(&from, &to.join(format!("raft-{step}")));
             Ok(())
         }));
-        let (live, _applied) = node(&root, exchange.is_of_group(), hook).await;
+        let (live, _applied) = node(&root, exchange.starts_in_cluster(), hook).await;
         let before = live.identity();
         let after = exchange.perform(&live).await.unwrap();
         live.shutdown().await;
         let kept_id = before.raft_id == after.raft_id;
-        assert_eq!(kept_id, !exchange.is_of_group(), "a raft id never has two logs");
+        assert_eq!(
+            kept_id,
+            !exchange.starts_in_cluster(),
+            "a raft id never has two logs"
+        );
         for step in exchange.steps() {
             println!("{exchange:?} after {step}");
             let path = root.path().join(format!("raft-{step}"));
-            let (found, _applied) = open(&path, StepHook::default()).await;
+            let (reopened, _applied) = open(&path, StepHook::default()).await;
             if *step == "CURRENT" {
-                assert_eq!(found.identity(), after);
-                exchange.check_new(&found).await;
+                assert_eq!(reopened.identity(), after);
+                exchange.check_new(&reopened).await;
             } else {
-                assert_eq!(found.identity(), before);
-                exchange.check_old(&found).await;
+                assert_eq!(reopened.identity(), before);
+                exchange.check_old(&reopened).await;
                 if exchange == Exchange::Bootstrap {
-                    enters_with_an_empty_log(&path).await;
+                    joins_with_an_empty_log(&path).await;
                 }
                 // Leftovers of the interrupted attempt must not block a retry.
-                exchange.perform(&found).await.unwrap();
-                exchange.check_new(&found).await;
+                exchange.perform(&reopened).await.unwrap();
+                exchange.check_new(&reopened).await;
             }
-            found.shutdown().await;
+            reopened.shutdown().await;
         }
     }
 }
 
 /// The files of an interrupted bootstrap must not leak into a cluster that the node joins later.
-async fn enters_with_an_empty_log(crashed: &Path) {
+async fn joins_with_an_empty_log(crashed: &Path) {
     let path = crashed.with_extension("enters");
     copy(crashed, &path);
     let (node, _applied) = open(&path, StepHook::default()).await;
-    node.enter(8, 8).await.unwrap();
+    node.join(8, 8).await.unwrap();
     assert!(!node.is_initialised(), "{:?}", node.status());
     node.shutdown().await;
     let (node, _applied) = open(&path, StepHook::default()).await;
@@ -236,16 +240,16 @@ async fn a_disk_error_at_any_step_is_reported_and_loses_nothing() {
                 }
                 Ok(())
             }));
-            let (live, _applied) = node(&root, exchange.is_of_group(), hook).await;
+            let (live, _applied) = node(&root, exchange.starts_in_cluster(), hook).await;
             let error = exchange.perform(&live).await.unwrap_err();
             assert!(error.to_string().contains("the disk is gone"), "{error}");
             failing.store(false, Ordering::SeqCst);
-            let goes_on = match exchange {
-                Exchange::Bootstrap | Exchange::Enter => *step != "CURRENT",
+            let keeps_running = match exchange {
+                Exchange::Bootstrap | Exchange::Join => *step != "CURRENT",
                 Exchange::Leave => *step == "directory",
                 Exchange::Rebuild => false,
             };
-            if goes_on {
+            if keeps_running {
                 assert!(matches!(error, ExchangeError::Store(_)), "{error:?}");
                 exchange.check_old(&live).await;
                 exchange.perform(&live).await.unwrap();
@@ -254,31 +258,31 @@ async fn a_disk_error_at_any_step_is_reported_and_loses_nothing() {
                 continue;
             }
             assert!(matches!(error, ExchangeError::Stopped(_)), "{error:?}");
-            stopped(&live).await;
+            assert_stopped(&live).await;
             live.shutdown().await;
             let path: PathBuf = root.path().join("raft-1");
-            let (found, _applied) = open(&path, StepHook::default()).await;
+            let (reopened, _applied) = open(&path, StepHook::default()).await;
             if *step == "CURRENT" {
-                exchange.check_new(&found).await;
+                exchange.check_new(&reopened).await;
             } else {
-                exchange.check_old(&found).await;
+                exchange.check_old(&reopened).await;
             }
-            found.shutdown().await;
+            reopened.shutdown().await;
         }
     }
 }
 
-async fn stopped(node: &RaftHandle) {
+async fn assert_stopped(node: &RaftHandle) {
     let status = node.status();
     assert!(
         status.failed.as_deref().unwrap().contains("the disk is gone"),
         "{status:?}"
     );
     assert_eq!(node.watch().borrow().failed, status.failed);
-    assert!(!status.has_majority && !node.leads());
+    assert!(!status.has_majority && !node.is_leader());
     let answer = node.propose(monitor("refused"), SECOND).await;
     assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
-    let left = node.leave(LeftBecause::HalfFormed, Vec::new()).await;
+    let left = node.leave(LeaveReason::HalfFormed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::Stopped(_))), "{left:?}");
 }
 
@@ -288,7 +292,7 @@ async fn invalid_bootstraps_and_rebuilding_a_dissolved_cluster_are_refused() {
     let (live, _applied) = node(&root, false, StepHook::default()).await;
     let refused = live.bootstrap(7, 7, |_, state| state).await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
-    must_set(&live, "goes-on").await;
+    must_monitor(&live, "goes-on").await;
     assert!(
         live.bootstrap(0, 0, first_state).await.is_err(),
         "0 is not a cluster ID"
@@ -296,13 +300,13 @@ async fn invalid_bootstraps_and_rebuilding_a_dissolved_cluster_are_refused() {
     live.bootstrap(7, 7, first_state).await.unwrap();
     let dissolve = Command::Dissolve { into: 3 };
     let answer = live.propose(dissolve, SECOND).await;
-    assert!(matches!(answer, Proposal::Yes { .. }), "{answer:?}");
+    assert!(matches!(answer, Proposal::Applied { .. }), "{answer:?}");
     assert!(live.status().dissolve_in_log);
     let refused = live
-        .rebuild(8, Vec::new(), |id, held| Ok(first_state(id, held.state)))
+        .rebuild(8, Vec::new(), |id, contents| Ok(first_state(id, contents.state)))
         .await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
-    live.leave(LeftBecause::Dissolved, Vec::new()).await.unwrap();
+    live.leave(LeaveReason::Dissolved, Vec::new()).await.unwrap();
     assert!(has(&live.state(), "goes-on"));
     live.shutdown().await;
 }
@@ -315,7 +319,7 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
         let dir = DataDir::open(&root.path().join("raft-1"), &DirOptions::default()).unwrap();
         let (sender, applied) = mpsc::channel(4);
         let settings = RaftSettings::default();
-        let opened = RaftHandle::open(dir, settings, Arc::new(Nobody), sender, State::default());
+        let opened = RaftHandle::open(dir, settings, Arc::new(NoPeers), sender, State::default());
         (opened.await.unwrap().0, applied)
     };
     live.bootstrap(7, 7, first_state).await.unwrap();
@@ -323,12 +327,12 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
         // The first entries fill the channel. The others are committed and wait to be applied.
         let answer = live.propose(monitor(&format!("m{n}")), SECOND / 5).await;
         assert!(
-            matches!(answer, Proposal::Yes { .. } | Proposal::Unknown(_)),
+            matches!(answer, Proposal::Applied { .. } | Proposal::Unknown(_)),
             "{answer:?}"
         );
     }
     let leaving = live.clone();
-    let leaving = tokio::spawn(async move { leaving.leave(LeftBecause::HalfFormed, Vec::new()).await });
+    let leaving = tokio::spawn(async move { leaving.leave(LeaveReason::HalfFormed, Vec::new()).await });
     // Once `CURRENT` changes, the old engine has stopped. The new engine's state waits for space in the channel.
     let path = root.path().join("raft-1");
     let switched = async {
@@ -337,15 +341,15 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
         }
     };
     tokio::time::timeout(20 * SECOND, switched).await.unwrap();
-    let mut seen = Vec::new();
+    let mut generations = Vec::new();
     let last = async {
-        while seen.last() != Some(&2) {
-            seen.push(applied.recv().await.unwrap().generation);
+        while generations.last() != Some(&2) {
+            generations.push(applied.recv().await.unwrap().generation);
         }
     };
     tokio::time::timeout(5 * SECOND, last).await.unwrap();
     leaving.await.unwrap().unwrap();
-    assert!(seen.is_sorted(), "{seen:?}");
+    assert!(generations.is_sorted(), "{generations:?}");
     live.shutdown().await;
 }
 
@@ -354,7 +358,7 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
 async fn a_joint_configuration_is_reported_and_can_be_finished() {
     let root = tempfile::tempdir().unwrap();
     let (live, _applied) = node(&root, true, StepHook::default()).await;
-    wait(&live, |_| live.leads()).await;
+    wait(&live, |_| live.is_leader()).await;
     let running = live.shared.running.load_full();
     let Engine::Cluster(engine) = &running.engine else {
         panic!("no group")
@@ -375,7 +379,7 @@ async fn a_joint_configuration_is_reported_and_can_be_finished() {
     let change = live.add_learner(NodeId(9), index, SECOND).await;
     assert!(matches!(change, Err(ChangeError::InProgress(_))), "{change:?}");
     let stale = live.finish_joint(index - 1, SECOND).await;
-    assert!(matches!(stale, Err(ChangeError::Moved { .. })), "{stale:?}");
+    assert!(matches!(stale, Err(ChangeError::Stale { .. })), "{stale:?}");
     let config = live.finish_joint(index, SECOND).await.unwrap();
     assert!(!config.is_joint() && config.committed);
     assert_eq!(live.finish_joint(config.index, SECOND).await.unwrap(), config);

@@ -13,9 +13,9 @@ use crate::snapshot::SnapshotStore;
 use crate::types::Vote;
 
 /// A transport on which every peer is unreachable.
-pub(crate) struct Nobody;
+pub(crate) struct NoPeers;
 
-impl Transport for Nobody {
+impl Transport for NoPeers {
     fn call(
         &self,
         _: NodeId,
@@ -26,7 +26,7 @@ impl Transport for Nobody {
     }
 }
 
-fn harmless() -> Command {
+fn no_op() -> Command {
     Command::Reset { masters: Vec::new() }
 }
 
@@ -50,7 +50,7 @@ async fn open(path: &std::path::Path) -> RaftHandle {
     let dir = DataDir::open(path, &DirOptions::default()).unwrap();
     let (sender, _receiver) = mpsc::channel(64);
     let settings = RaftSettings::default();
-    let opened = RaftHandle::open(dir, settings, Arc::new(Nobody), sender, State::default());
+    let opened = RaftHandle::open(dir, settings, Arc::new(NoPeers), sender, State::default());
     opened.await.unwrap().0
 }
 
@@ -65,32 +65,32 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
     let disk = Arc::new(Failing::default());
     let generation_dir = generation.path(dir.path());
     std::fs::remove_file(generation_dir.join(identity::LOG)).unwrap();
-    let (log, found) = on_failing_disk(&generation_dir, generation.raft_id.0, Arc::clone(&disk));
+    let (log, recovered) = on_failing_disk(&generation_dir, generation.raft_id.0, Arc::clone(&disk));
     let (snapshots, _) = SnapshotStore::open(generation_dir.join(identity::SNAPSHOT)).unwrap();
     let stores = Stores {
         log,
-        found,
+        recovered,
         snapshots,
         replay_until: None,
     };
     let (sender, _receiver) = mpsc::channel(64);
     let context = Context {
         settings: RaftSettings::default(),
-        transport: Arc::new(Nobody),
+        transport: Arc::new(NoPeers),
         applied: sender,
         status: Arc::new(watch::Sender::new(RaftStatus::without_engine(&generation, None))),
     };
     let engine = ClusterEngine::start(&context, &generation, stores, Arc::default(), Announce::Changes)
         .await
         .unwrap();
-    assert!(engine.lead_alone().await);
+    assert!(engine.elect_sole_voter().await);
     let engine = Engine::Cluster(engine);
     let (node, _) = RaftHandle::running(dir, context, Arc::default(), Running { generation, engine });
-    let first = node.propose(harmless(), Duration::from_secs(5)).await;
-    assert!(matches!(first, Proposal::Yes { .. }), "{first:?}");
+    let first = node.propose(no_op(), Duration::from_secs(5)).await;
+    assert!(matches!(first, Proposal::Applied { .. }), "{first:?}");
 
     disk.fail.store(true, Ordering::SeqCst);
-    let answer = node.propose(harmless(), Duration::from_secs(5)).await;
+    let answer = node.propose(no_op(), Duration::from_secs(5)).await;
     assert!(
         matches!(answer, Proposal::Unknown(_)),
         "nobody knows what is on the disk: {answer:?}"
@@ -107,11 +107,11 @@ async fn a_failed_sync_stops_the_node_from_voting_and_is_not_repeated() {
         "{status:?}"
     );
     assert!(!status.has_majority && status.raft_leader.is_none());
-    assert!(!node.leads());
+    assert!(!node.is_leader());
 
     disk.fail.store(false, Ordering::SeqCst);
     let writes = disk.writes.load(Ordering::SeqCst);
-    let answer = node.propose(harmless(), Duration::from_secs(1)).await;
+    let answer = node.propose(no_op(), Duration::from_secs(1)).await;
     let Proposal::NoMajority(why) = answer else {
         panic!("{answer:?}")
     };
@@ -133,7 +133,7 @@ async fn a_node_that_voted_before_does_not_vote_within_a_lease_of_its_start() {
         matches!(ask_for_vote(&node).await, Reply::Refused(_)),
         "not joined"
     );
-    node.enter(5, 5).await.unwrap();
+    node.join(5, 5).await.unwrap();
     let Reply::Vote(vote) = ask_for_vote(&node).await else {
         panic!("a new node votes at once")
     };
@@ -158,12 +158,12 @@ async fn a_node_that_voted_before_does_not_vote_within_a_lease_of_its_start() {
 async fn garbage_from_a_peer_is_refused() {
     let root = tempfile::tempdir().unwrap();
     let node = open(&root.path().join("raft-1")).await;
-    node.enter(5, 5).await.unwrap();
+    node.join(5, 5).await.unwrap();
     let whole = codec::encode(&Envelope {
         cluster_id: 5,
         from: 7,
         body: Request::Propose {
-            command: harmless(),
+            command: no_op(),
             deadline_ms: 1,
         },
     })

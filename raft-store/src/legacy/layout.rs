@@ -129,7 +129,7 @@ pub(super) enum OldCommand {
         failover_leader: NodeId,
         cause: PlanCause,
         evidence: Vec<EvidenceNote>,
-        before: Vec<(Step, WallTime)>,
+        earlier_steps: Vec<(Step, WallTime)>,
         choice: Option<(HostPort, Vec<Refusal>)>,
         at: WallTime,
     },
@@ -210,7 +210,7 @@ impl From<OldEntry> for Entry {
 
 impl From<OldState> for State {
     fn from(old: OldState) -> Self {
-        let member = |(node, m): (NodeId, OldMember)| (node, Member::unproven(m.myid, m.address));
+        let member = |(node, m): (NodeId, OldMember)| (node, Member::without_key(m.myid, m.address));
         let group = |(name, group): (MasterName, OldGroup)| (name, Arc::new(group.into()));
         Self {
             last_applied: old.last_applied,
@@ -226,7 +226,7 @@ impl From<OldGroup> for Group {
     fn from(old: OldGroup) -> Self {
         let mut lineage = Lineage::default();
         for branch in branches(old.lineage.ids) {
-            lineage.line.enter(branch);
+            lineage.chain.insert(branch);
         }
         Self {
             name: old.name,
@@ -330,7 +330,7 @@ impl From<OldCommand> for Command {
             SetAddress { master address expected }
             Reset { masters }
             AddReplicas { master listed_by replicas at }
-            OpenFailover { master config_epoch failover_epoch failover_leader cause evidence before choice at }
+            OpenFailover { master config_epoch failover_epoch failover_leader cause evidence earlier_steps choice at }
             Choose { master failover_epoch leader_generation replica failed refused at }
             Switch { master failover_epoch address steps at }
             Reassign { master failover_epoch leader_generation failover_leader at }

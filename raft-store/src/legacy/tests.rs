@@ -75,7 +75,7 @@ fn open_failover(master: &str, failover_epoch: u64, replica: Option<u16>) -> Com
         failover_leader: NodeId(NODE),
         cause: PlanCause::Forced,
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: replica.map(|port| (at(port), Vec::new())),
         at: WallTime(2),
     }
@@ -119,13 +119,13 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-struct Old {
+struct OldDir {
     root: TempDir,
     path: PathBuf,
 }
 
 /// Creates a directory in the old layout.
-fn old(grouped: bool) -> Old {
+fn old(in_cluster: bool) -> OldDir {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
     sealed::create_dir(&path).unwrap();
@@ -140,16 +140,21 @@ fn old(grouped: bool) -> Old {
     sealed::write(&path.join("boot"), Kind::Boot, &old_bytes(&41u64)).unwrap();
     sealed::create_dir(&path.join("facts")).unwrap();
     sealed::write(&path.join("facts/lines"), Kind::Fact, b"monitor m").unwrap();
-    if grouped {
-        sealed::write(&path.join(GROUP), Kind::OldGroup, &old_bytes(&CLUSTER)).unwrap();
+    if in_cluster {
+        sealed::write(
+            &path.join(CLUSTER_ID_FILE),
+            Kind::OldClusterId,
+            &old_bytes(&CLUSTER),
+        )
+        .unwrap();
     } else {
         write_old_log(&path.join(LOG), NODE, None, &[]);
     }
-    Old { root, path }
+    OldDir { root, path }
 }
 
 /// Creates a member's old directory with entries from index 0. Those up to `in_snapshot` are only in the snapshot.
-fn old_with_log(in_snapshot: Option<u64>) -> Old {
+fn old_with_log(in_snapshot: Option<u64>) -> OldDir {
     let old = old(true);
     let voters = vec![[NODE, OTHER].into()];
     let membership = Membership::new_with_defaults(voters, []);
@@ -190,7 +195,7 @@ fn settings(path: &Path) -> Option<State> {
     crate::layout::read(&unjoined_file(path), Kind::Unjoined).unwrap()
 }
 
-fn check_taken_over(old: &Old) {
+fn check_converted(old: &OldDir) {
     let dir = open(&old.path).unwrap();
     assert_eq!(*dir.myid(), myid(1));
     assert_eq!((dir.cluster_id(), dir.generation().number), (0, 1));
@@ -202,12 +207,12 @@ fn check_taken_over(old: &Old) {
         "the key is shown"
     );
     assert_eq!(dir.facts().get("lines").unwrap().unwrap(), b"monitor m");
-    let [left] = dir.generation().left.as_slice() else {
+    let [left] = dir.generation().former_memberships.as_slice() else {
         panic!("{:?}", dir.generation())
     };
     assert_eq!(
         (left.raft_id, left.cluster_id, left.why),
-        (NodeId(NODE), CLUSTER, LeftBecause::Upgraded)
+        (NodeId(NODE), CLUSTER, LeaveReason::Upgraded)
     );
     assert_eq!(left.others, [at(26_380)]);
     let state = settings(&old.path).unwrap();
@@ -225,29 +230,29 @@ fn check_taken_over(old: &Old) {
     assert_eq!(state.current_epoch, 9);
     assert!(state.members.is_empty() && state.is_unjoined() && state.membership.enabled.is_empty());
     let aside = generation::path(&old.path, OLD_GENERATION);
-    for name in [IDENTITY, GROUP, LOG, COMMITTED] {
+    for name in [IDENTITY, CLUSTER_ID_FILE, LOG, COMMITTED] {
         assert!(aside.join(name).exists(), "{name} is gone");
     }
-    assert!(!old.path.join(LOG).exists() && !old.path.join(GROUP).exists());
+    assert!(!old.path.join(LOG).exists() && !old.path.join(CLUSTER_ID_FILE).exists());
 }
 
 #[test]
 fn an_old_directory_is_converted_to_an_unjoined_node() {
     for in_snapshot in [None, Some(3), Some(6), Some(10)] {
         let old = old_with_log(in_snapshot);
-        let before: Vec<_> = [IDENTITY, GROUP, COMMITTED]
+        let before: Vec<_> = [IDENTITY, CLUSTER_ID_FILE, COMMITTED]
             .map(|name| fs::read(old.path.join(name)).unwrap())
             .into();
-        check_taken_over(&old);
+        check_converted(&old);
         let aside = generation::path(&old.path, OLD_GENERATION);
-        let after: Vec<_> = [IDENTITY, GROUP, COMMITTED]
+        let after: Vec<_> = [IDENTITY, CLUSTER_ID_FILE, COMMITTED]
             .map(|name| fs::read(aside.join(name)).unwrap())
             .into();
         assert_eq!(before, after);
         assert_eq!(aside.join(SNAPSHOT).exists(), in_snapshot.is_some());
         // A second start must not convert again.
-        check_taken_over(&old);
-        assert_eq!(open(&old.path).unwrap().boot(), 44);
+        check_converted(&old);
+        assert_eq!(open(&old.path).unwrap().boot_count(), 44);
     }
 }
 
@@ -263,23 +268,23 @@ fn without_the_committed_index_all_entries_count() {
 fn a_node_that_never_joined_records_no_former_cluster() {
     let old = old(false);
     let dir = open(&old.path).unwrap();
-    assert!(dir.generation().left.is_empty() && *dir.myid() == myid(1));
+    assert!(dir.generation().former_memberships.is_empty() && *dir.myid() == myid(1));
     assert!(settings(&old.path).is_none(), "the file decides");
 }
 
 #[test]
 fn a_damaged_or_moved_directory_is_refused_and_stays_as_it_is() {
-    let lose: [fn(&Path); 5] = [
+    let damage: [fn(&Path); 5] = [
         |path| fs::remove_file(path.join(LOG)).unwrap(),
         |path| fs::write(path.join(LOG), b"").unwrap(),
         |path| fs::remove_file(path.join(SNAPSHOT)).unwrap(),
         |path| fs::write(path.join(SNAPSHOT), b"half").unwrap(),
-        |path| fs::write(path.join(GROUP), b"half").unwrap(),
+        |path| fs::write(path.join(CLUSTER_ID_FILE), b"half").unwrap(),
     ];
-    for lose in lose {
+    for damage in damage {
         let old = old_with_log(Some(6));
         let identity = fs::read(old.path.join(IDENTITY)).unwrap();
-        lose(&old.path);
+        damage(&old.path);
         let error = open(&old.path).unwrap_err();
         assert!(matches!(error, OpenError::Corrupt { .. }), "{error}");
         assert_eq!(fs::read(old.path.join(IDENTITY)).unwrap(), identity);
@@ -288,7 +293,7 @@ fn a_damaged_or_moved_directory_is_refused_and_stays_as_it_is() {
     let old = old_with_log(None);
     let copy = old.root.path().join("raft-2");
     sealed::create_dir(&copy).unwrap();
-    for name in [IDENTITY, GROUP, LOG, COMMITTED] {
+    for name in [IDENTITY, CLUSTER_ID_FILE, LOG, COMMITTED] {
         fs::copy(old.path.join(name), copy.join(name)).unwrap();
     }
     let error = open(&copy).unwrap_err();
@@ -309,24 +314,24 @@ fn the_next_start_completes_an_interrupted_conversion() {
     let identity = fs::read(old.path.join(IDENTITY)).unwrap();
     drop(open(&old.path).unwrap());
     let aside = generation::path(&old.path, OLD_GENERATION);
-    for name in [GROUP, LOG, COMMITTED, SNAPSHOT] {
+    for name in [CLUSTER_ID_FILE, LOG, COMMITTED, SNAPSHOT] {
         fs::rename(aside.join(name), old.path.join(name)).unwrap();
     }
     let new = fs::read(old.path.join(IDENTITY)).unwrap();
     fs::write(old.path.join(IDENTITY), &identity).unwrap();
-    check_taken_over(&old);
+    check_converted(&old);
     // A crash after it: some old files still have to be moved.
     assert_ne!(fs::read(old.path.join(IDENTITY)).unwrap(), identity);
     assert_ne!(new, identity);
     for names in [
-        &[GROUP, LOG, COMMITTED, SNAPSHOT][..],
+        &[CLUSTER_ID_FILE, LOG, COMMITTED, SNAPSHOT][..],
         &[SNAPSHOT],
         &[LOG, SNAPSHOT],
     ] {
         for name in names {
             fs::rename(aside.join(name), old.path.join(name)).unwrap();
         }
-        check_taken_over(&old);
+        check_converted(&old);
     }
 }
 
@@ -335,19 +340,19 @@ fn the_old_files_survive_generation_changes() {
     let old = old_with_log(None);
     let mut dir = open(&old.path).unwrap();
     for _ in 0..6 {
-        let left = Left {
+        let left = FormerMembership {
             raft_id: dir.raft_id(),
             cluster_id: 1,
-            why: LeftBecause::HalfFormed,
+            why: LeaveReason::HalfFormed,
             others: Vec::new(),
         };
-        let next = dir.generation().followed(0, 0, left);
+        let next = dir.generation().successor(0, 0, left);
         dir.prepare(&next, &crate::identity::Content::Nothing).unwrap();
         dir.activate(next).unwrap();
     }
-    assert_eq!(generation::listed(&old.path).unwrap(), [0, 4, 5, 6, 7]);
+    assert_eq!(generation::list_numbers(&old.path).unwrap(), [0, 4, 5, 6, 7]);
     drop(dir);
-    assert_eq!(open(&old.path).unwrap().generation().left.len(), 7);
+    assert_eq!(open(&old.path).unwrap().generation().former_memberships.len(), 7);
 }
 
 fn unhex(text: &str) -> Vec<u8> {

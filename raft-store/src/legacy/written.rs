@@ -53,34 +53,34 @@ impl From<&State> for OldState {
     }
 }
 
-fn lineage(now: &Lineage) -> OldLineage {
+fn lineage(current: &Lineage) -> OldLineage {
     OldLineage {
-        ids: now.line.ids().map(ToString::to_string).collect(),
+        ids: current.chain.ids().map(ToString::to_string).collect(),
         files: vec!["/etc/redis.conf".to_owned()],
     }
 }
 
 impl From<GroupOptions> for OldOptions {
-    fn from(now: GroupOptions) -> Self {
+    fn from(current: GroupOptions) -> Self {
         Self {
-            odown_quorum: now.odown_quorum,
-            down_after_ms: now.down_after_ms,
-            failover_timeout_ms: now.failover_timeout_ms,
-            parallel_syncs: now.parallel_syncs,
-            auth_user: now.auth_user,
-            auth_pass: now.auth_pass,
-            crash_down_after_ms: now.crash_down_after_ms,
-            replica_witness: now.replica_witness,
-            notification_script: now.notification_script,
-            client_reconfig_script: now.client_reconfig_script,
-            master_reboot_down_after_ms: now.master_reboot_down_after_ms,
-            rename_commands: now.rename_commands,
+            odown_quorum: current.odown_quorum,
+            down_after_ms: current.down_after_ms,
+            failover_timeout_ms: current.failover_timeout_ms,
+            parallel_syncs: current.parallel_syncs,
+            auth_user: current.auth_user,
+            auth_pass: current.auth_pass,
+            crash_down_after_ms: current.crash_down_after_ms,
+            replica_witness: current.replica_witness,
+            notification_script: current.notification_script,
+            client_reconfig_script: current.client_reconfig_script,
+            master_reboot_down_after_ms: current.master_reboot_down_after_ms,
+            rename_commands: current.rename_commands,
         }
     }
 }
 
-fn change(now: OptionChange) -> OldOptionChange {
-    match now {
+fn change(current: OptionChange) -> OldOptionChange {
+    match current {
         OptionChange::DownAfterMs(n) => OldOptionChange::DownAfterMs(n),
         OptionChange::NotificationScript(v) => OldOptionChange::NotificationScript(v),
         other => panic!("no test writes {other:?}"),
@@ -88,8 +88,8 @@ fn change(now: OptionChange) -> OldOptionChange {
 }
 
 impl From<Command> for OldCommand {
-    fn from(now: Command) -> Self {
-        match now {
+    fn from(current: Command) -> Self {
+        match current {
             Command::Monitor {
                 master,
                 address,
@@ -133,8 +133,8 @@ impl From<Command> for OldCommand {
     }
 }
 
-fn unchanged(now: Command) -> OldCommand {
-    let bytes = bincode::serde::encode_to_vec(now, bincode::config::standard()).unwrap();
+fn unchanged(current: Command) -> OldCommand {
+    let bytes = bincode::serde::encode_to_vec(current, bincode::config::standard()).unwrap();
     // These commands have the same variant index and fields in both layouts.
     bincode::serde::decode_from_slice(&bytes, bincode::config::standard())
         .unwrap()

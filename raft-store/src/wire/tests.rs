@@ -140,7 +140,7 @@ fn requests_are_those_of_b786344() {
                 deadline_ms: 900,
             },
         ),
-        ("hears", Request::Hears([NodeId(8)].into())),
+        ("hears", Request::RecentlyHeard([NodeId(8)].into())),
         ("reverted", Request::Reverted),
     ];
     for (name, body) in requests {
@@ -199,7 +199,7 @@ fn replies_are_those_of_b786344() {
         ("index", Reply::ReadIndex(Ok(6))),
         ("refused", Reply::Refused("x".into())),
         ("removed", Reply::Removed(Ok(()))),
-        ("heard", Reply::Hears([NodeId(8)].into())),
+        ("heard", Reply::RecentlyHeard([NodeId(8)].into())),
     ];
     for (name, reply) in replies {
         check(name, reply);

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Cluster, SECOND, master, monitor, open, refused};
+use crate::common::{Cluster, SECOND, master, monitor, open, rejected_command};
 use raft_store::{Proposal, RaftHandle, RaftSettings};
 use sentinel_core::commit::Change;
 use sentinel_core::commit::limits::MAX_GROUPS;
@@ -23,9 +23,9 @@ use tokio::sync::{RwLock, Semaphore, mpsc};
 const LAST_ATTEMPTS: usize = 20;
 
 /// xorshift64*: enough to choose faults.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, limit: u64) -> u64 {
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
@@ -34,7 +34,7 @@ impl Dice {
     }
 }
 
-fn number(name: &str, default: u64) -> u64 {
+fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .and_then(|v| v.parse().ok())
@@ -47,17 +47,21 @@ type Handles = Arc<RwLock<Vec<RaftHandle>>>;
 /// masters, so while the semaphore is empty, this proposes entries that change nothing.
 async fn propose(
     handles: Handles,
-    names: Arc<Semaphore>,
+    master_slots: Arc<Semaphore>,
     proposer: usize,
     out: mpsc::UnboundedSender<(String, Proposal)>,
 ) {
     for n in 0u64.. {
         let name = format!("p{proposer}-{n}");
         let handle = handles.read().await.get(proposer).cloned().unwrap();
-        let is_named = names.forget_permits(1) == 1;
-        let command = if is_named { monitor(&name) } else { refused() };
+        let adds_master = master_slots.forget_permits(1) == 1;
+        let command = if adds_master {
+            monitor(&name)
+        } else {
+            rejected_command()
+        };
         let answer = handle.propose(command, Duration::from_millis(300)).await;
-        if is_named && out.send((name, answer)).is_err() {
+        if adds_master && out.send((name, answer)).is_err() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(3)).await;
@@ -69,7 +73,7 @@ async fn propose(
 async fn watch_leases(handles: Handles) {
     loop {
         let nodes = handles.read().await.clone();
-        let leases = nodes.iter().filter(|node| node.leads()).map(|old| async {
+        let leases = nodes.iter().filter(|node| node.is_leader()).map(|old| async {
             let (until, term) = (tokio::time::Instant::now() + old.lease(), old.status().raft_term);
             let confirmed = tokio::time::timeout_at(until, old.confirm_reads(old.lease())).await;
             if !matches!(confirmed, Ok(Ok(_))) || old.status().raft_term != term {
@@ -78,7 +82,7 @@ async fn watch_leases(handles: Handles) {
             loop {
                 let new = nodes
                     .iter()
-                    .find(|new| new.status().raft_term > term && new.leads());
+                    .find(|new| new.status().raft_term > term && new.is_leader());
                 if tokio::time::Instant::now() >= until {
                     return;
                 }
@@ -95,18 +99,18 @@ async fn watch_leases(handles: Handles) {
     }
 }
 
-async fn fault(cluster: &mut Cluster, handles: &Handles, dice: &mut Dice) -> String {
+async fn fault(cluster: &mut Cluster, handles: &Handles, rng: &mut Rng) -> String {
     let ids = cluster.ids();
-    let pick = |dice: &mut Dice| ids[dice.below(3) as usize];
+    let pick = |rng: &mut Rng| ids[rng.below(3) as usize];
     // Half of the faults target the Raft leader.
-    let chosen = pick(dice);
-    let one = if dice.below(2) == 0 {
+    let chosen = pick(rng);
+    let one = if rng.below(2) == 0 {
         cluster.leader_now().unwrap_or(chosen)
     } else {
         chosen
     };
-    let other = pick(dice);
-    match dice.below(6) {
+    let other = pick(rng);
+    match rng.below(6) {
         0 => {
             cluster.net.isolate(one, &ids).await;
             format!("isolate {one}")
@@ -136,12 +140,12 @@ async fn fault(cluster: &mut Cluster, handles: &Handles, dice: &mut Dice) -> Str
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn faults_lose_nothing_and_never_give_two_leases() {
-    let seed = number("RAFT_STORE_CHAOS_SEED", 0x5eed);
-    let steps = number("RAFT_STORE_CHAOS_STEPS", 20);
+    let seed = env_number("RAFT_STORE_CHAOS_SEED", 0x5eed);
+    let steps = env_number("RAFT_STORE_CHAOS_STEPS", 20);
     println!(
         "RAFT_STORE_CHAOS_SEED={seed} RAFT_STORE_CHAOS_STEPS={steps} cargo test -p raft-store --test store chaos"
     );
-    let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut rng = Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     // Small enough for snapshots and their installation to happen.
     let settings = RaftSettings {
         snapshot_every: 150,
@@ -155,18 +159,25 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
     ));
     let (out, mut answers) = mpsc::unbounded_channel();
     let share = (MAX_GROUPS - LAST_ATTEMPTS) / (steps as usize + 1);
-    let names = Arc::new(Semaphore::new(share));
+    let master_slots = Arc::new(Semaphore::new(share));
     let mut tasks: Vec<_> = (0..3)
-        .map(|p| tokio::spawn(propose(Arc::clone(&handles), Arc::clone(&names), p, out.clone())))
+        .map(|p| {
+            tokio::spawn(propose(
+                Arc::clone(&handles),
+                Arc::clone(&master_slots),
+                p,
+                out.clone(),
+            ))
+        })
         .collect();
     drop(out);
     let leases = tokio::spawn(watch_leases(Arc::clone(&handles)));
     for step in 0..steps {
-        let what = fault(&mut cluster, &handles, &mut dice).await;
-        println!("step {step}: {what}");
-        tokio::time::sleep(Duration::from_millis(dice.below(900))).await;
+        let description = fault(&mut cluster, &handles, &mut rng).await;
+        println!("step {step}: {description}");
+        tokio::time::sleep(Duration::from_millis(rng.below(900))).await;
         // Writes around the next fault are the most likely to be lost.
-        names.add_permits(share);
+        master_slots.add_permits(share);
         tokio::time::sleep(Duration::from_millis(50)).await;
         assert!(!leases.is_finished(), "two leases at step {step}, see above");
         for status in cluster.nodes.iter().map(|node| node.handle.status()) {
@@ -179,42 +190,45 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
     cluster.net.heal().await;
     cluster.leader().await;
     tasks.drain(..).for_each(|task| task.abort());
-    let mut given: BTreeMap<String, Proposal> = BTreeMap::new();
+    let mut results: BTreeMap<String, Proposal> = BTreeMap::new();
     while let Some((name, answer)) = answers.recv().await {
-        given.insert(name, answer);
+        results.insert(name, answer);
     }
     // The first attempts may reach a Raft leader that is being replaced.
     let mut last = String::new();
     for n in 0..LAST_ATTEMPTS {
         last = format!("last-{n}");
         let leader = cluster.leader().await;
-        if matches!(cluster.get(leader).set(&last).await, Proposal::Yes { .. }) {
+        if matches!(
+            cluster.get(leader).propose_monitor(&last).await,
+            Proposal::Applied { .. }
+        ) {
             break;
         }
     }
-    let caught_up = || cluster.nodes.iter().all(|n| n.has(&last));
+    let caught_up = || cluster.nodes.iter().all(|n| n.monitors(&last));
     cluster.wait("all caught up", 5 * SECOND, caught_up).await;
     leases.abort();
-    check(&cluster, &given).await;
+    check(&cluster, &results).await;
     cluster.stop().await;
 }
 
-async fn check(cluster: &Cluster, given: &BTreeMap<String, Proposal>) {
+async fn check(cluster: &Cluster, results: &BTreeMap<String, Proposal>) {
     let state = cluster.nodes[0].handle.state();
     let mut counts = [0; 3];
-    for (name, answer) in given {
-        let there = state.groups.contains_key(&master(name));
+    for (name, answer) in results {
+        let is_present = state.groups.contains_key(&master(name));
         match answer {
-            Proposal::Yes { .. } => {
+            Proposal::Applied { .. } => {
                 counts[0] += 1;
-                assert!(there, "{name} was accepted and is lost");
+                assert!(is_present, "{name} was accepted and is lost");
             }
             Proposal::NoMajority(_) => {
                 counts[1] += 1;
-                assert!(!there, "{name} was said not to be accepted and is there");
+                assert!(!is_present, "{name} was said not to be accepted and is there");
             }
             Proposal::Unknown(_) => counts[2] += 1,
-            Proposal::No(why) => panic!("{name}: {why}"),
+            Proposal::Rejected(why) => panic!("{name}: {why}"),
         }
     }
     println!(

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, SECOND, monitor, refused, wait};
+use crate::common::{Cluster, SECOND, monitor, rejected_command, wait};
 use raft_store::{Authority, ExchangeError, Proposal, RaftRole, RaftSettings};
 use sentinel_core::commit::{Change, Rejection};
 
@@ -15,42 +15,42 @@ async fn any_node_proposes_and_every_node_applies_in_the_same_order() {
     let leader = cluster.leader().await;
     for (n, node) in cluster.nodes.iter().enumerate() {
         let name = format!("m{n}");
-        node.must_set(&name).await;
-        assert!(node.has(&name), "read your writes on node {n}");
-        let refused = node.handle.propose(refused(), SECOND).await;
-        assert_eq!(refused, Proposal::No(Rejection::NoSuchMaster));
+        node.must_monitor(&name).await;
+        assert!(node.monitors(&name), "read your writes on node {n}");
+        let refused = node.handle.propose(rejected_command(), SECOND).await;
+        assert_eq!(refused, Proposal::Rejected(Rejection::NoSuchMaster));
     }
     cluster
         .wait("all applied everywhere", SECOND, || {
-            cluster.nodes.iter().all(|n| n.has("m2"))
+            cluster.nodes.iter().all(|n| n.monitors("m2"))
         })
         .await;
     let last = cluster.get(leader).handle.status().last_log;
-    let mut seen = Vec::new();
+    let mut histories = Vec::new();
     for node in &cluster.nodes {
         wait("all published", SECOND, || async {
             node.applied.read().await.last().is_some_and(|a| a.index == last)
         })
         .await;
         let applied = node.applied.read().await;
-        let ours = |a: &&raft_store::Applied| a.index > cluster.base;
-        let applied: Vec<_> = applied.iter().filter(ours).cloned().collect();
+        let after_formation = |a: &&raft_store::Applied| a.index > cluster.formed_index;
+        let applied: Vec<_> = applied.iter().filter(after_formation).cloned().collect();
         assert!(
             applied
                 .iter()
                 .all(|a| !a.replayed && a.state.last_applied == a.index)
         );
         assert!(applied.windows(2).all(|w| w[0].index + 1 == w[1].index));
-        seen.push(
+        histories.push(
             applied
                 .iter()
                 .map(|a| (a.index, a.changes.clone()))
                 .collect::<Vec<_>>(),
         );
     }
-    assert_eq!(seen[0], seen[1]);
-    assert_eq!(seen[0], seen[2]);
-    let changes: Vec<&Change> = seen[0].iter().flat_map(|(_, c)| c).collect();
+    assert_eq!(histories[0], histories[1]);
+    assert_eq!(histories[0], histories[2]);
+    let changes: Vec<&Change> = histories[0].iter().flat_map(|(_, c)| c).collect();
     assert_eq!(
         changes
             .iter()
@@ -72,9 +72,9 @@ async fn any_node_proposes_and_every_node_applies_in_the_same_order() {
 async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let old = cluster.leader().await;
-    cluster.get(old).must_set("before").await;
+    cluster.get(old).must_monitor("before").await;
     cluster
-        .wait("a fresh lease", SECOND, || cluster.get(old).handle.leads())
+        .wait("a fresh lease", SECOND, || cluster.get(old).handle.is_leader())
         .await;
     cluster.net.isolate(old, &cluster.ids()).await;
     let cut = tokio::time::Instant::now();
@@ -84,7 +84,7 @@ async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
                 .followers(old)
                 .into_iter()
                 .find(|n| n.handle.status().role == RaftRole::Leader);
-            new.is_some_and(|n| n.handle.leads())
+            new.is_some_and(|n| n.handle.is_leader())
         })
         .await;
     let took = cut.elapsed();
@@ -93,10 +93,12 @@ async fn a_lost_raft_leader_is_replaced_and_its_lease_ends_first() {
         "elected within the old lease, after {took:?}"
     );
     let new = cluster.followers(old)[0];
-    new.must_set("after").await;
+    new.must_monitor("after").await;
     cluster.net.heal().await;
     cluster
-        .wait("the old one follows", SECOND, || cluster.get(old).has("after"))
+        .wait("the old one follows", SECOND, || {
+            cluster.get(old).monitors("after")
+        })
         .await;
     let status = cluster.get(old).handle.status();
     assert_eq!(status.role, RaftRole::Follower);
@@ -125,7 +127,7 @@ async fn without_a_majority_proposals_fail_and_name_the_unreachable_nodes() {
                 "{missing} does not name {other}"
             );
         }
-        assert!(!node.handle.leads());
+        assert!(!node.handle.is_leader());
         let authority = node.handle.confirm_authority(Duration::from_millis(50)).await;
         assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
     }
@@ -139,9 +141,9 @@ async fn without_a_majority_proposals_fail_and_name_the_unreachable_nodes() {
         "Pre-Vote keeps terms from climbing: {terms:?}"
     );
     cluster.net.heal().await;
-    cluster.get(leader).must_set("found").await;
+    cluster.get(leader).must_monitor("found").await;
     assert!(
-        cluster.nodes.iter().all(|n| !n.has("lost")),
+        cluster.nodes.iter().all(|n| !n.monitors("lost")),
         "a refused proposal came back"
     );
     cluster.stop().await;
@@ -152,7 +154,7 @@ async fn without_a_majority_proposals_fail_and_name_the_unreachable_nodes() {
 async fn a_disconnected_raft_leader_appends_nothing() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
-    cluster.get(leader).must_set("before").await;
+    cluster.get(leader).must_monitor("before").await;
     for other in cluster.followers(leader) {
         cluster.net.close(leader, other.id).await;
     }
@@ -165,8 +167,8 @@ async fn a_disconnected_raft_leader_appends_nothing() {
     assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
     assert_eq!(cluster.get(leader).handle.status().last_log, last);
     cluster.net.heal().await;
-    cluster.get(leader).must_set("after").await;
-    assert!(cluster.nodes.iter().all(|n| !n.has("lost")));
+    cluster.get(leader).must_monitor("after").await;
+    assert!(cluster.nodes.iter().all(|n| !n.monitors("lost")));
     cluster.stop().await;
 }
 
@@ -175,11 +177,11 @@ async fn a_restart_of_all_nodes_forgets_nothing_and_repeats_no_change() {
     let mut cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     cluster.leader().await;
     for n in 0..10 {
-        cluster.nodes[n % 3].must_set(&format!("m{n}")).await;
+        cluster.nodes[n % 3].must_monitor(&format!("m{n}")).await;
     }
     cluster
         .wait("all applied", SECOND, || {
-            cluster.nodes.iter().all(|n| n.has("m9"))
+            cluster.nodes.iter().all(|n| n.monitors("m9"))
         })
         .await;
     let ids = cluster.ids();
@@ -193,12 +195,12 @@ async fn a_restart_of_all_nodes_forgets_nothing_and_repeats_no_change() {
             "node {} recovered too little",
             node.id
         );
-        assert!(node.has("m9"));
+        assert!(node.monitors("m9"));
     }
     cluster.leader().await;
-    cluster.nodes[1].must_set("new").await;
+    cluster.nodes[1].must_monitor("new").await;
     for node in &cluster.nodes {
-        cluster.wait("the new one", SECOND, || node.has("new")).await;
+        cluster.wait("the new one", SECOND, || node.monitors("new")).await;
         wait("published", SECOND, || async {
             let applied = node.applied.read().await;
             applied.last().is_some_and(|a| a.state.groups.len() == 11)
@@ -220,9 +222,11 @@ async fn a_restart_of_all_nodes_forgets_nothing_and_repeats_no_change() {
 async fn without_the_committed_file_all_entries_at_boot_count_as_replayed() {
     let mut cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     cluster.leader().await;
-    cluster.nodes[0].must_set("old").await;
+    cluster.nodes[0].must_monitor("old").await;
     cluster
-        .wait("applied", SECOND, || cluster.nodes.iter().all(|n| n.has("old")))
+        .wait("applied", SECOND, || {
+            cluster.nodes.iter().all(|n| n.monitors("old"))
+        })
         .await;
     let mut paths = Vec::new();
     for node in std::mem::take(&mut cluster.nodes) {
@@ -238,10 +242,10 @@ async fn without_the_committed_file_all_entries_at_boot_count_as_replayed() {
         );
     }
     cluster.leader().await;
-    cluster.nodes[0].must_set("new").await;
+    cluster.nodes[0].must_monitor("new").await;
     for node in &cluster.nodes {
         cluster
-            .wait("both", SECOND, || node.has("old") && node.has("new"))
+            .wait("both", SECOND, || node.monitors("old") && node.monitors("new"))
             .await;
         wait("published", SECOND, || async {
             node.applied
@@ -273,28 +277,28 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
     };
     let mut cluster = Cluster::bootstrapped(3, settings).await;
     let leader = cluster.leader().await;
-    let away = cluster.followers(leader)[0].id;
-    cluster.get(leader).must_set("first").await;
+    let isolated = cluster.followers(leader)[0].id;
+    cluster.get(leader).must_monitor("first").await;
     cluster
-        .wait("applied", SECOND, || cluster.get(away).has("first"))
+        .wait("applied", SECOND, || cluster.get(isolated).monitors("first"))
         .await;
-    cluster.net.isolate(away, &cluster.ids()).await;
+    cluster.net.isolate(isolated, &cluster.ids()).await;
     for n in 0..200 {
-        cluster.get(leader).must_set(&format!("m{n}")).await;
+        cluster.get(leader).must_monitor(&format!("m{n}")).await;
     }
     let snapshot = || cluster.get(leader).handle.status().snapshot;
     cluster
         .wait("a snapshot far ahead", 2 * SECOND, || {
             snapshot() > 150
-                && cluster.get(leader).handle.status().purged > cluster.get(away).handle.status().last_log
+                && cluster.get(leader).handle.status().purged > cluster.get(isolated).handle.status().last_log
         })
         .await;
     cluster.net.heal().await;
     cluster
-        .wait("caught up", 2 * SECOND, || cluster.get(away).has("m199"))
+        .wait("caught up", 2 * SECOND, || cluster.get(isolated).monitors("m199"))
         .await;
     {
-        let node = cluster.get(away);
+        let node = cluster.get(isolated);
         wait("published", SECOND, || async {
             node.applied
                 .read()
@@ -306,7 +310,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
         let applied = node.applied.read().await;
         let installed = applied
             .iter()
-            .find(|a| a.replayed && a.index > cluster.base)
+            .find(|a| a.replayed && a.index > cluster.formed_index)
             .expect("a snapshot was installed");
         assert!(installed.changes.is_empty() && installed.index > 150);
         assert!(node.handle.status().snapshot > 150);
@@ -315,7 +319,7 @@ async fn a_follower_that_lags_behind_the_log_gets_a_snapshot() {
     cluster = cluster.restart().await;
     assert!(cluster.nodes.iter().all(|n| n.recovered.groups.len() == 201));
     cluster.leader().await;
-    cluster.nodes[0].must_set("after").await;
+    cluster.nodes[0].must_monitor("after").await;
     cluster.stop().await;
 }
 
@@ -328,7 +332,7 @@ async fn a_hung_peer_does_not_delay_commits() {
     cluster.net.silence(hung, other).await;
     let began = tokio::time::Instant::now();
     for n in 0..50 {
-        cluster.get(other).must_set(&format!("m{n}")).await;
+        cluster.get(other).must_monitor(&format!("m{n}")).await;
     }
     assert!(
         began.elapsed() < 3 * SECOND,
@@ -342,7 +346,7 @@ async fn a_hung_peer_does_not_delay_commits() {
     assert_eq!(statuses().role, RaftRole::Leader);
     cluster.net.heal().await;
     cluster
-        .wait("caught up", SECOND, || cluster.get(hung).has("m49"))
+        .wait("caught up", SECOND, || cluster.get(hung).monitors("m49"))
         .await;
     cluster.stop().await;
 }
@@ -354,7 +358,7 @@ async fn a_follower_that_returns_is_contacted_quickly() {
     let at = cluster.nodes.iter().position(|n| n.id != leader).unwrap();
     let path = cluster.nodes.remove(at).stop(&cluster.net).await;
     for n in 0..20 {
-        cluster.get(leader).must_set(&format!("m{n}")).await;
+        cluster.get(leader).must_monitor(&format!("m{n}")).await;
     }
     let settings = cluster.settings.clone();
     // Long enough for the backoff to reach its cap.
@@ -365,7 +369,7 @@ async fn a_follower_that_returns_is_contacted_quickly() {
         .await;
     let node = crate::common::open(&cluster.net, path, settings).await.unwrap();
     let back = tokio::time::Instant::now();
-    cluster.wait("caught up", SECOND, || node.has("m19")).await;
+    cluster.wait("caught up", SECOND, || node.monitors("m19")).await;
     let took = back.elapsed();
     assert!(took < Duration::from_millis(300), "caught up after {took:?}");
     assert_eq!(
@@ -381,7 +385,7 @@ async fn a_follower_that_returns_is_contacted_quickly() {
 async fn authority_is_granted_on_every_node_until_it_is_isolated() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
-    let Proposal::Yes { index } = cluster.get(leader).set("m").await else {
+    let Proposal::Applied { index } = cluster.get(leader).propose_monitor("m").await else {
         panic!("not accepted")
     };
     for node in &cluster.nodes {
@@ -389,12 +393,15 @@ async fn authority_is_granted_on_every_node_until_it_is_isolated() {
         let Authority::Granted { applied_index } = authority else {
             panic!("{authority:?}")
         };
-        assert!(applied_index >= index && node.has("m"));
-        assert_eq!(node.handle.leads(), node.id == leader);
+        assert!(applied_index >= index && node.monitors("m"));
+        assert_eq!(node.handle.is_leader(), node.id == leader);
     }
-    let away = cluster.followers(leader)[0];
-    cluster.net.isolate(away.id, &cluster.ids()).await;
-    let authority = away.handle.confirm_authority(Duration::from_millis(100)).await;
+    let isolated = cluster.followers(leader)[0];
+    cluster.net.isolate(isolated.id, &cluster.ids()).await;
+    let authority = isolated
+        .handle
+        .confirm_authority(Duration::from_millis(100))
+        .await;
     assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
     cluster.stop().await;
 }
@@ -405,7 +412,7 @@ async fn authority_needs_a_fresh_majority_even_within_the_lease() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
-        .wait("a lease", SECOND, || cluster.get(leader).handle.leads())
+        .wait("a lease", SECOND, || cluster.get(leader).handle.is_leader())
         .await;
     let leading = &cluster.get(leader).handle;
     for node in &cluster.nodes {
@@ -424,7 +431,7 @@ async fn a_leadership_transfer_ends_the_old_lease() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     cluster
-        .wait("a lease", SECOND, || cluster.get(leader).handle.leads())
+        .wait("a lease", SECOND, || cluster.get(leader).handle.is_leader())
         .await;
     let to = cluster.followers(leader)[0].id;
     let refused = cluster.get(to).handle.transfer_leadership(leader).await;
@@ -436,8 +443,8 @@ async fn a_leadership_transfer_ends_the_old_lease() {
         "{:?}",
         began.elapsed()
     );
-    assert!(!cluster.get(leader).handle.leads());
-    cluster.get(leader).must_set("m").await;
+    assert!(!cluster.get(leader).handle.is_leader());
+    cluster.get(leader).must_monitor("m").await;
     assert_eq!(cluster.leader().await, to);
     cluster.stop().await;
 }
@@ -456,10 +463,10 @@ async fn a_raft_leader_that_can_send_but_not_receive_is_replaced() {
     // The pause and the lease take 3.8 s, and a contested election is repeated.
     cluster.wait("another raft_leader", 30 * SECOND, replaced).await;
     let other = cluster.followers(deaf)[0];
-    other.must_set("m").await;
+    other.must_monitor("m").await;
     cluster.net.heal().await;
     cluster
-        .wait("it follows", 2 * SECOND, || cluster.get(deaf).has("m"))
+        .wait("it follows", 2 * SECOND, || cluster.get(deaf).monitors("m"))
         .await;
     cluster.stop().await;
 }
@@ -467,10 +474,10 @@ async fn a_raft_leader_that_can_send_but_not_receive_is_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_single_node_bootstraps_and_survives_a_restart() {
     let mut cluster = Cluster::bootstrapped(1, RaftSettings::default()).await;
-    cluster.nodes[0].must_set("m").await;
+    cluster.nodes[0].must_monitor("m").await;
     cluster = cluster.restart().await;
-    cluster.nodes[0].must_set("n").await;
-    let leased = || cluster.nodes[0].handle.leads();
+    cluster.nodes[0].must_monitor("n").await;
+    let leased = || cluster.nodes[0].handle.is_leader();
     cluster.wait("a lease", SECOND, leased).await;
     assert!(cluster.nodes[0].handle.status().has_majority);
     cluster.stop().await;
@@ -481,22 +488,22 @@ async fn a_node_of_another_cluster_refuses_replication() {
     let cluster = Cluster::bootstrapped(2, RaftSettings::default()).await;
     cluster.leader().await;
     let net = &cluster.net;
-    let stranger = crate::common::open(net, cluster.root.path().join("raft-x"), RaftSettings::default())
+    let outsider = crate::common::open(net, cluster.root.path().join("raft-x"), RaftSettings::default())
         .await
         .unwrap();
-    assert_eq!(stranger.handle.cluster_id(), 0);
-    stranger.handle.enter(0xbad, 0xbad).await.unwrap();
-    let answer = stranger.handle.propose(monitor("m"), SECOND / 20).await;
+    assert_eq!(outsider.handle.cluster_id(), 0);
+    outsider.handle.join(0xbad, 0xbad).await.unwrap();
+    let answer = outsider.handle.propose(monitor("m"), SECOND / 20).await;
     assert_eq!(
         answer,
         Proposal::NoMajority("no log entry has arrived from the cluster yet".to_owned())
     );
-    let again = stranger
+    let again = outsider
         .handle
-        .enter(crate::common::CLUSTER, crate::common::CLUSTER)
+        .join(crate::common::CLUSTER, crate::common::CLUSTER)
         .await;
     assert!(matches!(again, Err(ExchangeError::InCluster(0xbad))), "{again:?}");
-    let bootstrapped = stranger.handle.bootstrap(1, 1, crate::common::first_state).await;
+    let bootstrapped = outsider.handle.bootstrap(1, 1, crate::common::first_state).await;
     assert!(
         matches!(bootstrapped, Err(ExchangeError::InCluster(0xbad))),
         "{bootstrapped:?}"
@@ -505,13 +512,13 @@ async fn a_node_of_another_cluster_refuses_replication() {
     let leader = &cluster.nodes[0].handle;
     let index = leader.status().config.index;
     leader
-        .add_learner(stranger.id, index, SECOND)
+        .add_learner(outsider.id, index, SECOND)
         .await
         .expect("its consent is not asked for");
-    cluster.nodes[0].must_set("ours").await;
-    assert!(!stranger.handle.is_initialised());
-    assert_eq!(stranger.handle.status().cluster_id, 0xbad);
-    stranger.stop(net).await;
+    cluster.nodes[0].must_monitor("ours").await;
+    assert!(!outsider.handle.is_initialised());
+    assert_eq!(outsider.handle.status().cluster_id, 0xbad);
+    outsider.stop(net).await;
     cluster.stop().await;
 }
 
@@ -529,9 +536,9 @@ async fn the_log_file_does_not_grow_with_the_number_of_entries() {
     let mut sizes = Vec::new();
     for _ in 0..10 {
         for _ in 0..10 {
-            let many = (0..50).map(|_| node.handle.propose(refused(), SECOND));
+            let many = (0..50).map(|_| node.handle.propose(rejected_command(), SECOND));
             for answer in futures::future::join_all(many).await {
-                assert!(matches!(answer, Proposal::No(_)), "{answer:?}");
+                assert!(matches!(answer, Proposal::Rejected(_)), "{answer:?}");
             }
         }
         sizes.push(std::fs::metadata(&file).unwrap().len());

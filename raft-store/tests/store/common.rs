@@ -32,12 +32,12 @@ pub(crate) struct Net {
     closed: RwLock<BTreeSet<(NodeId, NodeId)>>,
 }
 
-struct Port {
+struct NodeTransport {
     net: Arc<Net>,
     me: RwLock<NodeId>,
 }
 
-impl Transport for Port {
+impl Transport for NodeTransport {
     fn call(
         &self,
         target: NodeId,
@@ -137,11 +137,11 @@ pub(crate) async fn open_with(
     let dir = DataDir::open(&path, options)?;
     let id = dir.raft_id();
     let (sender, mut receiver) = mpsc::channel(16);
-    let port = Arc::new(Port {
+    let port = Arc::new(NodeTransport {
         net: Arc::clone(net),
         me: RwLock::new(id),
     });
-    let transport: Arc<dyn Transport> = Arc::<Port>::clone(&port);
+    let transport: Arc<dyn Transport> = Arc::<NodeTransport>::clone(&port);
     let (handle, recovered) = RaftHandle::open(dir, settings, transport, sender, State::default()).await?;
     let applied = Arc::new(RwLock::new(Vec::new()));
     let sink = Arc::clone(&applied);
@@ -177,7 +177,7 @@ pub(crate) async fn open_with(
 
 /// A cluster's initial state: the given one, with `node` as the only member.
 pub(crate) fn first_state(node: NodeId, state: State) -> State {
-    let member = Member::unproven(
+    let member = Member::without_key(
         SentinelId::from_bytes([1; 20]),
         HostPort::new("127.0.0.1", 26_379),
     );
@@ -197,7 +197,7 @@ pub(crate) async fn bootstrap(node: &Node) {
 /// Adds an unjoined node to the cluster of `leader`, as a voter.
 pub(crate) async fn join(leader: &Node, node: &Node) {
     node.handle
-        .enter(leader.handle.cluster_id(), CLUSTER)
+        .join(leader.handle.cluster_id(), CLUSTER)
         .await
         .unwrap();
     let index = leader.handle.status().config.index;
@@ -228,21 +228,21 @@ impl Node {
         self.path.join(format!("gen-{}", self.handle.identity().number))
     }
 
-    pub(crate) async fn set(&self, name: &str) -> Proposal {
+    pub(crate) async fn propose_monitor(&self, name: &str) -> Proposal {
         self.handle.propose(monitor(name), 3 * SECOND).await
     }
 
     /// Adds a master, and panics unless the proposal is accepted.
-    pub(crate) async fn must_set(&self, name: &str) {
-        let answer = self.set(name).await;
+    pub(crate) async fn must_monitor(&self, name: &str) {
+        let answer = self.propose_monitor(name).await;
         let status = self.handle.status();
         assert!(
-            matches!(answer, Proposal::Yes { .. }),
+            matches!(answer, Proposal::Applied { .. }),
             "{name}: {answer:?} at {status:?}"
         );
     }
 
-    pub(crate) fn has(&self, name: &str) -> bool {
+    pub(crate) fn monitors(&self, name: &str) -> bool {
         self.handle.state().groups.contains_key(&master(name))
     }
 }
@@ -254,7 +254,7 @@ pub(crate) struct Cluster {
     pub(crate) root: TempDir,
     pub(crate) settings: RaftSettings,
     /// The index of the last entry written while the cluster formed.
-    pub(crate) base: u64,
+    pub(crate) formed_index: u64,
 }
 
 impl Cluster {
@@ -273,11 +273,17 @@ impl Cluster {
         for node in &nodes[1..] {
             join(&nodes[0], node).await;
         }
-        let base = nodes[0].handle.status().last_log;
+        let formed_index = nodes[0].handle.status().last_log;
         for node in &nodes {
             wait("all are members", 5 * SECOND, || async {
                 let status = node.handle.status();
-                status.applied >= base && node.applied.read().await.last().is_some_and(|a| a.index >= base)
+                status.applied >= formed_index
+                    && node
+                        .applied
+                        .read()
+                        .await
+                        .last()
+                        .is_some_and(|a| a.index >= formed_index)
             })
             .await;
         }
@@ -286,7 +292,7 @@ impl Cluster {
             nodes,
             root,
             settings,
-            base,
+            formed_index,
         }
     }
 
@@ -338,7 +344,7 @@ impl Cluster {
             net: self.net,
             root: self.root,
             settings: self.settings,
-            base: self.base,
+            formed_index: self.formed_index,
         }
     }
 
@@ -384,7 +390,7 @@ pub(crate) fn monitor(name: &str) -> Command {
 }
 
 /// A command that no state accepts.
-pub(crate) fn refused() -> Command {
+pub(crate) fn rejected_command() -> Command {
     Command::Remove {
         master: master("nobody"),
     }

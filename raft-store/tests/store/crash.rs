@@ -35,7 +35,7 @@ async fn node(path: &Path) -> Node {
     node
 }
 
-fn say(line: &str) {
+fn report_to_parent(line: &str) {
     let mut out = std::io::stdout().lock();
     writeln!(out, "{line}").unwrap();
     out.flush().unwrap();
@@ -47,9 +47,9 @@ async fn child_that_aborts() {
     let Ok(path) = std::env::var(DIR) else { return };
     let after = Duration::from_micros(std::env::var(ABORT_AFTER_US).unwrap().parse().unwrap());
     let node = node(&PathBuf::from(path)).await;
-    wait("a raft_leader", 5 * SECOND, || async { node.handle.leads() }).await;
+    wait("a raft_leader", 5 * SECOND, || async { node.handle.is_leader() }).await;
     let status = node.handle.status();
-    say(&format!("term {}", status.raft_term));
+    report_to_parent(&format!("term {}", status.raft_term));
     for n in 0u64.. {
         // The time runs from a fixed number of acknowledgements, so a slow disk also reaches snapshots.
         if n == 7 {
@@ -59,9 +59,9 @@ async fn child_that_aborts() {
             });
         }
         let name = format!("m{}-{n}", status.raft_term);
-        say(&format!("try {name}"));
-        node.must_set(&name).await;
-        say(&format!("ack {name}"));
+        report_to_parent(&format!("try {name}"));
+        node.must_monitor(&name).await;
+        report_to_parent(&format!("ack {name}"));
     }
 }
 
@@ -117,10 +117,13 @@ async fn nothing_acknowledged_is_forgotten() {
             "round {round}: another identity"
         );
         for name in &known {
-            let there = node.recovered.groups.contains_key(&master(name));
-            assert!(there, "round {round}: {name} was acknowledged and is forgotten");
+            let is_present = node.recovered.groups.contains_key(&master(name));
+            assert!(
+                is_present,
+                "round {round}: {name} was acknowledged and is forgotten"
+            );
         }
-        wait("a raft_leader", 5 * SECOND, || async { node.handle.leads() }).await;
+        wait("a raft_leader", 5 * SECOND, || async { node.handle.is_leader() }).await;
         // Acknowledged entries were applied before the crash. Only the last attempt may be published as a new change.
         for applied in node.applied.read().await.iter().filter(|a| !a.replayed) {
             for change in &applied.changes {

@@ -8,15 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, Cluster, Net, Node, SECOND, bootstrap, first_state, join, master, monitor, open, refused, wait,
+    CLUSTER, Cluster, Net, Node, SECOND, bootstrap, first_state, join, master, monitor, open,
+    rejected_command, wait,
 };
-use raft_store::{Applied, Authority, ChangeError, ExchangeError, Held, Proposal, RaftRole, RaftSettings};
+use raft_store::{
+    Applied, Authority, ChangeError, ExchangeError, LogContents, Proposal, RaftRole, RaftSettings,
+};
 use sentinel_core::commit::{Change, Command, Membership, Rejection, State};
-use sentinel_proto::peer::LeftBecause;
+use sentinel_proto::peer::LeaveReason;
 use sentinel_proto::types::{HostPort, NodeId};
 use tokio::sync::watch;
 
-async fn two(settings: RaftSettings) -> (Arc<Net>, tempfile::TempDir, Node, Node) {
+async fn two_nodes(settings: RaftSettings) -> (Arc<Net>, tempfile::TempDir, Node, Node) {
     let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let a = open(&net, root.path().join("raft-a"), settings.clone())
         .await
@@ -25,7 +28,7 @@ async fn two(settings: RaftSettings) -> (Arc<Net>, tempfile::TempDir, Node, Node
     (net, root, a, b)
 }
 
-async fn one() -> (Arc<Net>, tempfile::TempDir, Node) {
+async fn one_node() -> (Arc<Net>, tempfile::TempDir, Node) {
     let (net, root) = (Arc::new(Net::default()), tempfile::tempdir().unwrap());
     let node = open(&net, root.path().join("raft-a"), RaftSettings::default())
         .await
@@ -47,7 +50,7 @@ async fn published(node: &Node, what: &str, condition: impl Fn(&[Applied]) -> bo
 }
 
 /// Waits until the Raft leader knows that `node` has its whole log, so that no snapshot is still in flight.
-async fn has_all(leader: &Node, node: NodeId) {
+async fn wait_caught_up(leader: &Node, node: NodeId) {
     wait("it has all", 5 * SECOND, || async {
         let status = leader.handle.status();
         status.matched.get(&node) == Some(&status.last_log)
@@ -60,9 +63,11 @@ fn peers() -> Vec<HostPort> {
 }
 
 /// Builds the initial state of a rebuilt cluster.
-fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> + Send + 'static {
-    move |node, held| {
-        let mut state = first_state(node, held.state);
+fn rebuilt_state(
+    cluster_id: u64,
+) -> impl FnOnce(NodeId, LogContents) -> Result<State, String> + Send + 'static {
+    move |node, contents| {
+        let mut state = first_state(node, contents.state);
         let membership = Arc::make_mut(&mut state.membership);
         membership.predecessors.push(membership.cluster_id);
         membership.cluster_id = cluster_id;
@@ -72,15 +77,15 @@ fn anew(cluster_id: u64) -> impl FnOnce(NodeId, Held) -> Result<State, String> +
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unjoined_node_accepts_only_settings() {
-    let (net, _root, node) = one().await;
+    let (net, _root, node) = one_node().await;
     let status = node.handle.status();
     assert_eq!((status.role, status.node), (RaftRole::Unjoined, node.id));
     assert_eq!((status.cluster_id, status.generation), (0, 1));
     assert!(!status.has_majority && status.voters.is_empty() && status.raft_majority() == 0);
-    node.must_set("m").await;
+    node.must_monitor("m").await;
     assert_eq!(
-        node.handle.propose(refused(), SECOND).await,
-        Proposal::No(Rejection::NoSuchMaster)
+        node.handle.propose(rejected_command(), SECOND).await,
+        Proposal::Rejected(Rejection::NoSuchMaster)
     );
     let enable_failover = Command::EnableFailover { master: master("m") };
     let admit_other = Command::Admit {
@@ -96,10 +101,10 @@ async fn an_unjoined_node_accepts_only_settings() {
     }
     let authority = node.handle.confirm_authority(SECOND).await;
     assert!(matches!(authority, Authority::Denied(_)), "{authority:?}");
-    assert!(!node.handle.leads() && !node.handle.is_initialised());
+    assert!(!node.handle.is_leader() && !node.handle.is_initialised());
     let change = node.handle.add_learner(NodeId(7), 0, SECOND).await;
     assert!(matches!(change, Err(ChangeError::NotInCluster(_))), "{change:?}");
-    let left = node.handle.leave(LeftBecause::HalfFormed, Vec::new()).await;
+    let left = node.handle.leave(LeaveReason::HalfFormed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::NotInCluster)), "{left:?}");
     let admit = Command::Admit {
         node: node.id,
@@ -107,7 +112,7 @@ async fn an_unjoined_node_accepts_only_settings() {
     };
     assert!(matches!(
         node.handle.propose(admit, SECOND).await,
-        Proposal::Yes { .. }
+        Proposal::Applied { .. }
     ));
     let applied = published(&node, "both", |a| a.len() == 2).await;
     assert!(matches!(applied[0].changes.as_slice(), [Change::Monitored(_)]));
@@ -120,8 +125,8 @@ async fn an_unjoined_node_accepts_only_settings() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bootstrap_is_committed_and_survives_a_restart() {
-    let (net, _root, node) = one().await;
-    node.must_set("lone").await;
+    let (net, _root, node) = one_node().await;
+    node.must_monitor("lone").await;
     let mut statuses = node.handle.watch();
     bootstrap(&node).await;
     let status = node.handle.status();
@@ -144,7 +149,7 @@ async fn a_bootstrap_is_committed_and_survives_a_restart() {
         matches!(again, Err(ExchangeError::InCluster(CLUSTER))),
         "{again:?}"
     );
-    node.must_set("grouped").await;
+    node.must_monitor("grouped").await;
     let applied = published(&node, "all", |a| {
         a.last().is_some_and(|a| a.state.groups.len() == 2)
     })
@@ -157,61 +162,64 @@ async fn a_bootstrap_is_committed_and_survives_a_restart() {
         applied[1]
     );
     assert!(applied[1].state.groups.contains_key(&master("lone")));
-    assert_eq!(applied[1].state.membership.voters, [BTreeSet::from([node.id])]);
+    assert_eq!(
+        applied[1].state.membership.voter_history,
+        [BTreeSet::from([node.id])]
+    );
     let (state, id) = (node.handle.state(), node.id);
     let node = reopen(&net, node).await;
     assert_eq!(node.id, id);
     assert_eq!(node.recovered, state);
-    wait("a lease", 5 * SECOND, || async { node.handle.leads() }).await;
-    node.must_set("after").await;
+    wait("a lease", 5 * SECOND, || async { node.handle.is_leader() }).await;
+    node.must_monitor("after").await;
     node.stop(&net).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joining_node_serves_its_local_settings_until_it_receives_the_log() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
-    a.must_set("of-the-group").await;
-    b.must_set("of-the-lone").await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
+    a.must_monitor("of-the-group").await;
+    b.must_monitor("of-the-lone").await;
     bootstrap(&a).await;
-    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
-    b.handle.enter(CLUSTER, CLUSTER).await.expect("again");
+    b.handle.join(CLUSTER, CLUSTER).await.unwrap();
+    b.handle.join(CLUSTER, CLUSTER).await.expect("again");
     let status = b.handle.status();
     assert_eq!((status.role, status.cluster_id), (RaftRole::Learner, CLUSTER));
     assert!(!b.handle.is_initialised());
-    assert!(b.has("of-the-lone"), "nothing else is known");
+    assert!(b.monitors("of-the-lone"), "nothing else is known");
     // The join is durable before the node has served any request.
     let b = reopen(&net, b).await;
     assert_eq!((b.handle.cluster_id(), b.handle.status().node), (CLUSTER, b.id));
     assert!(b.recovered.groups.contains_key(&master("of-the-lone")));
     join(&a, &b).await;
-    wait("its log", SECOND, || async { b.has("of-the-group") }).await;
+    wait("its log", SECOND, || async { b.monitors("of-the-group") }).await;
     let applied = published(&b, "its log", |a| !a.is_empty()).await;
     assert!(applied.iter().all(|a| a.state.membership.cluster_id == CLUSTER));
-    assert!(!b.has("of-the-lone"));
+    assert!(!b.monitors("of-the-lone"));
     let status = a.handle.status();
     assert_eq!(status.voters, BTreeSet::from([a.id, b.id]));
-    has_all(&a, b.id).await;
+    wait_caught_up(&a, b.id).await;
     let alone = BTreeSet::from([a.id]);
-    assert_eq!(a.handle.state().membership.voters, [alone, status.voters]);
+    assert_eq!(a.handle.state().membership.voter_history, [alone, status.voters]);
     assert!(b.handle.status().matched.is_empty() && b.handle.status().leader_heard_ms.is_some());
-    b.must_set("by-the-second").await;
-    assert!(a.has("by-the-second"));
+    b.must_monitor("by-the-second").await;
+    assert!(a.monitors("by-the-second"));
     a.stop(&net).await;
     b.stop(&net).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
-    b.must_set("of-the-lone").await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
+    b.must_monitor("of-the-lone").await;
     bootstrap(&a).await;
     join(&a, &b).await;
-    a.must_set("of-the-group").await;
-    wait("applied", SECOND, || async { b.has("of-the-group") }).await;
+    a.must_monitor("of-the-group").await;
+    wait("applied", SECOND, || async { b.monitors("of-the-group") }).await;
     let refused = b
         .handle
-        .leave_if(LeftBecause::HalfFormed, peers(), |held| {
-            assert!(held.state.groups.contains_key(&master("of-the-group")));
+        .leave_if(LeaveReason::HalfFormed, peers(), |contents| {
+            assert!(contents.state.groups.contains_key(&master("of-the-group")));
             Err("not now".to_owned())
         })
         .await;
@@ -224,13 +232,13 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
         b.handle.status().has_majority
     })
     .await;
-    let generation = b.handle.leave(LeftBecause::HalfFormed, peers()).await.unwrap();
+    let generation = b.handle.leave(LeaveReason::HalfFormed, peers()).await.unwrap();
     assert_eq!((generation.number, generation.cluster_id), (2, 0));
     assert_ne!(generation.raft_id, b.id);
-    let left = generation.left.last().unwrap();
+    let left = generation.former_memberships.last().unwrap();
     assert_eq!((left.raft_id, left.cluster_id), (b.id, CLUSTER));
-    assert_eq!((left.why, &left.others), (LeftBecause::HalfFormed, &peers()));
-    assert!(b.has("of-the-lone") && !b.has("of-the-group"));
+    assert_eq!((left.why, &left.others), (LeaveReason::HalfFormed, &peers()));
+    assert!(b.monitors("of-the-lone") && !b.monitors("of-the-group"));
     assert_eq!(b.handle.status().role, RaftRole::Unjoined);
     let last = published(&b, "the lone state", |a| {
         a.last().is_some_and(|a| a.generation == 2)
@@ -238,75 +246,78 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     .await;
     let last = last.last().unwrap();
     assert!(last.state.is_unjoined() && last.changes.is_empty() && !last.replayed);
-    b.must_set("lone-again").await;
+    b.must_monitor("lone-again").await;
     let b = reopen(&net, b).await;
     assert_eq!(b.handle.identity(), generation);
     assert!(b.recovered.groups.contains_key(&master("lone-again")));
     // A node can join again under its new Raft ID. The old cluster has lost its majority, so form a new one.
-    let gone = a.handle.leave(LeftBecause::HalfFormed, Vec::new()).await.unwrap();
-    assert_eq!(gone.left.len(), 1);
+    let gone = a.handle.leave(LeaveReason::HalfFormed, Vec::new()).await.unwrap();
+    assert_eq!(gone.former_memberships.len(), 1);
     bootstrap(&b).await;
     wait("known under the new id", SECOND, || async {
         a.handle.status().node == gone.raft_id
     })
     .await;
-    a.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    a.handle.join(CLUSTER, CLUSTER).await.unwrap();
     let index = b.handle.status().config.index;
     b.handle
         .add_learner(gone.raft_id, index, 5 * SECOND)
         .await
         .unwrap();
-    wait("its log", 5 * SECOND, || async { a.has("lone-again") }).await;
+    wait("its log", 5 * SECOND, || async { a.monitors("lone-again") }).await;
     a.stop(&net).await;
     b.stop(&net).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuild_keeps_uncommitted_entries() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
     bootstrap(&a).await;
     join(&a, &b).await;
-    a.must_set("committed").await;
+    a.must_monitor("committed").await;
     let enable_failover = Command::EnableFailover {
         master: master("committed"),
     };
     assert!(matches!(
         a.handle.propose(enable_failover, SECOND).await,
-        Proposal::Yes { .. }
+        Proposal::Applied { .. }
     ));
-    wait("applied", SECOND, || async { b.has("committed") }).await;
+    wait("applied", SECOND, || async { b.monitors("committed") }).await;
     // The follower stops replying, but the Raft leader still appends while its lease is valid.
-    wait("a lease", SECOND, || async { a.handle.leads() }).await;
+    wait("a lease", SECOND, || async { a.handle.is_leader() }).await;
     net.silence(a.id, b.id).await;
     let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
     assert!(matches!(answer, Proposal::Unknown(_)), "{answer:?}");
-    let unapplied = a.handle.held_state().await.unwrap().unapplied;
+    let unapplied = a.handle.log_contents().await.unwrap().unapplied;
     assert!(
         matches!(unapplied.as_slice(), [(_, Command::Monitor { .. })]),
         "{unapplied:?}"
     );
-    let held = a.handle.held_state().await.unwrap();
-    assert!(held.state.groups.contains_key(&master("tail")) && !a.has("tail"));
-    assert!(held.state.last_applied > held.applied);
+    let contents = a.handle.log_contents().await.unwrap();
+    assert!(contents.state.groups.contains_key(&master("tail")) && !a.monitors("tail"));
+    assert!(contents.state.last_applied > contents.applied);
     let refused = a
         .handle
         .rebuild(2, peers(), |_, _| Err("not sure".to_owned()))
         .await;
     assert!(matches!(refused, Err(ExchangeError::Refused(_))), "{refused:?}");
     assert_eq!((a.handle.cluster_id(), a.handle.status().node), (CLUSTER, a.id));
-    let generation = a.handle.rebuild(2, peers(), anew(2)).await.unwrap();
+    let generation = a.handle.rebuild(2, peers(), rebuilt_state(2)).await.unwrap();
     assert_eq!(
         (generation.number, generation.cluster_id, generation.rank),
         (2, 2, CLUSTER)
     );
     assert_ne!(generation.raft_id, a.id);
-    assert_eq!(generation.left.last().unwrap().why, LeftBecause::Rebuilt);
+    assert_eq!(
+        generation.former_memberships.last().unwrap().why,
+        LeaveReason::Rebuilt
+    );
     let state = a.handle.state();
-    assert!(a.has("committed") && a.has("tail"));
+    assert!(a.monitors("committed") && a.monitors("tail"));
     let Membership {
         enabled,
         predecessors,
-        voters,
+        voter_history,
         ..
     } = &*state.membership;
     assert!(enabled.contains(&master("committed")));
@@ -316,10 +327,10 @@ async fn a_rebuild_keeps_uncommitted_entries() {
         BTreeSet::from([a.id, b.id]),
         BTreeSet::from([generation.raft_id]),
     ];
-    assert_eq!(voters, &expected, "the history stays");
+    assert_eq!(voter_history, &expected, "the history stays");
     let status = a.handle.status();
     assert!(status.enable_in_log && !status.dissolve_in_log);
-    a.must_set("acts-alone").await;
+    a.must_monitor("acts-alone").await;
     let applied = published(&a, "news", |a| a.iter().any(|a| a.generation == 2)).await;
     let first = applied.iter().find(|a| a.generation == 2).unwrap();
     assert!(first.state.groups.contains_key(&master("tail")) && !first.replayed);
@@ -332,17 +343,17 @@ async fn a_rebuild_keeps_uncommitted_entries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn promoting_an_unreachable_node_times_out_and_allows_a_rebuild() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
     bootstrap(&a).await;
-    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    b.handle.join(CLUSTER, CLUSTER).await.unwrap();
     let index = a.handle.status().config.index;
     let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();
     assert_eq!(config.learners, BTreeSet::from([b.id]));
-    has_all(&a, b.id).await;
+    wait_caught_up(&a, b.id).await;
     let stale = a.handle.promote(b.id, BTreeSet::new(), index, SECOND).await;
     assert_eq!(
         stale,
-        Err(ChangeError::Moved {
+        Err(ChangeError::Stale {
             expected: index,
             found: config.index
         })
@@ -364,20 +375,20 @@ async fn promoting_an_unreachable_node_times_out_and_allows_a_rebuild() {
     let finish = a.handle.finish_joint(index, SECOND / 10).await;
     assert!(finish.is_err(), "nobody answers: {finish:?}");
     // The survivor of two nodes can still rebuild the cluster.
-    a.handle.rebuild(2, peers(), anew(2)).await.unwrap();
-    a.must_set("m").await;
+    a.handle.rebuild(2, peers(), rebuilt_state(2)).await.unwrap();
+    a.must_monitor("m").await;
     a.stop(&net).await;
     b.stop(&net).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_timed_out_promotion_completes_when_the_node_returns() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
     bootstrap(&a).await;
-    b.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    b.handle.join(CLUSTER, CLUSTER).await.unwrap();
     let index = a.handle.status().config.index;
     let config = a.handle.add_learner(b.id, index, SECOND).await.unwrap();
-    has_all(&a, b.id).await;
+    wait_caught_up(&a, b.id).await;
     net.silence(a.id, b.id).await;
     let change = a
         .handle
@@ -386,7 +397,7 @@ async fn a_timed_out_promotion_completes_when_the_node_returns() {
     assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
     net.heal().await;
     wait("a raft_leader", 10 * SECOND, || async {
-        [&a, &b].iter().any(|n| n.handle.leads())
+        [&a, &b].iter().any(|n| n.handle.is_leader())
     })
     .await;
     // The Raft leader finishes the change if it is still incomplete.
@@ -420,7 +431,7 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
     )
     .await
     .unwrap();
-    new.handle.enter(CLUSTER, CLUSTER).await.unwrap();
+    new.handle.join(CLUSTER, CLUSTER).await.unwrap();
     let unknown = handle
         .promote(new.id, BTreeSet::new(), handle.status().config.index, SECOND)
         .await;
@@ -439,14 +450,12 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
     let config = handle.demote(new.id, config.index, SECOND).await.unwrap();
     assert_eq!(config.learners, BTreeSet::from([new.id]));
     // A follower forwards these requests to the Raft leader.
-    let elsewhere = &cluster.get(other).handle;
-    let heard = elsewhere
-        .heard_by_leader([new.id, NodeId(1)].into(), SECOND)
-        .await;
+    let follower = &cluster.get(other).handle;
+    let heard = follower.heard_by_leader([new.id, NodeId(1)].into(), SECOND).await;
     assert_eq!(heard, Ok(BTreeSet::from([new.id])), "it runs");
-    let refused = elsewhere.remove([new.id].into(), config.index - 1, SECOND).await;
+    let refused = follower.remove([new.id].into(), config.index - 1, SECOND).await;
     assert!(matches!(refused, Err(ChangeError::Refused(_))), "{refused:?}");
-    elsewhere
+    follower
         .remove([new.id].into(), config.index, SECOND)
         .await
         .unwrap();
@@ -460,8 +469,8 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
     assert!(matches!(nobody, Err(ChangeError::Impossible(_))), "{nobody:?}");
     let last = handle.remove([leader].into(), config.index, SECOND).await;
     assert!(matches!(last, Err(ChangeError::Impossible(_))), "{last:?}");
-    cluster.get(leader).must_set("alone").await;
-    let history = handle.state().membership.voters.clone();
+    cluster.get(leader).must_monitor("alone").await;
+    let history = handle.state().membership.voter_history.clone();
     assert_eq!(history.first(), Some(&BTreeSet::from([cluster.nodes[0].id])));
     assert!(
         history.contains(&BTreeSet::from([leader, out, other, new.id])),
@@ -472,11 +481,11 @@ async fn voters_are_replaced_demoted_and_removed_by_one_change_each() {
 }
 
 /// A proposed master's name, whether the node was unjoined throughout, and the result.
-type Given = (String, bool, Proposal);
+type Attempt = (String, bool, Proposal);
 
 /// Proposes until it is told to stop; counts what is accepted.
-async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usize>) -> Vec<Given> {
-    let (mut given, mut statuses) = (Vec::new(), handle.watch());
+async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usize>) -> Vec<Attempt> {
+    let (mut attempts, mut statuses) = (Vec::new(), handle.watch());
     for n in 0u64.. {
         // The test stops this task by dropping the receiver.
         if accepted.is_closed() {
@@ -485,18 +494,18 @@ async fn propose_all(handle: raft_store::RaftHandle, accepted: watch::Sender<usi
         let (name, before) = (format!("p{n}"), handle.cluster_id());
         let asked = handle.propose(monitor(&name), 2 * SECOND);
         let answer = tokio::time::timeout(5 * SECOND, asked).await.expect("it hangs");
-        if matches!(answer, Proposal::Yes { .. }) {
+        if matches!(answer, Proposal::Applied { .. }) {
             accepted.send_modify(|count| *count += 1);
         } else {
             let _ = tokio::time::timeout(SECOND / 100, statuses.changed()).await;
         }
-        given.push((name, before == 0 && handle.cluster_id() == 0, answer));
+        attempts.push((name, before == 0 && handle.cluster_id() == 0, answer));
     }
-    given
+    attempts
 }
 
 /// Waits until three more proposals are accepted.
-async fn some_more(accepted: &mut watch::Receiver<usize>) {
+async fn wait_for_progress(accepted: &mut watch::Receiver<usize>) {
     let goal = *accepted.borrow() + 3;
     let reached = accepted.wait_for(|count| *count >= goal);
     let _ = tokio::time::timeout(5 * SECOND, reached).await.unwrap().unwrap();
@@ -523,7 +532,7 @@ fn check_order(applied: &[Applied]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn proposals_and_statuses_survive_generation_changes() {
-    let (net, _root, node) = one().await;
+    let (net, _root, node) = one_node().await;
     let (counter, mut accepted) = watch::channel(0);
     let proposing = tokio::spawn(propose_all(node.handle.clone(), counter));
     let mut statuses = node.handle.watch();
@@ -535,37 +544,39 @@ async fn proposals_and_statuses_survive_generation_changes() {
             .await
             .unwrap();
         assert!(seen_ids.insert(bootstrapped.raft_id), "a raft id came back");
-        some_more(&mut accepted).await;
-        let anew_cluster_id = cluster_id + 100;
-        let anew = node
+        wait_for_progress(&mut accepted).await;
+        let rebuilt_id = cluster_id + 100;
+        let rebuilt = node
             .handle
-            .rebuild(anew_cluster_id, Vec::new(), anew(anew_cluster_id))
+            .rebuild(rebuilt_id, Vec::new(), rebuilt_state(rebuilt_id))
             .await
             .unwrap();
-        assert!(seen_ids.insert(anew.raft_id), "a raft id came back");
-        let shown = statuses.wait_for(|s| s.cluster_id == anew_cluster_id && s.role == RaftRole::Leader);
+        assert!(seen_ids.insert(rebuilt.raft_id), "a raft id came back");
+        let shown = statuses.wait_for(|s| s.cluster_id == rebuilt_id && s.role == RaftRole::Leader);
         tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
-        some_more(&mut accepted).await;
+        wait_for_progress(&mut accepted).await;
         node.handle
-            .leave(LeftBecause::SuccessorSeen, Vec::new())
+            .leave(LeaveReason::SuccessorSeen, Vec::new())
             .await
             .unwrap();
         let shown = statuses.wait_for(|s| s.role == RaftRole::Unjoined);
         tokio::time::timeout(SECOND, shown).await.unwrap().unwrap();
-        some_more(&mut accepted).await;
+        wait_for_progress(&mut accepted).await;
     }
     drop(accepted);
-    let given = proposing.await.unwrap();
-    for (name, unjoined, answer) in &given {
+    let attempts = proposing.await.unwrap();
+    for (name, unjoined, answer) in &attempts {
         match answer {
-            Proposal::Yes { .. } => assert!(!unjoined || node.has(name), "{name} was stored and is lost"),
-            Proposal::NoMajority(_) => assert!(!node.has(name), "{name} was not accepted and is there"),
+            Proposal::Applied { .. } => {
+                assert!(!unjoined || node.monitors(name), "{name} was stored and is lost")
+            }
+            Proposal::NoMajority(_) => assert!(!node.monitors(name), "{name} was not accepted and is there"),
             Proposal::Unknown(_) => {}
-            Proposal::No(why) => panic!("{name}: {why}"),
+            Proposal::Rejected(why) => panic!("{name}: {why}"),
         }
     }
     let identity = node.handle.identity();
-    assert_eq!((identity.number, identity.left.len()), (13, 12));
+    assert_eq!((identity.number, identity.former_memberships.len()), (13, 12));
     check_order(&node.applied.read().await);
     let dirs = std::fs::read_dir(&node.path).unwrap();
     let dirs = dirs.filter(|e| {
@@ -581,7 +592,7 @@ async fn proposals_and_statuses_survive_generation_changes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_bootstrap_completes_and_requests_fail_after_shutdown() {
-    let (net, _root, node) = one().await;
+    let (net, _root, node) = one_node().await;
     let handle = node.handle.clone();
     let asked = tokio::time::timeout(
         Duration::from_millis(1),
@@ -589,11 +600,11 @@ async fn a_cancelled_bootstrap_completes_and_requests_fail_after_shutdown() {
     );
     let _ = asked.await;
     wait("it is founded all the same", 5 * SECOND, || async {
-        node.handle.leads()
+        node.handle.is_leader()
     })
     .await;
     node.stop(&net).await;
-    let left = handle.leave(LeftBecause::Removed, Vec::new()).await;
+    let left = handle.leave(LeaveReason::Removed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::ShutDown)), "{left:?}");
     let answer = handle.propose(monitor("m"), SECOND).await;
     assert!(matches!(answer, Proposal::NoMajority(_)), "{answer:?}");
@@ -603,7 +614,7 @@ async fn a_cancelled_bootstrap_completes_and_requests_fail_after_shutdown() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn times() {
-    let (net, _root, a, b) = two(RaftSettings::default()).await;
+    let (net, _root, a, b) = two_nodes(RaftSettings::default()).await;
     for round in 1..=5u64 {
         let mut at = tokio::time::Instant::now();
         let mut lap = |what: &str| {
@@ -611,12 +622,12 @@ async fn times() {
             at = tokio::time::Instant::now();
         };
         for n in 0..20 {
-            a.must_set(&format!("{round}-{n}")).await;
+            a.must_monitor(&format!("{round}-{n}")).await;
         }
         lap("20 settings");
         a.handle.bootstrap(round, round, first_state).await.unwrap();
         lap("found");
-        b.handle.enter(round, round).await.unwrap();
+        b.handle.join(round, round).await.unwrap();
         lap("enter");
         let id = b.handle.status().node;
         wait("known", SECOND, || async { b.handle.status().node == id }).await;
@@ -630,15 +641,15 @@ async fn times() {
             .await
             .unwrap();
         lap("promote");
-        b.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
+        b.handle.leave(LeaveReason::Removed, Vec::new()).await.unwrap();
         lap("leave");
         let cluster_id = round + 100;
         a.handle
-            .rebuild(cluster_id, Vec::new(), anew(cluster_id))
+            .rebuild(cluster_id, Vec::new(), rebuilt_state(cluster_id))
             .await
             .unwrap();
         lap("refound");
-        a.handle.leave(LeftBecause::Removed, Vec::new()).await.unwrap();
+        a.handle.leave(LeaveReason::Removed, Vec::new()).await.unwrap();
         // The test network has to learn the new Raft IDs.
         wait("settled", SECOND, || async {
             a.handle.status().role == RaftRole::Unjoined

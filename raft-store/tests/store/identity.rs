@@ -44,7 +44,7 @@ fn an_identity_is_made_once_and_kept() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
     let first = open(&path).unwrap();
-    assert!(first.is_first_start() && first.boot() == 1 && first.cluster_id() == 0);
+    assert!(first.is_first_start() && first.boot_count() == 1 && first.cluster_id() == 0);
     let (node, myid) = (first.raft_id(), first.myid().clone());
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
     for file in contents(&path).keys() {
@@ -56,7 +56,10 @@ fn an_identity_is_made_once_and_kept() {
     }
     drop(first);
     let second = open(&path).unwrap();
-    assert_eq!((second.raft_id(), second.myid(), second.boot()), (node, &myid, 2));
+    assert_eq!(
+        (second.raft_id(), second.myid(), second.boot_count()),
+        (node, &myid, 2)
+    );
     assert!(!second.is_first_start());
     let other = open(&root.path().join("raft-2")).unwrap();
     assert!(other.raft_id() != node && *other.myid() != myid);

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 const PROPOSALS: usize = 500;
 
-fn report(what: &str, mut times: Vec<Duration>) {
+fn report(label: &str, mut times: Vec<Duration>) {
     times.sort_unstable();
     let at = |part: usize| times[(times.len() - 1) * part / 100];
     println!(
-        "{what:<44} p50 {:>9.2?}  p90 {:>9.2?}  p99 {:>9.2?}  max {:>9.2?}",
+        "{label:<44} p50 {:>9.2?}  p90 {:>9.2?}  p99 {:>9.2?}  max {:>9.2?}",
         at(50),
         at(90),
         at(99),
@@ -30,14 +30,14 @@ async fn proposals() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers(leader)[0].id;
-    for (who, at) in [("raft_leader", leader), ("follower", follower)] {
+    for (role, at) in [("raft_leader", leader), ("follower", follower)] {
         let (mut answered, mut everywhere) = (Vec::new(), Vec::new());
         for n in 0..PROPOSALS {
             let began = Instant::now();
-            let answer = cluster.get(at).set(&format!("{who}-{n}")).await;
-            assert!(matches!(answer, Proposal::Yes { .. }), "{answer:?}");
+            let answer = cluster.get(at).propose_monitor(&format!("{role}-{n}")).await;
+            assert!(matches!(answer, Proposal::Applied { .. }), "{answer:?}");
             answered.push(began.elapsed());
-            let Proposal::Yes { index } = answer else {
+            let Proposal::Applied { index } = answer else {
                 unreachable!()
             };
             for node in &cluster.nodes {
@@ -47,16 +47,16 @@ async fn proposals() {
             }
             everywhere.push(began.elapsed());
         }
-        report(&format!("answer at the {who}"), answered);
-        report(&format!("applied on all nodes, from the {who}"), everywhere);
+        report(&format!("answer at the {role}"), answered);
+        report(&format!("applied on all nodes, from the {role}"), everywhere);
     }
     let began = Instant::now();
     let many = (0..1000).map(|n| {
         let node = &cluster.nodes[n % 3];
-        async move { node.set(&format!("many-{n}")).await }
+        async move { node.propose_monitor(&format!("many-{n}")).await }
     });
     let answers = futures::future::join_all(many).await;
-    assert!(answers.iter().all(|a| matches!(a, Proposal::Yes { .. })));
+    assert!(answers.iter().all(|a| matches!(a, Proposal::Applied { .. })));
     println!("1000 proposals at once, from all nodes: {:.2?}", began.elapsed());
     cluster.stop().await;
 }
@@ -67,7 +67,7 @@ async fn confirmations() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     let leader = cluster.leader().await;
     let follower = cluster.followers(leader)[0].id;
-    for (who, at) in [("raft_leader", leader), ("follower", follower)] {
+    for (role, at) in [("raft_leader", leader), ("follower", follower)] {
         let handle = &cluster.get(at).handle;
         let (mut authority, mut reads) = (Vec::new(), Vec::new());
         for _ in 0..PROPOSALS {
@@ -81,8 +81,8 @@ async fn confirmations() {
             handle.confirm_reads(SECOND).await.unwrap();
             reads.push(began.elapsed());
         }
-        report(&format!("authority at the {who}"), authority);
-        report(&format!("confirmation of reads at the {who}"), reads);
+        report(&format!("authority at the {role}"), authority);
+        report(&format!("confirmation of reads at the {role}"), reads);
     }
     cluster.stop().await;
 }
@@ -94,11 +94,14 @@ async fn elections() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     for _ in 0..20 {
         let old = cluster.leader().await;
-        wait("a lease", SECOND, || async { cluster.get(old).handle.leads() }).await;
+        wait("a lease", SECOND, || async {
+            cluster.get(old).handle.is_leader()
+        })
+        .await;
         cluster.net.isolate(old, &cluster.ids()).await;
         let began = Instant::now();
         wait("a new lease", 5 * SECOND, || async {
-            cluster.followers(old).iter().any(|n| n.handle.leads())
+            cluster.followers(old).iter().any(|n| n.handle.is_leader())
         })
         .await;
         times.push(began.elapsed());
@@ -142,7 +145,10 @@ async fn many_groups() {
         let mut answered = Vec::new();
         for n in 0..500 {
             let began = Instant::now();
-            cluster.get(leader).must_set(&format!("master-{block}-{n}")).await;
+            cluster
+                .get(leader)
+                .must_monitor(&format!("master-{block}-{n}"))
+                .await;
             answered.push(began.elapsed());
         }
         report(

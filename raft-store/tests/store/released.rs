@@ -46,7 +46,7 @@ async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
     assert_eq!(opened.handle.status().voters.len(), 3);
     for state in [&exported, &opened.recovered] {
         let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
-        assert_eq!((state.members.len(), state.understood), (3, 8));
+        assert_eq!((state.members.len(), state.log_version), (3, 8));
         assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
         assert_eq!((s.address.port, s.history.len()), (17013, 1));
         let enrolled = s.ledger.as_ref().unwrap().replicas.keys();
@@ -68,7 +68,7 @@ async fn the_recovery_pause_and_ledger_of_957bfe04_are_recovered() {
     assert_eq!(opened.handle.status().voters.len(), 3);
     for state in [&exported, &opened.recovered] {
         let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
-        assert_eq!((state.members.len(), state.understood), (3, 11));
+        assert_eq!((state.members.len(), state.log_version), (3, 11));
         assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
         assert!(m.config_epoch > 1_000_000 && !state.may_act(&m.name));
         assert!(state.recovery.recovered_at.is_some() && state.membership.predecessors.len() == 1);
@@ -88,7 +88,7 @@ async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
         .unwrap()
         .recovered;
     let lineage = |name| &state.groups.get(&MasterName::new(name).unwrap()).unwrap().lineage;
-    assert_eq!((state.members.len(), state.understood), (3, 6));
+    assert_eq!((state.members.len(), state.log_version), (3, 6));
     assert!(lineage("parked").parked.is_some());
     let held = lineage("held")
         .servers
@@ -97,7 +97,7 @@ async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
     assert!(held.was_master && !held.in_sync, "{held:?}");
     assert!(
         lineage("held")
-            .line
+            .chain
             .is_manual(&held.position.as_ref().unwrap().id)
     );
 }

@@ -12,7 +12,7 @@ use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
 
 /// Covers a whole failover on a local network.
-const LEAST_WAIT_MS: u64 = 50;
+const MIN_WAIT_MS: u64 = 50;
 
 /// Whether a planned failover of this master, or of any master, is about to switch.
 #[must_use]
@@ -47,7 +47,7 @@ pub struct Query<'a> {
     /// `None` asks for all masters.
     pub master: Option<&'a str>,
     /// When its wait began.
-    pub asked: MonoTime,
+    pub asked_at: MonoTime,
     /// The same time by the wall clock.
     pub wall: WallTime,
 }
@@ -79,23 +79,23 @@ impl Query<'_> {
     pub fn waits(
         &self,
         state: &State,
-        seen: Option<ServerObservation<'_>>,
+        observed: Option<ServerObservation<'_>>,
         answered_probe: impl Fn(&HostPort) -> Option<MonoTime>,
         now: MonoTime,
     ) -> bool {
         // A coordinated failover closes the clients while the server is still a master. Only `INFO` shows that.
         let is_coordinated = self.is_coordinated(state);
-        let serves = seen.is_some_and(|seen| {
-            seen.role == Some(ReportedRole::Master)
-                && (!is_coordinated || seen.no_hand_over_after > Some(self.asked))
-                && seen.answered_probe > Some(self.asked)
+        let serves = observed.is_some_and(|observed| {
+            observed.role == Some(ReportedRole::Master)
+                && (!is_coordinated || observed.no_hand_over_after > Some(self.asked_at))
+                && observed.answered_probe > Some(self.asked_at)
         });
         let answers = |replica: &HostPort| {
             answered_probe(replica).is_some_and(|sent| now.ms_since(sent) < ANSWERING_MS)
         };
         let is_leaving = |group| !serves || is_advancing(group, answers, self.wall);
         is_pending(state, self.master)
-            && (now.ms_since(self.asked) < LEAST_WAIT_MS || self.group(state).is_some_and(is_leaving))
+            && (now.ms_since(self.asked_at) < MIN_WAIT_MS || self.group(state).is_some_and(is_leaving))
     }
 }
 
@@ -109,7 +109,7 @@ mod tests {
 
     const ALL: Query<'_> = Query {
         master: None,
-        asked: MonoTime(1_000),
+        asked_at: MonoTime(1_000),
         wall: WallTime(10),
     };
     const SOON: MonoTime = MonoTime(1_010);
@@ -133,7 +133,7 @@ mod tests {
             failover_leader: NodeId(1),
             cause,
             evidence: Vec::new(),
-            before: Vec::new(),
+            earlier_steps: Vec::new(),
             choice: None,
             at: WallTime(3),
         };
@@ -147,10 +147,10 @@ mod tests {
         let state = failing_over(PlanCause::Forced);
         assert!(ALL.waits(&state, Some(SERVING), |_| None, SOON));
         assert!(!ALL.waits(&state, Some(SERVING), |_| None, LATER));
-        for seen in [
+        for observed in [
             None,
             Some(ServerObservation {
-                answered_probe: Some(ALL.asked),
+                answered_probe: Some(ALL.asked_at),
                 ..SERVING
             }),
             Some(ServerObservation {
@@ -158,7 +158,7 @@ mod tests {
                 ..SERVING
             }),
         ] {
-            assert!(ALL.waits(&state, seen, |_| None, LATER), "{seen:?}");
+            assert!(ALL.waits(&state, observed, |_| None, LATER), "{observed:?}");
         }
     }
 
@@ -184,12 +184,16 @@ mod tests {
     #[test]
     fn a_coordinated_failover_also_needs_a_later_info() {
         let state = failing_over(PlanCause::Coordinated);
-        for (no_hand_over_after, waits) in [(None, true), (Some(ALL.asked), true), (Some(SOON), false)] {
-            let seen = ServerObservation {
+        for (no_hand_over_after, waits) in [(None, true), (Some(ALL.asked_at), true), (Some(SOON), false)] {
+            let observed = ServerObservation {
                 no_hand_over_after,
                 ..SERVING
             };
-            assert_eq!(ALL.waits(&state, Some(seen), |_| None, LATER), waits, "{seen:?}");
+            assert_eq!(
+                ALL.waits(&state, Some(observed), |_| None, LATER),
+                waits,
+                "{observed:?}"
+            );
         }
     }
 

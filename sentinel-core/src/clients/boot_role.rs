@@ -49,9 +49,9 @@ pub enum BootWait {
     /// It was the master, and a failover is about to replace it.
     Replaced,
     /// It is the master, and these unreachable replicas may have more data.
-    Others(Vec<HostPort>),
+    UnreachableReplicas(Vec<HostPort>),
     /// It is the master and is empty, while these replicas may have data.
-    Holders(Vec<HostPort>),
+    ReplicasWithData(Vec<HostPort>),
     /// It is new, and the master does not answer.
     NoMaster(HostPort),
 }
@@ -60,13 +60,13 @@ impl fmt::Display for BootWait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Replaced => f.write_str("this server was the master, and a failover is replacing it"),
-            Self::Others(others) => write!(
+            Self::UnreachableReplicas(others) => write!(
                 f,
                 "this server is the master, but {} may hold more data: start that server first, or wait \
                  for data-grace to expire",
                 listed(others)
             ),
-            Self::Holders(holders) => write!(
+            Self::ReplicasWithData(holders) => write!(
                 f,
                 "this server is the master and would restart empty, while {} may hold the data: start \
                  that server so that it can take over",
@@ -89,7 +89,7 @@ fn listed(servers: &[HostPort]) -> String {
 
 /// The server that asks for its role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Starting<'a> {
+pub struct StartingServer<'a> {
     /// Its address, as written in the Raft log.
     pub server: &'a HostPort,
     /// Whether its disk has data. With `None`, the log's record of the server decides.
@@ -100,15 +100,15 @@ pub struct Starting<'a> {
 
 /// What this sentinel observes of the group's running servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Running {
+pub struct RunningServers {
     /// The master, if it replies and reports the master role.
     pub master: Option<LiveMaster>,
     /// The replicas that have reported their data.
     pub replicas: BTreeSet<HostPort>,
     /// Those of them that currently have keys, persisted or not.
-    pub holding: BTreeSet<HostPort>,
+    pub with_keys: BTreeSet<HostPort>,
     /// The sentinels send no commands to this group, for example because failover is paused or another cluster manages it.
-    pub is_left_alone: bool,
+    pub is_failover_disabled: bool,
 }
 
 /// A master that answers.
@@ -122,19 +122,19 @@ pub struct LiveMaster {
 
 /// Decides the role of one starting server.
 #[must_use]
-pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> BootRole {
-    let Starting { server, has_data, .. } = starting;
+pub fn boot_role(group: &Group, starting: StartingServer<'_>, running: &RunningServers) -> BootRole {
+    let StartingServer { server, has_data, .. } = starting;
     if group.ledger.is_some() {
         return BootRole::ReplicaOf(server.clone());
     }
     let records = &group.lineage.servers;
     let master = running.master.as_ref();
-    let keeps = |address: &HostPort| {
+    let has_persisted_keys = |address: &HostPort| {
         records
             .get(address)
             .is_some_and(|r| r.may_have_file() && r.keys > 0)
     };
-    let has_data = has_data.unwrap_or_else(|| keeps(server));
+    let has_data = has_data.unwrap_or_else(|| has_persisted_keys(server));
     if *server == group.address {
         // The snapshot on disk may contain no keys.
         let has_data = has_data && records.get(server).is_none_or(|record| record.keys > 0);
@@ -154,7 +154,7 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
             .is_some_and(|record| record.run_id == master.run_id);
         let excess = own
             .zip(master.position.as_ref())
-            .and_then(|(own, theirs)| group.lineage.line.excess(own, theirs, true));
+            .and_then(|(own, theirs)| group.lineage.chain.excess(own, theirs, true));
         is_known && excess.is_some_and(|excess| excess.bytes == 0 && excess.is_exact)
     });
     match !has_data || is_contained && !group.lineage.protected.contains_key(server) {
@@ -163,32 +163,33 @@ pub fn boot_role(group: &Group, starting: Starting<'_>, running: &Running) -> Bo
     }
 }
 
-fn master_role(group: &Group, waited_ms: u64, has_data: bool, running: &Running) -> BootRole {
+fn master_role(group: &Group, waited_ms: u64, has_data: bool, running: &RunningServers) -> BootRole {
     if group.plan.is_some() {
         return BootRole::Wait(BootWait::Replaced);
     }
     let records = &group.lineage.servers;
-    let keeps = |replica: &HostPort| {
+    let has_persisted_keys = |replica: &HostPort| {
         records
             .get(replica)
             .is_some_and(|r| r.may_have_file() && r.keys > 0)
     };
-    let holds = |replica: &&HostPort| running.holding.contains(*replica) || keeps(replica);
-    let holders: Vec<&HostPort> = group.replicas.keys().filter(holds).collect();
+    let may_have_data =
+        |replica: &&HostPort| running.with_keys.contains(*replica) || has_persisted_keys(replica);
+    let holders: Vec<&HostPort> = group.replicas.keys().filter(may_have_data).collect();
     if holders.is_empty() {
         return BootRole::Master;
     }
-    let is_there = |replica: &&HostPort| running.replicas.contains(*replica);
+    let is_running = |replica: &&HostPort| running.replicas.contains(*replica);
     let was_in_sync = |replica: &&HostPort| records.get(*replica).is_some_and(|record| record.in_sync);
-    let awaited = holders.iter().filter(|r| was_in_sync(r) && !is_there(r));
+    let awaited = holders.iter().filter(|r| was_in_sync(r) && !is_running(r));
     let awaited: Vec<HostPort> = awaited.map(|replica| (*replica).clone()).collect();
-    let is_over = awaited.is_empty() || waited_ms >= group.options.data_grace_ms;
-    let is_compared = !running.is_left_alone && holders.iter().any(is_there);
-    match (is_over, is_compared, has_data) {
+    let is_wait_over = awaited.is_empty() || waited_ms >= group.options.data_grace_ms;
+    let can_compare = !running.is_failover_disabled && holders.iter().any(is_running);
+    match (is_wait_over, can_compare, has_data) {
         (true, true, _) => BootRole::ReplicaOf(group.address.clone()),
         (true, false, true) => BootRole::Master,
-        (false, _, true) => BootRole::Wait(BootWait::Others(awaited)),
-        (_, _, false) => BootRole::Wait(BootWait::Holders(holders.into_iter().cloned().collect())),
+        (false, _, true) => BootRole::Wait(BootWait::UnreachableReplicas(awaited)),
+        (_, _, false) => BootRole::Wait(BootWait::ReplicasWithData(holders.into_iter().cloned().collect())),
     }
 }
 

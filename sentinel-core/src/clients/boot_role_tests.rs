@@ -49,21 +49,21 @@ fn live(offset: u64) -> LiveMaster {
     }
 }
 
-fn told(group: &Group, port: u16, has_data: Option<bool>, master: Option<LiveMaster>) -> BootRole {
+fn role_for(group: &Group, port: u16, has_data: Option<bool>, master: Option<LiveMaster>) -> BootRole {
     let server = &at(port);
-    let starting = Starting {
+    let starting = StartingServer {
         server,
         has_data,
         waited_ms: 0,
     };
-    boot_role(group, starting, &Running { master, ..both() })
+    boot_role(group, starting, &RunningServers { master, ..both() })
 }
 
 /// Both replicas are up.
-fn both() -> Running {
-    Running {
+fn both() -> RunningServers {
+    RunningServers {
         replicas: [at(6380), at(6381)].into(),
-        ..Running::default()
+        ..RunningServers::default()
     }
 }
 
@@ -73,18 +73,18 @@ fn a_master_with_data_waits_for_replicas_up_to_data_grace() {
     let all = group([full(), full(), full()]);
     let server = &at(6379);
     let ask = |waited_ms, running: &[u16]| {
-        let starting = Starting {
+        let starting = StartingServer {
             server,
             has_data: Some(true),
             waited_ms,
         };
-        let running = Running {
+        let running = RunningServers {
             replicas: running.iter().map(|port| at(*port)).collect(),
-            ..Running::default()
+            ..RunningServers::default()
         };
         boot_role(&all, starting, &running)
     };
-    let wait = BootRole::Wait(BootWait::Others(vec![at(6381)]));
+    let wait = BootRole::Wait(BootWait::UnreachableReplicas(vec![at(6381)]));
     assert_eq!(ask(0, &[6380]), wait);
     let grace_ms = all.options.data_grace_ms;
     // The master may have an old snapshot, so it accepts no writes until it has been compared with the replicas.
@@ -97,12 +97,12 @@ fn a_master_with_data_waits_for_replicas_up_to_data_grace() {
 fn a_master_is_not_parked_while_failover_is_paused() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
-    let running = Running {
-        is_left_alone: true,
+    let running = RunningServers {
+        is_failover_disabled: true,
         ..both()
     };
     let ask = |has_data| {
-        let starting = Starting {
+        let starting = StartingServer {
             server: &at(6379),
             has_data: Some(has_data),
             waited_ms: 0,
@@ -110,7 +110,10 @@ fn a_master_is_not_parked_while_failover_is_paused() {
         boot_role(&all, starting, &running)
     };
     assert_eq!(ask(true), BootRole::Master);
-    assert!(matches!(ask(false), BootRole::Wait(BootWait::Holders(_))));
+    assert!(matches!(
+        ask(false),
+        BootRole::Wait(BootWait::ReplicasWithData(_))
+    ));
 }
 
 #[test]
@@ -118,26 +121,26 @@ fn an_empty_master_is_held_back_while_a_replica_may_have_data() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let itself = BootRole::ReplicaOf(at(6379));
-    assert_eq!(told(&all, 6379, Some(false), None), itself);
-    let ask = |group: &Group, running: &Running, waited_ms| {
-        let starting = Starting {
+    assert_eq!(role_for(&all, 6379, Some(false), None), itself);
+    let ask = |group: &Group, running: &RunningServers, waited_ms| {
+        let starting = StartingServer {
             server: &at(6379),
             has_data: Some(false),
             waited_ms,
         };
         boot_role(group, starting, running)
     };
-    let nobody = Running::default();
-    let holders = BootRole::Wait(BootWait::Holders(vec![at(6380), at(6381)]));
+    let nobody = RunningServers::default();
+    let holders = BootRole::Wait(BootWait::ReplicasWithData(vec![at(6380), at(6381)]));
     assert_eq!(ask(&all, &nobody, 0), holders);
     assert_eq!(ask(&all, &nobody, u64::MAX), holders);
     // The master persists nothing, but one replica does.
     let cache = group([Some(record(5, false)), Some(record(5, false)), full()]);
-    let holders = BootRole::Wait(BootWait::Holders(vec![at(6381)]));
+    let holders = BootRole::Wait(BootWait::ReplicasWithData(vec![at(6381)]));
     assert_eq!(ask(&cache, &nobody, 0), holders);
-    assert_eq!(told(&cache, 6379, None, None), itself);
+    assert_eq!(role_for(&cache, 6379, None, None), itself);
     for nothing in [group([None, None, None]), group([full(), None, None])] {
-        assert_eq!(told(&nothing, 6379, Some(false), None), BootRole::Master);
+        assert_eq!(role_for(&nothing, 6379, Some(false), None), BootRole::Master);
     }
 }
 
@@ -146,16 +149,16 @@ fn a_replica_attaches_only_to_a_master_that_has_its_data() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);
     let of = |port| BootRole::ReplicaOf(at(port));
-    let told = |has_data, master| told(&all, 6380, has_data, master);
-    assert_eq!(told(None, Some(live(600))), of(6379));
-    assert_eq!(told(None, None), of(6380), "who comes later may have less");
-    assert_eq!(told(Some(false), None), of(6379), "nothing to lose");
+    let role_for = |has_data, master| role_for(&all, 6380, has_data, master);
+    assert_eq!(role_for(None, Some(live(600))), of(6379));
+    assert_eq!(role_for(None, None), of(6380), "who comes later may have less");
+    assert_eq!(role_for(Some(false), None), of(6379), "nothing to lose");
     let another = LiveMaster {
         run_id: "new".to_owned(),
         ..live(600)
     };
     assert_eq!(
-        told(None, Some(another)),
+        role_for(None, Some(another)),
         of(6380),
         "it came back, and nobody compared"
     );
@@ -166,15 +169,18 @@ fn a_replica_attaches_only_to_a_master_that_has_its_data() {
         }),
         ..live(0)
     };
-    assert_eq!(told(None, Some(foreign)), of(6380));
+    assert_eq!(role_for(None, Some(foreign)), of(6380));
 }
 
 #[test]
 fn a_new_server_waits_for_a_master() {
     let all = group([Some(record(5, true)), None, None]);
-    assert_eq!(told(&all, 1, None, Some(live(1))), BootRole::ReplicaOf(at(6379)));
+    assert_eq!(
+        role_for(&all, 1, None, Some(live(1))),
+        BootRole::ReplicaOf(at(6379))
+    );
     let wait = BootWait::NoMaster(at(6379));
-    assert_eq!(told(&all, 1, None, None), BootRole::Wait(wait));
+    assert_eq!(role_for(&all, 1, None, None), BootRole::Wait(wait));
 }
 
 /// After a total outage the replicas start at once, and the master starts when they are running.
@@ -193,21 +199,21 @@ fn a_cold_start_of_all_servers_does_not_deadlock() {
         for b in records() {
             for disks in 0..8u8 {
                 let group = group([a.clone(), b.clone(), Some(record(5, true))]);
-                let ask = |port: u16, running: &Running| {
-                    let starting = Starting {
+                let ask = |port: u16, running: &RunningServers| {
+                    let starting = StartingServer {
                         server: &at(port),
                         has_data: Some(disks & (1 << (port - 6379)) != 0),
                         waited_ms: 0,
                     };
                     boot_role(&group, starting, running)
                 };
-                let nobody = Running::default();
+                let nobody = RunningServers::default();
                 for replica in [6380, 6381] {
                     assert!(matches!(ask(replica, &nobody), BootRole::ReplicaOf(_)));
                 }
-                let told = ask(6379, &both());
-                let starts = !matches!(told, BootRole::Wait(_));
-                assert!(starts, "{told:?}");
+                let role = ask(6379, &both());
+                let starts = !matches!(role, BootRole::Wait(_));
+                assert!(starts, "{role:?}");
             }
         }
     }

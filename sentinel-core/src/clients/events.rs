@@ -33,20 +33,20 @@ use std::sync::Arc;
 
 use crate::commit::disabled::BY_OPERATOR;
 use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
-use crate::observe::delegation::{counts, monitors_here, watchers_differ};
+use crate::observe::delegation::{is_counted, monitoring_differs, monitors_here};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId};
 
 /// A replicated state from the point of view of one node.
 #[derive(Debug, Clone, Copy)]
-pub struct Seen<'a> {
+pub struct NodeState<'a> {
     /// The state.
     pub state: &'a State,
     /// This node's Raft ID in that state.
     pub me: NodeId,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> NodeState<'a> {
     fn monitors(self, master: &MasterName) -> bool {
         monitors_here(self.state, self.me, master)
     }
@@ -55,24 +55,24 @@ impl<'a> Seen<'a> {
     fn sentinels(self, master: &'a MasterName) -> impl Iterator<Item = &'a Member> {
         let Self { state, me } = self;
         let others = state.members.iter().filter(move |(node, _)| **node != me);
-        let watch = others.filter(move |(node, _)| state.monitors(**node, master));
-        watch.map(|(_, member)| member)
+        let monitoring = others.filter(move |(node, _)| state.monitors(**node, master));
+        monitoring.map(|(_, member)| member)
     }
 }
 
 /// The events of a log entry, of a snapshot (`changes` is empty), or of this node's first state in another cluster.
 #[must_use]
-pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+pub fn of_entry(changes: &[Change], before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
     let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
     if changes.is_empty() || other_cluster {
-        return jumped(before, after);
+        return between_states(before, after);
     }
     let mut events: Vec<Event> = changes
         .iter()
         .flat_map(|change| of_change(change, before.state, after.state, after.me))
         .collect();
-    if watchers_differ(before.state, after.state) {
-        events.extend(watch_changed(before, after));
+    if monitoring_differs(before.state, after.state) {
+        events.extend(monitoring_changed(before, after));
     }
     events
 }
@@ -80,7 +80,7 @@ pub fn of_entry(changes: &[Change], before: Seen<'_>, after: Seen<'_>) -> Vec<Ev
 /// The events of one change. `before` and `after` are the states around the entry that caused it.
 #[must_use]
 pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> Vec<Event> {
-    let seen = Seen { state: after, me };
+    let view = NodeState { state: after, me };
     match change {
         Change::MemberAdded(..)
         | Change::MemberMoved(..)
@@ -88,30 +88,30 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
         | Change::FailoverEnabled(_)
         | Change::Suspended(..)
         | Change::Resumed(_)
-        | Change::Dissolved(_) => of_sentinels(change, Seen { state: before, me }, seen),
+        | Change::Dissolved(_) => of_sentinels(change, NodeState { state: before, me }, view),
         Change::PlanOpened(_)
         | Change::ReplicaChosen(..)
         | Change::FailoverLeaderChanged { .. }
         | Change::Switched { .. }
-        | Change::PlanClosed { .. } => of_plan(change, before, seen),
-        Change::Monitored(group) => about_monitored(seen, &group.name, |_| monitored(group, seen)),
+        | Change::PlanClosed { .. } => of_plan(change, before, view),
+        Change::Monitored(group) => about_monitored(view, &group.name, |_| monitored(group, view)),
         Change::Removed(group) => {
-            let monitored = Seen { state: before, me }.monitors(&group.name);
+            let monitored = NodeState { state: before, me }.monitors(&group.name);
             let event = || Event::about(EventName::MonitorEnd, &master_of(group));
             monitored.then(event).into_iter().collect()
         }
-        Change::OptionSet(master, option) => about_monitored(seen, master, |group| {
+        Change::OptionSet(master, option) => about_monitored(view, master, |group| {
             let text = option.event_text();
             let (name, value) = text.split_once(' ').unwrap_or((&text, ""));
             vec![Event::set(&master_of(group), name, &[value])]
         }),
-        Change::Reset(master) => about_monitored(seen, master, |group| {
+        Change::Reset(master) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::ResetMaster, &master_of(group))]
         }),
         Change::LossAccepted(_) | Change::Parked(_) | Change::Released(_) | Change::Downtime(..) => {
-            servers::of_servers(change, seen)
+            servers::of_servers(change, view)
         }
-        Change::ReplicaAdded(master, replica) => about_monitored(seen, master, |group| {
+        Change::ReplicaAdded(master, replica) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::Slave, &replica_of(group, replica))]
         }),
         // Epochs rise only with a plan, whose events begin with the new epoch.
@@ -121,21 +121,21 @@ pub fn of_change(change: &Change, before: &State, after: &State, me: NodeId) -> 
 }
 
 /// Events about cluster membership, and about enabling or suspending failover.
-fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event> {
+fn of_sentinels(change: &Change, before: NodeState<'_>, view: NodeState<'_>) -> Vec<Event> {
     match change {
-        Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, seen),
-        Change::MemberMoved(node, member, _) => member_moved(*node, member, seen),
+        Change::MemberAdded(node, member) => about_sentinel(EventName::Sentinel, *node, member, view),
+        Change::MemberMoved(node, member, _) => member_moved(*node, member, view),
         Change::MemberGone(node, member) => about_sentinel(EventName::SentinelEnd, *node, member, before),
-        Change::FailoverEnabled(master) => about_monitored(seen, master, |_| {
-            vec![Event::enabled(master, seen.state.membership.cluster_id)]
+        Change::FailoverEnabled(master) => about_monitored(view, master, |_| {
+            vec![Event::failover_enabled(master, view.state.membership.cluster_id)]
         }),
         Change::Suspended(master, BY_OPERATOR) => {
-            about_monitored(seen, master, |_| vec![Event::paused(master, true)])
+            about_monitored(view, master, |_| vec![Event::paused(master, true)])
         }
         Change::Suspended(master, other) => {
-            about_monitored(seen, master, |_| vec![Event::suspended(master, *other, true)])
+            about_monitored(view, master, |_| vec![Event::suspended(master, *other, true)])
         }
-        Change::Resumed(master) => about_monitored(seen, master, |_| {
+        Change::Resumed(master) => about_monitored(view, master, |_| {
             let other = before.state.membership.suspended.get(master).copied();
             match other {
                 Some(BY_OPERATOR) => vec![Event::paused(master, false)],
@@ -148,11 +148,11 @@ fn of_sentinels(change: &Change, before: Seen<'_>, seen: Seen<'_>) -> Vec<Event>
 }
 
 /// Events about the progress of a failover.
-fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
-    let Seen { state: after, me } = seen;
+fn of_plan(change: &Change, before: &State, view: NodeState<'_>) -> Vec<Event> {
+    let NodeState { state: after, me } = view;
     match change {
-        Change::PlanOpened(master) => about_monitored(seen, master, |group| plan_opened(group, after, me)),
-        Change::ReplicaChosen(master, replica) => about_monitored(seen, master, |group| {
+        Change::PlanOpened(master) => about_monitored(view, master, |group| plan_opened(group, after, me)),
+        Change::ReplicaChosen(master, replica) => about_monitored(view, master, |group| {
             if group
                 .plan
                 .as_deref()
@@ -166,7 +166,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
                 Event::about(EventName::FailoverStateSendSlaveofNoone, &replica),
             ]
         }),
-        Change::FailoverLeaderChanged { master, to, .. } => about_monitored(seen, master, |group| {
+        Change::FailoverLeaderChanged { master, to, .. } => about_monitored(view, master, |group| {
             failover_leader_changed(group, *to, after, me)
         }),
         Change::Switched {
@@ -176,7 +176,7 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
             failover_leader,
             ..
         } => about_group(after, master, |group| {
-            let mut events = match seen.monitors(master) {
+            let mut events = match view.monitors(master) {
                 true => before_switch(group, (from, to), *failover_leader, before, me),
                 false => Vec::new(),
             };
@@ -207,8 +207,8 @@ fn of_plan(change: &Change, before: &State, seen: Seen<'_>) -> Vec<Event> {
 
 /// Events for the net difference between two states that are not one entry apart. Intermediate steps are not reported.
 #[must_use]
-pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
-    let all = before.me != after.me || watchers_differ(before.state, after.state);
+pub fn between_states(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
+    let all = before.me != after.me || monitoring_differs(before.state, after.state);
     let changed: Vec<&Arc<Group>> = match all {
         true => after.state.groups.values().collect(),
         false => after.state.groups_changed_since(before.state).collect(),
@@ -238,7 +238,7 @@ pub fn jumped(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
 }
 
 /// Events for the masters that exist in both states, and that this node has started or stopped monitoring.
-fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+fn monitoring_changed(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
     let both = |name: &MasterName| before.state.groups.contains_key(name);
     let mut events = no_longer_monitored(before, after);
     events.retain(|event| {
@@ -253,7 +253,7 @@ fn watch_changed(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
     events
 }
 
-fn no_longer_monitored(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+fn no_longer_monitored(before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
     let groups = before.state.groups.values();
     groups
         .filter(|group| before.monitors(&group.name) && !after.monitors(&group.name))
@@ -262,7 +262,7 @@ fn no_longer_monitored(before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
 }
 
 /// Events for a master that this node monitors in both states.
-fn difference(known: &Group, group: &Group, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+fn difference(known: &Group, group: &Group, before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
     let mut events = match known.address == group.address {
         false => moved(group, &known.address, &group.address),
         true => {
@@ -271,17 +271,17 @@ fn difference(known: &Group, group: &Group, before: Seen<'_>, after: Seen<'_>) -
                 .collect()
         }
     };
-    fn by_id<'a>(seen: Seen<'a>, group: &'a Group) -> BTreeMap<&'a SentinelId, &'a Member> {
-        let sentinels = seen.sentinels(&group.name);
+    fn by_id<'a>(view: NodeState<'a>, group: &'a Group) -> BTreeMap<&'a SentinelId, &'a Member> {
+        let sentinels = view.sentinels(&group.name);
         sentinels.map(|member| (&member.myid, member)).collect()
     }
     let (was, is) = (by_id(before, known), by_id(after, group));
     let gone = was.iter().filter(|(id, _)| !is.contains_key(*id));
-    let come = is.iter().filter(|(id, _)| !was.contains_key(*id));
+    let added = is.iter().filter(|(id, _)| !was.contains_key(*id));
     let gone = gone.map(|(_, member)| (EventName::SentinelEnd, member));
-    let come = come.map(|(_, member)| (EventName::Sentinel, member));
+    let added = added.map(|(_, member)| (EventName::Sentinel, member));
     events.extend(
-        gone.chain(come)
+        gone.chain(added)
             .map(|(name, member)| Event::about(name, &sentinel_of(group, member))),
     );
     events
@@ -289,12 +289,12 @@ fn difference(known: &Group, group: &Group, before: Seen<'_>, after: Seen<'_>) -
 
 /// The events of a start with state already in the log: `+monitor` for each master, as Sentinel does.
 #[must_use]
-pub fn startup_events(seen: Seen<'_>) -> Vec<Event> {
-    let groups = seen
+pub fn startup_events(view: NodeState<'_>) -> Vec<Event> {
+    let groups = view
         .state
         .groups
         .values()
-        .filter(|group| seen.monitors(&group.name));
+        .filter(|group| view.monitors(&group.name));
     groups
         .map(|group| Event::monitor(&master_of(group), group.options.odown_quorum))
         .collect()
@@ -302,15 +302,15 @@ pub fn startup_events(seen: Seen<'_>) -> Vec<Event> {
 
 /// `+sdown` or `-sdown` for another sentinel, once for each master that both monitor, because Sentinel tracks peers per master.
 #[must_use]
-pub fn sentinel_sdown(member: &Member, down: bool, seen: Seen<'_>) -> Vec<Event> {
+pub fn sentinel_sdown(member: &Member, down: bool, view: NodeState<'_>) -> Vec<Event> {
     let name = if down {
         EventName::Sdown
     } else {
         EventName::SdownEnd
     };
-    let mut members = seen.state.members.iter();
+    let mut members = view.state.members.iter();
     let node = members.find(|(_, known)| known.myid == member.myid);
-    node.map(|(node, _)| about_sentinel(name, *node, member, seen))
+    node.map(|(node, _)| about_sentinel(name, *node, member, view))
         .unwrap_or_default()
 }
 
@@ -325,12 +325,12 @@ fn about_group(state: &State, master: &MasterName, build: impl FnOnce(&Group) ->
 
 /// Like `about_group`, but only if this node monitors the master.
 fn about_monitored(
-    seen: Seen<'_>,
+    view: NodeState<'_>,
     master: &MasterName,
     build: impl FnOnce(&Group) -> Vec<Event>,
 ) -> Vec<Event> {
-    match seen.monitors(master) {
-        true => about_group(seen.state, master, build),
+    match view.monitors(master) {
+        true => about_group(view.state, master, build),
         false => Vec::new(),
     }
 }
@@ -348,18 +348,18 @@ fn sentinel_of(group: &Group, member: &Member) -> InstanceRef {
 }
 
 /// One event for each master that both this node and `member` monitor. The state in `view` must contain the member.
-fn about_sentinel(name: EventName, node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
-    let Seen { state, me } = seen;
+fn about_sentinel(name: EventName, node: NodeId, member: &Member, view: NodeState<'_>) -> Vec<Event> {
+    let NodeState { state, me } = view;
     let groups = state.groups.values();
     groups
-        .filter(|group| node != me && seen.monitors(&group.name) && counts(state, me, node, &group.name))
+        .filter(|group| node != me && view.monitors(&group.name) && is_counted(state, me, node, &group.name))
         .map(|group| Event::about(name, &sentinel_of(group, member)))
         .collect()
 }
 
-fn member_moved(node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
-    let Seen { state, me } = seen;
-    let both = |group: &&Arc<Group>| seen.monitors(&group.name) && counts(state, me, node, &group.name);
+fn member_moved(node: NodeId, member: &Member, view: NodeState<'_>) -> Vec<Event> {
+    let NodeState { state, me } = view;
+    let both = |group: &&Arc<Group>| view.monitors(&group.name) && is_counted(state, me, node, &group.name);
     let mut groups = state.groups.values().filter(both);
     let Some(first) = groups.next().filter(|_| node != me) else {
         return Vec::new();
@@ -379,16 +379,16 @@ fn member_moved(node: NodeId, member: &Member, seen: Seen<'_>) -> Vec<Event> {
     events
 }
 
-fn monitored(group: &Group, seen: Seen<'_>) -> Vec<Event> {
+fn monitored(group: &Group, view: NodeState<'_>) -> Vec<Event> {
     let mut events = vec![Event::monitor(&master_of(group), group.options.odown_quorum)];
-    let others = seen.sentinels(&group.name);
+    let others = view.sentinels(&group.name);
     events.extend(others.map(|member| Event::about(EventName::Sentinel, &sentinel_of(group, member))));
     events
 }
 
 /// Events for a master that is new to this node, but already known to the cluster.
-fn with_replicas(group: &Group, seen: Seen<'_>) -> Vec<Event> {
-    let mut events = monitored(group, seen);
+fn with_replicas(group: &Group, view: NodeState<'_>) -> Vec<Event> {
+    let mut events = monitored(group, view);
     let replicas = group.replicas.keys();
     events.extend(replicas.map(|replica| Event::about(EventName::Slave, &replica_of(group, replica))));
     events
@@ -400,8 +400,8 @@ fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
     };
     let master = master_of(group);
     let mut events = vec![Event::new_epoch(&group.name, plan.failover_epoch)];
-    let executes = plan.failover_leader == me;
-    if executes {
+    let is_leader = plan.failover_leader == me;
+    if is_leader {
         events.push(Event::about(EventName::TryFailover, &master));
     }
     if let Some(failover_leader) = after.members.get(&plan.failover_leader) {
@@ -411,7 +411,7 @@ fn plan_opened(group: &Group, after: &State, me: NodeId) -> Vec<Event> {
             plan.failover_epoch,
         ));
     }
-    if executes {
+    if is_leader {
         events.push(Event::about(EventName::ElectedLeader, &master));
         events.push(Event::about(EventName::FailoverStateSelectSlave, &master));
     }

@@ -1,7 +1,9 @@
 //! Compares events with expected transcripts in the format of a node's log: level mark, name and payload.
 
 use super::*;
-use crate::commit::{Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, configured};
+use crate::commit::{
+    Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, apply_raft_config,
+};
 use sentinel_proto::{SentinelId, WallTime};
 
 const FAILOVER_LEADER: NodeId = NodeId(1);
@@ -15,8 +17,8 @@ fn name() -> MasterName {
     MasterName::new("redis-master-node").unwrap()
 }
 
-fn seen(state: &State, me: NodeId) -> Seen<'_> {
-    Seen { state, me }
+fn view(state: &State, me: NodeId) -> NodeState<'_> {
+    NodeState { state, me }
 }
 
 fn lines_of(events: &[Event]) -> Vec<String> {
@@ -52,7 +54,7 @@ impl Transcript {
         let (outcome, changes) = apply(&mut self.state, before.last_applied + 1, command);
         assert_eq!(outcome, Outcome::Done, "{command:?}");
         let lines = |me: NodeId| {
-            let (before, after) = (seen(&before, me), seen(&self.state, me));
+            let (before, after) = (view(&before, me), view(&self.state, me));
             lines_of(&of_entry(&changes, before, after))
         };
         self.failover_leader.extend(lines(FAILOVER_LEADER));
@@ -61,7 +63,7 @@ impl Transcript {
     }
 
     /// Forgets what was logged so far.
-    fn fresh(&mut self) -> &mut Self {
+    fn clear(&mut self) -> &mut Self {
         self.failover_leader.clear();
         self.observer.clear();
         self
@@ -105,7 +107,7 @@ fn open(choice: Option<u16>) -> Command {
             odown_quorum: 2,
         },
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: choice.map(|port| (at(port), Vec::new())),
         at: WallTime(2),
     }
@@ -172,7 +174,7 @@ fn a_first_start_reads_as_in_sentinel() {
 #[test]
 fn a_failover_reads_as_the_leaders_and_a_followers_log() {
     let mut t = reference();
-    t.fresh()
+    t.clear()
         .apply(&open(None))
         .apply(&choose(6380, 1))
         .apply(&switch(6380))
@@ -207,8 +209,8 @@ fn a_failover_reads_as_the_leaders_and_a_followers_log() {
 #[test]
 fn choosing_the_replica_in_open_failover_gives_the_same_events() {
     let (mut one, mut two) = (reference(), reference());
-    one.fresh().apply(&open(Some(6380)));
-    two.fresh().apply(&open(None)).apply(&choose(6380, 1));
+    one.clear().apply(&open(Some(6380)));
+    two.clear().apply(&open(None)).apply(&choose(6380, 1));
     assert_eq!(one.failover_leader, two.failover_leader);
     assert_eq!(one.observer, two.observer);
 }
@@ -224,7 +226,7 @@ fn a_new_failover_leader_reports_the_phase_it_takes_over() {
     };
     let mut t = reference();
     t.apply(&open(Some(6380)))
-        .fresh()
+        .clear()
         .apply(&reassign)
         .apply(&switch(6380))
         .apply(&close(PlanOutcome::DoneForTimeout));
@@ -261,7 +263,7 @@ fn only_the_failover_leader_publishes_abort_events() {
     ];
     for (outcome, event) in cases {
         let mut t = reference();
-        t.apply(&open(None)).fresh().apply(&close(outcome));
+        t.apply(&open(None)).clear().apply(&close(outcome));
         assert_lines(
             &t.failover_leader,
             &format!("# {event} master redis-master-node 127.0.0.1 6379"),
@@ -274,7 +276,7 @@ fn only_the_failover_leader_publishes_abort_events() {
 fn every_node_publishes_configuration_changes() {
     let second = MasterName::new("second").unwrap();
     let mut t = reference();
-    t.apply(&monitor(second.clone())).fresh();
+    t.apply(&monitor(second.clone())).clear();
     t.apply(&Command::SetOptions {
         master: name(),
         changes: vec![
@@ -300,7 +302,7 @@ fn every_node_publishes_configuration_changes() {
          # -monitor master second 127.0.0.1 7000";
     assert_lines(&t.failover_leader, golden);
     assert_lines(&t.observer, golden);
-    t.fresh().apply(&Command::Reset {
+    t.clear().apply(&Command::Reset {
         masters: vec![name()],
     });
     assert_eq!(
@@ -312,7 +314,7 @@ fn every_node_publishes_configuration_changes() {
 #[test]
 fn a_node_does_not_announce_itself() {
     let mut t = reference();
-    t.fresh().apply(&member(1, 17000));
+    t.clear().apply(&member(1, 17000));
     assert!(t.failover_leader.is_empty());
     assert_eq!(t.observer.len(), 1);
 }
@@ -321,10 +323,10 @@ fn a_node_does_not_announce_itself() {
 fn startup_and_sentinel_sdown_events() {
     let t = reference();
     assert_lines(
-        &lines_of(&startup_events(seen(&t.state, FAILOVER_LEADER))),
+        &lines_of(&startup_events(view(&t.state, FAILOVER_LEADER))),
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
-    let sdown = |me| sentinel_sdown(&t.state.members[&OBSERVER], true, seen(&t.state, me));
+    let sdown = |me| sentinel_sdown(&t.state.members[&OBSERVER], true, view(&t.state, me));
     assert_lines(
         &lines_of(&sdown(FAILOVER_LEADER)),
         "# +sdown sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",

@@ -10,9 +10,9 @@ use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
 
 /// Probes are at most a second apart.
-const LONGEST_MS: u64 = 2_000;
+const MAX_PROBE_VALIDITY_MS: u64 = 2_000;
 /// Allows for scheduling delays on a busy machine.
-const SHORTEST_MS: u64 = 100;
+const MIN_PROBE_VALIDITY_MS: u64 = 100;
 
 /// `sentinel stale-reads`: what a node without a majority answers to address queries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -54,32 +54,32 @@ impl ServerObservation<'_> {
         self.role == Some(ReportedRole::Replica)
             && self
                 .follows
-                .is_some_and(|master| master != address && *master != HostPort::nowhere())
+                .is_some_and(|master| master != address && *master != HostPort::parking_address())
     }
 }
 
 impl StaleReads {
     /// Whether the master's address may be returned, given what `observe` reports of the group's servers.
     #[must_use]
-    pub fn may_name<'a>(
+    pub fn may_return_address<'a>(
         self,
         group: &Group,
-        see: impl Fn(&HostPort) -> Option<ServerObservation<'a>>,
+        observe: impl Fn(&HostPort) -> Option<ServerObservation<'a>>,
         now: MonoTime,
     ) -> bool {
         match self {
             Self::Yes => true,
             Self::No => false,
-            Self::Auto => see(&group.address)
+            Self::Auto => observe(&group.address)
                 .is_some_and(|master| is_verified(master, group.options.down_after_ms, now)),
-            Self::Known => !is_replaced(group, see),
+            Self::Known => !is_replaced(group, observe),
         }
     }
 }
 
 /// Uses the probe's send time, because a reply that waited in the socket while this process was stopped proves nothing.
 fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime) -> bool {
-    let recent_ms = (down_after_ms / 2).clamp(SHORTEST_MS, LONGEST_MS);
+    let recent_ms = (down_after_ms / 2).clamp(MIN_PROBE_VALIDITY_MS, MAX_PROBE_VALIDITY_MS);
     master
         .answered_probe
         .is_some_and(|at| now.ms_since(at) <= recent_ms)
@@ -89,17 +89,17 @@ fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime)
 
 /// Whether the servers show that a failover has replaced the master. A server that restarts as a master, or as a replica of a dead
 /// server, only obeys its file. If that counted, the other servers' start scripts could wait for an address forever.
-fn is_replaced<'a>(group: &Group, see: impl Fn(&HostPort) -> Option<ServerObservation<'a>>) -> bool {
+fn is_replaced<'a>(group: &Group, observe: impl Fn(&HostPort) -> Option<ServerObservation<'a>>) -> bool {
     let was_promoted = |replica: &HostPort| {
         let recorded = group
             .lineage
             .servers
             .get(replica)
             .filter(|record| !record.was_master);
-        recorded.zip(see(replica)).is_some_and(|(record, seen)| {
-            seen.role == Some(ReportedRole::Master) && record.run_id == seen.run_id
+        recorded.zip(observe(replica)).is_some_and(|(record, observed)| {
+            observed.role == Some(ReportedRole::Master) && record.run_id == observed.run_id
         })
     };
-    see(&group.address).is_some_and(|master| master.follows_another(&group.address) && master.is_linked)
+    observe(&group.address).is_some_and(|master| master.follows_another(&group.address) && master.is_linked)
         || group.replicas.keys().any(was_promoted)
 }

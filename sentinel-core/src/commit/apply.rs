@@ -24,7 +24,7 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
     state.last_applied = index;
     // Enabling `durability sync` is tracked until every voter has stored it: see `Recovery::unstored_sync`.
     let may_enable_sync = command.enables_sync()
-        && state.understood >= sentinel_proto::peer::RECOVERY_SINCE
+        && state.log_version >= sentinel_proto::peer::RECOVERY_SINCE
         && !state.has_sync();
     let applied = apply_command(state, index, command);
     if may_enable_sync && state.has_sync() {
@@ -47,12 +47,12 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         return Err(Rejection::Dissolved);
     }
     limits::check(command)?;
-    limits::fits(state, command)?;
+    limits::check_state_size(state, command)?;
     match command {
         Command::SetMember { .. }
         | Command::Admit { .. }
         | Command::Expect { .. }
-        | Command::PeerConnected { .. }
+        | Command::ExpectedArrived { .. }
         | Command::EnableFailover { .. }
         | Command::Suspend { .. }
         | Command::Resume { .. }
@@ -69,14 +69,14 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::Reset { .. }
         | Command::AddReplicas { .. }
         | Command::ForgetAliases { .. }
-        | Command::Claim { .. } => super::apply_group::apply_group(state, index, command),
+        | Command::CorrectAddress { .. } => super::apply_group::apply_group(state, index, command),
         Command::RecordLineage { .. }
         | Command::AcceptLoss { .. }
         | Command::RecordLoss { .. }
         | Command::RecordPositions { .. }
         | Command::Park { .. }
         | Command::Protect { .. }
-        | Command::RecordHeld { .. } => super::apply_data::apply_data(state, command),
+        | Command::RecordGraceUsed { .. } => super::apply_data::apply_data(state, command),
         Command::Import { .. } => super::apply_import::apply_import(state, index, command),
         Command::OpenFailover { .. } => open_failover(state, command),
         Command::Choose { .. } => choose(state, command),
@@ -124,7 +124,7 @@ pub(super) fn group_mut<'a>(state: &'a mut State, master: &MasterName) -> Result
         .ok_or(Rejection::NoSuchMaster)
 }
 
-fn open_plan(group: &mut Group, failover_epoch: u64) -> Result<&mut Plan, Rejection> {
+fn plan_mut(group: &mut Group, failover_epoch: u64) -> Result<&mut Plan, Rejection> {
     group
         .plan
         .as_deref_mut()
@@ -155,7 +155,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         failover_leader,
         cause,
         evidence,
-        before,
+        earlier_steps,
         choice,
         at,
     } = command
@@ -179,7 +179,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     may_open(group, *config_epoch, choice.as_ref().map(|(replica, _)| replica))?;
     state.current_epoch = *failover_epoch;
     let group = group_mut(state, master)?;
-    let mut timeline = before.clone();
+    let mut timeline = earlier_steps.clone();
     timeline.push((Step::Opened, *at));
     let mut changes = vec![
         Change::EpochRaised(*failover_epoch),
@@ -223,23 +223,23 @@ fn choose(state: &mut State, command: &Command) -> Applied {
         return Err(Rejection::WrongPhase);
     };
     let group = group_mut(state, master)?;
-    let known = group.replicas.contains_key(replica);
-    let plan = open_plan(group, *failover_epoch)?;
+    let is_known_replica = group.replicas.contains_key(replica);
+    let plan = plan_mut(group, *failover_epoch)?;
     if plan.leader_generation != *leader_generation {
         return Err(Rejection::StalePlan);
     }
     let failed_before = plan.failed.contains(replica) || failed.as_ref() == Some(replica);
     // The chosen replica may have been promoted already, so a new choice must name it as failed. This rejects a second
     // proposal that was made before the first was answered.
-    let stands = match &plan.phase {
+    let has_choice = match &plan.phase {
         Phase::Opened => false,
         Phase::Chosen { replica } => failed.as_ref() != Some(replica),
         Phase::Switched { .. } => true,
     };
-    if stands || failed_before {
+    if has_choice || failed_before {
         return Err(Rejection::WrongPhase);
     }
-    if !known {
+    if !is_known_replica {
         return Err(Rejection::NotAReplica(replica.clone()));
     }
     if let Some(failed) = failed.as_ref().filter(|f| !plan.failed.contains(f)) {
@@ -251,7 +251,7 @@ fn choose(state: &mut State, command: &Command) -> Applied {
     };
     plan.timeline.push((Step::Chosen, *at));
     if let Some(failed) = failed {
-        Arc::make_mut(&mut group.lineage).may_be_master(failed);
+        Arc::make_mut(&mut group.lineage).mark_possible_master(failed);
     }
     Ok(vec![Change::ReplicaChosen(master.clone(), replica.clone())])
 }
@@ -286,7 +286,7 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
             let changes = switch(state, master, *failover_epoch, address, steps, *at)?;
             let lineage = Arc::make_mut(&mut group_mut(state, master)?.lineage);
             for branch in branches {
-                lineage.line.enter(branch.clone());
+                lineage.chain.insert(branch.clone());
             }
             lineage.servers.insert(address.clone(), Record::clone(process));
             if let Some(given_up) = lineage
@@ -314,7 +314,7 @@ fn switch(
     at: WallTime,
 ) -> Applied {
     let group = group_mut(state, master)?;
-    let plan = open_plan(group, failover_epoch)?;
+    let plan = plan_mut(group, failover_epoch)?;
     match &plan.phase {
         Phase::Chosen { replica } if replica == address => {}
         Phase::Switched { replica } if replica == address => return Ok(Vec::new()),
@@ -358,7 +358,7 @@ fn reassign(
         return Err(Rejection::NotAMember(failover_leader));
     }
     let group = group_mut(state, master)?;
-    let plan = open_plan(group, failover_epoch)?;
+    let plan = plan_mut(group, failover_epoch)?;
     if plan.leader_generation != leader_generation {
         return Err(Rejection::StalePlan);
     }
@@ -382,7 +382,7 @@ pub(super) fn close(
     at: WallTime,
 ) -> Applied {
     let group = group_mut(state, master)?;
-    let plan = open_plan(group, failover_epoch)?;
+    let plan = plan_mut(group, failover_epoch)?;
     // A switched plan can only end as done, an unswitched one only as abandoned.
     if matches!(plan.phase, Phase::Switched { .. }) != outcome.switched() {
         return Err(Rejection::WrongPhase);

@@ -34,8 +34,8 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
         Command::AcceptLoss {
             master,
             address,
-            truth,
-        } => accept_loss(state, master, address, truth),
+            chosen,
+        } => accept_loss(state, master, address, chosen),
         Command::RecordLoss {
             master,
             failover_epoch,
@@ -47,12 +47,12 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
             run_id,
             branches,
         } => park(state, master, address, run_id.as_ref(), branches),
-        Command::RecordHeld {
+        Command::RecordGraceUsed {
             master,
             address,
             before_ms,
             held_ms,
-        } => record_held(state, master, address, (*before_ms, *held_ms)),
+        } => record_grace_used(state, master, address, (*before_ms, *held_ms)),
         Command::Protect {
             master,
             address,
@@ -64,7 +64,7 @@ pub(super) fn apply_data(state: &mut State, command: &Command) -> Result<Vec<Cha
 }
 
 /// Returns the group if `address` is still its committed master.
-fn master_is<'a>(
+fn check_address<'a>(
     state: &'a State,
     master: &MasterName,
     address: &HostPort,
@@ -86,17 +86,17 @@ fn record_lineage(
     branches: &[Branch],
     servers: &[(HostPort, Record)],
 ) -> Result<Vec<Change>, Rejection> {
-    let known = master_is(state, master, address)?;
+    let known = check_address(state, master, address)?;
     let mut lineage = Lineage::clone(&known.lineage);
     for branch in branches {
-        lineage.line.enter(branch.clone());
+        lineage.chain.insert(branch.clone());
     }
     lineage.servers.extend(servers.iter().cloned());
     lineage.servers.retain(|server, _| known.has_server(server));
     lineage
         .protected
         .retain(|server, _| known.replicas.contains_key(server));
-    lineage.note_followers();
+    lineage.forget_resynced();
     if lineage != *known.lineage {
         // Cloning drops the spare capacity: `extend` has reserved space for every server twice.
         group_mut(state, master)?.lineage = Arc::new(lineage.clone());
@@ -108,15 +108,15 @@ fn accept_loss(
     state: &mut State,
     master: &MasterName,
     address: &HostPort,
-    truth: &ChosenData,
+    chosen: &ChosenData,
 ) -> Result<Vec<Change>, Rejection> {
     let current_epoch = state.current_epoch;
-    master_is(state, master, address)?;
+    check_address(state, master, address)?;
     let group = group_mut(state, master)?;
     if group.plan.is_some() {
         return Err(Rejection::PlanOpen);
     }
-    Arc::make_mut(&mut group.lineage).accept_loss(address, truth, current_epoch);
+    Arc::make_mut(&mut group.lineage).accept_loss(address, chosen, current_epoch);
     Ok(vec![Change::LossAccepted(master.clone())])
 }
 
@@ -127,7 +127,10 @@ fn protect(
     server: &HostPort,
     protection: Option<Protection>,
 ) -> Result<Vec<Change>, Rejection> {
-    if !master_is(state, master, address)?.replicas.contains_key(server) {
+    if !check_address(state, master, address)?
+        .replicas
+        .contains_key(server)
+    {
         return Err(Rejection::NotAReplica(server.clone()));
     }
     let protected = &mut Arc::make_mut(&mut group_mut(state, master)?.lineage).protected;
@@ -155,13 +158,13 @@ fn record_loss(
     Ok(Vec::new())
 }
 
-fn record_held(
+fn record_grace_used(
     state: &mut State,
     master: &MasterName,
     address: &HostPort,
     (before_ms, held_ms): (u64, u64),
 ) -> Result<Vec<Change>, Rejection> {
-    master_is(state, master, address)?;
+    check_address(state, master, address)?;
     let group = group_mut(state, master)?;
     if group.lineage.held_ms != before_ms {
         return Err(Rejection::Stale("another sentinel has recorded it".to_owned()));
@@ -177,7 +180,7 @@ fn park(
     run_id: Option<&SmolStr>,
     branches: &[Branch],
 ) -> Result<Vec<Change>, Rejection> {
-    master_is(state, master, address)?;
+    check_address(state, master, address)?;
     let group = group_mut(state, master)?;
     if group.plan.is_some() {
         return Err(Rejection::PlanOpen);
@@ -189,7 +192,7 @@ fn park(
     let lineage = Arc::make_mut(&mut group.lineage);
     lineage.parked = run_id.cloned();
     for branch in branches {
-        lineage.line.enter(branch.clone());
+        lineage.chain.insert(branch.clone());
     }
     Ok(match (was_parked, run_id.is_some()) {
         (false, true) => vec![Change::Parked(master.clone())],

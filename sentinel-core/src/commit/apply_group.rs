@@ -37,7 +37,7 @@ pub(super) fn apply_group(
             address,
             expected,
         } => move_to(state, master, address, expected),
-        Command::Claim {
+        Command::CorrectAddress {
             master,
             address,
             expected,
@@ -108,10 +108,10 @@ fn set_options(
     let known = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
     let mut options = known.options.clone();
     for change in changes {
-        change.make(&mut options);
+        change.apply_to(&mut options);
     }
     check_options(&options)?;
-    limits::renamed_count(options.rename_commands.len())?;
+    limits::check_renamed_count(options.rename_commands.len())?;
     if known.ledger.is_some() && !options.is_sync && known.is_replacing_master() {
         return Err(Rejection::PlanOpen);
     }
@@ -125,7 +125,7 @@ fn set_options(
 }
 
 pub(super) fn check_options(options: &GroupOptions) -> Result<(), Rejection> {
-    match OPTIONS.iter().find(|row| row.is_wrongly_zero(options)) {
+    match OPTIONS.iter().find(|row| row.is_invalid_zero(options)) {
         None => Ok(()),
         Some(row) => Err(Rejection::InvalidOption {
             option: row.name.to_owned(),
@@ -255,8 +255,9 @@ fn add_replicas(
     }
     let mut new: Vec<HostPort> = Vec::new();
     for replica in replicas {
-        let seen = *replica == known.address || known.replicas.contains_key(replica) || new.contains(replica);
-        if !seen {
+        let is_duplicate =
+            *replica == known.address || known.replicas.contains_key(replica) || new.contains(replica);
+        if !is_duplicate {
             new.push(replica.clone());
         }
     }
@@ -266,7 +267,7 @@ fn add_replicas(
     new.truncate(limits::MAX_REPLICAS.saturating_sub(known.replicas.len()));
     if new.is_empty() {
         let one_more = known.replicas.len().saturating_add(1);
-        limits::count(
+        limits::check_count(
             "The number of replicas of a master",
             one_more,
             limits::MAX_REPLICAS,

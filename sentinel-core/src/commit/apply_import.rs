@@ -28,9 +28,9 @@ use super::state::{Group, KnownReplica, State};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ImportEffect {
     /// Address, epoch and replicas of the file replace the group's.
-    Moves,
+    Replaces,
     /// Replicas may be added.
-    Completes,
+    AddsReplicas,
     /// Only `current_epoch` may change.
     Nothing,
 }
@@ -41,9 +41,9 @@ pub fn effect_of(state: &State, group: &Group, address: &HostPort, config_epoch:
     let untouched = group.plan.is_none() && group.history.is_empty();
     let enabled = state.membership.enabled.contains(&group.name);
     if untouched && !enabled && config_epoch > group.config_epoch {
-        ImportEffect::Moves
+        ImportEffect::Replaces
     } else if untouched && config_epoch == group.config_epoch && *address == group.address {
-        ImportEffect::Completes
+        ImportEffect::AddsReplicas
     } else {
         ImportEffect::Nothing
     }
@@ -59,8 +59,8 @@ pub fn is_change<'a>(
     current_epoch: u64,
 ) -> bool {
     let is_about_group = match effect_of(state, group, address, config_epoch) {
-        ImportEffect::Moves => true,
-        ImportEffect::Completes => replicas.any(|replica| !group.has_server(replica)),
+        ImportEffect::Replaces => true,
+        ImportEffect::AddsReplicas => replicas.any(|replica| !group.has_server(replica)),
         ImportEffect::Nothing => false,
     };
     is_about_group || current_epoch.max(config_epoch) > state.current_epoch
@@ -94,11 +94,13 @@ pub(super) fn apply_import(
     let mut changes = raise_epoch(state, (*current_epoch).max(*config_epoch));
     match effect {
         Some(ImportEffect::Nothing) => {}
-        Some(ImportEffect::Completes) => changes.extend(complete(state, master, replicas, *at)?),
-        Some(ImportEffect::Moves) => {
+        Some(ImportEffect::AddsReplicas) => {
+            changes.extend(add_missing_replicas(state, master, replicas, *at)?)
+        }
+        Some(ImportEffect::Replaces) => {
             let group = group_mut(state, master)?;
             group.config_epoch = *config_epoch;
-            group.replicas = known(replicas, address, *at);
+            group.replicas = known_replicas(replicas, address, *at);
             let from = std::mem::replace(&mut group.address, address.clone());
             if from != *address {
                 changes.push(Change::AddressSet {
@@ -115,7 +117,7 @@ pub(super) fn apply_import(
                 options: GroupOptions::clone(options),
                 address: address.clone(),
                 config_epoch: *config_epoch,
-                replicas: known(replicas, address, *at),
+                replicas: known_replicas(replicas, address, *at),
                 plan: None,
                 history: Default::default(),
                 lineage: Default::default(),
@@ -145,14 +147,14 @@ fn raise_epoch(state: &mut State, to: u64) -> Vec<Change> {
     vec![Change::EpochRaised(to)]
 }
 
-fn known(replicas: &[HostPort], master: &HostPort, at: WallTime) -> LiteMap<HostPort, KnownReplica> {
+fn known_replicas(replicas: &[HostPort], master: &HostPort, at: WallTime) -> LiteMap<HostPort, KnownReplica> {
     let others = replicas.iter().filter(|replica| *replica != master);
     others
         .map(|replica| (replica.clone(), KnownReplica { since: at }))
         .collect()
 }
 
-fn complete(
+fn add_missing_replicas(
     state: &mut State,
     master: &MasterName,
     replicas: &[HostPort],
@@ -161,7 +163,7 @@ fn complete(
     let Some(group) = state.groups.get(master) else {
         return Err(Rejection::NoSuchMaster);
     };
-    let mut new = known(replicas, &group.address, at);
+    let mut new = known_replicas(replicas, &group.address, at);
     new.retain(|replica, _| !group.replicas.contains_key(replica));
     let room = MAX_REPLICAS.saturating_sub(group.replicas.len());
     new = new.into_iter().take(room).collect();

@@ -31,7 +31,7 @@ fn run(state: &mut State, command: &Command) -> Vec<Change> {
 }
 
 /// Address, config epoch and current epoch.
-fn seen(state: &State) -> (HostPort, u64, u64) {
+fn address_and_epochs(state: &State) -> (HostPort, u64, u64) {
     let group = &state.groups[&name()];
     (group.address.clone(), group.config_epoch, state.current_epoch)
 }
@@ -44,7 +44,7 @@ fn replicas(state: &State) -> Vec<u16> {
 fn an_unknown_master_is_imported_with_its_epochs_and_replicas() {
     let mut state = State::default();
     let changes = run(&mut state, &import(6380, 3, 5, &[6379, 6380, 6381]));
-    assert_eq!(seen(&state), (at(6380), 3, 5));
+    assert_eq!(address_and_epochs(&state), (at(6380), 3, 5));
     assert_eq!(replicas(&state), [6379, 6381], "never the master itself");
     assert!(
         matches!(
@@ -89,7 +89,7 @@ fn a_higher_config_epoch_moves_a_group_and_a_lower_one_does_not() {
         run(&mut state, &import(6379, 1, 7, &[])),
         [Change::EpochRaised(7)]
     );
-    assert_eq!(seen(&state), (at(6381), 4, 7));
+    assert_eq!(address_and_epochs(&state), (at(6381), 4, 7));
     assert_eq!(
         run(&mut state, &import(6381, 4, 4, &[6379])),
         [Change::ReplicaAdded(name(), at(6379))]
@@ -115,7 +115,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
         failover_leader: node,
         cause: crate::commit::PlanCause::Forced,
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: Some((at(6380), Vec::new())),
         at: WallTime(2),
     };
@@ -134,7 +134,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
         at: WallTime(3),
     };
     run(&mut state, &switch);
-    assert_eq!(seen(&state), (at(6380), 2, 9));
+    assert_eq!(address_and_epochs(&state), (at(6380), 2, 9));
     let close = Command::Close {
         master: name(),
         failover_epoch: 2,
@@ -144,7 +144,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
     };
     run(&mut state, &close);
     run(&mut state, &import(6390, 10, 10, &[6399]));
-    assert_eq!(seen(&state), (at(6380), 2, 10));
+    assert_eq!(address_and_epochs(&state), (at(6380), 2, 10));
     assert_eq!(replicas(&state), [6379]);
 }
 
@@ -176,6 +176,6 @@ proptest! {
         }
         let (config_epoch, (port, _)) = sorted.last().unwrap();
         let current = sorted.iter().map(|(config, (_, current))| (*config).max(*current)).max().unwrap();
-        prop_assert_eq!(seen(&state), (at(*port), *config_epoch, current));
+        prop_assert_eq!(address_and_epochs(&state), (at(*port), *config_epoch, current));
     }
 }

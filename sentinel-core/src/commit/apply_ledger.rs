@@ -79,7 +79,7 @@ pub(super) fn apply_ledger(
 ) -> Result<Vec<Change>, Rejection> {
     let group = group_mut(state, master)?;
     let current = group.ledger.as_deref().cloned().ok_or_else(stale);
-    let replaced = |next: &Ledger| match &current {
+    let check_version = |next: &Ledger| match &current {
         Ok(current) if current.version == next.version => Ok(current),
         _ => Err(stale()),
     };
@@ -90,7 +90,7 @@ pub(super) fn apply_ledger(
             refused,
             at,
         } => {
-            replaced(ledger)?;
+            check_version(ledger)?;
             let changes = choose(group, ledger, *leader_generation, refused, *at)?;
             (ledger.clone(), changes)
         }
@@ -100,7 +100,10 @@ pub(super) fn apply_ledger(
             conclusion,
             at,
         } => {
-            let (failover_epoch, _) = *replaced(ledger)?.chosen.as_ref().ok_or(Rejection::WrongPhase)?;
+            let (failover_epoch, _) = *check_version(ledger)?
+                .chosen
+                .as_ref()
+                .ok_or(Rejection::WrongPhase)?;
             let conclude = Command::Conclude {
                 master: master.clone(),
                 failover_epoch,
@@ -112,7 +115,7 @@ pub(super) fn apply_ledger(
         }
         LedgerChange::Add(server, at) => return add(group, server, *at),
         _ if group.is_replacing_master() => return Err(Rejection::PlanOpen),
-        LedgerChange::Maintain(ledger) => (replaced(ledger).map(|_| ledger.clone())?, Vec::new()),
+        LedgerChange::Maintain(ledger) => (check_version(ledger).map(|_| ledger.clone())?, Vec::new()),
         LedgerChange::Enable(config_epoch, ledger) => {
             if !group.options.is_sync
                 || group.config_epoch != *config_epoch
@@ -172,12 +175,12 @@ fn add(group: &mut Group, server: &HostPort, since: WallTime) -> Result<Vec<Chan
     if group.has_server(server) {
         return Ok(Vec::new());
     }
-    limits::count(
+    limits::check_count(
         "The length of a host name",
         server.host.len(),
         limits::MAX_HOST_BYTES,
     )?;
-    limits::count(
+    limits::check_count(
         "The number of replicas of a master",
         group.replicas.len() + 1,
         limits::MAX_REPLICAS,

@@ -8,17 +8,17 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::change::Change;
 use super::command::{Command, Rejection};
-use super::state::{Expected, FOR_MERGE, HISTORY_OF_VOTERS, Member, Membership, REMOVED_KEPT, State};
+use super::state::{Expected, FOR_MERGE, MAX_BANNED_KEYS, MAX_VOTER_HISTORY, Member, Membership, State};
 
 pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
     match command {
         Command::SetMember { node, myid, address } => {
-            let member = Member::unproven(myid.clone(), address.clone());
+            let member = Member::without_key(myid.clone(), address.clone());
             Ok(admit(state, *node, &member))
         }
         Command::Admit { node, member } => Ok(admit(state, *node, member)),
         Command::Expect { sentinels } => Ok(expect(state, sentinels)),
-        Command::PeerConnected { sentinels } => {
+        Command::ExpectedArrived { sentinels } => {
             let met: BTreeSet<&Expected> = sentinels.iter().collect();
             stop_expecting(state, |e| met.contains(e));
             Ok(Vec::new())
@@ -27,13 +27,13 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
         Command::Suspend { master, other } => suspend(state, master, *other),
         Command::Resume { master } => resume(state, master),
         Command::Dissolve { into } => dissolve(state, *into),
-        Command::BanKey { node: _, key } => Ok(bar(state, *key)),
+        Command::BanKey { node: _, key } => Ok(ban_key(state, *key)),
         Command::Unexpect { myid, address } => Ok(unexpect(state, myid.as_ref(), address)),
         Command::RaiseLogVersion { version } => {
-            state.understood = state.understood.max(*version);
+            state.log_version = state.log_version.max(*version);
             Ok(Vec::new())
         }
-        Command::MonitorByAll { master } => watch_by_all(state, master),
+        Command::MonitorByAll { master } => monitor_by_all(state, master),
         Command::SyncStored(index) => {
             state.recovery.unstored_sync.take_if(|since| since == index);
             Ok(Vec::new())
@@ -42,20 +42,20 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
     }
 }
 
-fn of(state: &mut State) -> &mut Membership {
+fn membership_mut(state: &mut State) -> &mut Membership {
     Arc::make_mut(&mut state.membership)
 }
 
 /// Checks for a match first, to avoid copying the shared set needlessly.
-pub(super) fn stop_expecting(state: &mut State, is_meant: impl Fn(&Expected) -> bool) {
-    if state.membership.expected.iter().any(&is_meant) {
-        Arc::make_mut(&mut of(state).expected).retain(|e| !is_meant(e));
+pub(super) fn stop_expecting(state: &mut State, matches: impl Fn(&Expected) -> bool) {
+    if state.membership.expected.iter().any(&matches) {
+        Arc::make_mut(&mut membership_mut(state).expected).retain(|e| !matches(e));
     }
 }
 
 /// Records a member, and stops expecting any sentinel with its ID or address.
 pub(super) fn admit(state: &mut State, node: NodeId, member: &Member) -> Vec<Change> {
-    stop_expecting(state, |e| e.is_met_by(&member.myid, &member.address));
+    stop_expecting(state, |e| e.matches(&member.myid, &member.address));
     match state.members.insert(node, member.clone()) {
         None => vec![Change::MemberAdded(node, member.clone())],
         Some(before) if before.address != member.address => {
@@ -66,17 +66,17 @@ pub(super) fn admit(state: &mut State, node: NodeId, member: &Member) -> Vec<Cha
 }
 
 fn expect(state: &mut State, sentinels: &[Expected]) -> Vec<Change> {
-    let is_member = |e: &&Expected| state.members.values().any(|m| e.is_met_by(&m.myid, &m.address));
+    let is_member = |e: &&Expected| state.members.values().any(|m| e.matches(&m.myid, &m.address));
     let known = |e: &&Expected| {
         let mut expected = state.membership.expected_for(&e.master);
         expected.any(|k| k.address == e.address || (k.myid.is_some() && k.myid == e.myid))
     };
-    let mut places = BTreeSet::new();
+    let mut added = BTreeSet::new();
     let new = sentinels.iter().filter(|e| !is_member(e) && !known(e));
-    let new = new.filter(|e| places.insert((&e.master, &e.address)));
+    let new = new.filter(|e| added.insert((&e.master, &e.address)));
     let new: Vec<Expected> = new.cloned().collect();
     if !new.is_empty() {
-        Arc::make_mut(&mut of(state).expected).extend(new);
+        Arc::make_mut(&mut membership_mut(state).expected).extend(new);
     }
     Vec::new()
 }
@@ -88,7 +88,7 @@ fn enable_failover(state: &mut State, master: &MasterName) -> Result<Vec<Change>
     if state.membership.enabled.contains(master) {
         return Ok(Vec::new());
     }
-    of(state).enabled.insert(master.clone());
+    membership_mut(state).enabled.insert(master.clone());
     Ok(vec![Change::FailoverEnabled(master.clone())])
 }
 
@@ -97,7 +97,7 @@ pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Res
         return Err(Rejection::NotEnabled);
     }
     // Only an automatic recovery can leave a predecessor running.
-    let is_ended = state.understood < sentinel_proto::peer::RECOVERY_SINCE
+    let is_ended = state.log_version < sentinel_proto::peer::RECOVERY_SINCE
         && state.membership.predecessors.contains(&other);
     if other == state.membership.cluster_id || is_ended {
         return Err(Rejection::Stale(format!(
@@ -109,11 +109,11 @@ pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Res
         .membership
         .suspended
         .get(master)
-        .is_some_and(|held| *held != FOR_MERGE)
+        .is_some_and(|suspended_for| *suspended_for != FOR_MERGE)
     {
         return Ok(Vec::new());
     }
-    of(state).suspended.insert(master.clone(), other);
+    membership_mut(state).suspended.insert(master.clone(), other);
     Ok(vec![Change::Suspended(master.clone(), other)])
 }
 
@@ -121,7 +121,7 @@ pub(super) fn resume(state: &mut State, master: &MasterName) -> Result<Vec<Chang
     if !state.membership.suspended.contains_key(master) {
         return Err(Rejection::WrongPhase);
     }
-    of(state).suspended.remove(master);
+    membership_mut(state).suspended.remove(master);
     Ok(vec![Change::Resumed(master.clone())])
 }
 
@@ -129,16 +129,16 @@ fn dissolve(state: &mut State, into: u64) -> Result<Vec<Change>, Rejection> {
     if !state.membership.enabled.is_empty() {
         return Err(Rejection::FailoverEnabled);
     }
-    of(state).dissolved = Some(into);
+    membership_mut(state).dissolved = Some(into);
     Ok(vec![Change::Dissolved(into)])
 }
 
 /// Bans a key. The member's record stays until the Raft configuration drops it, so the removal can be retried.
-fn bar(state: &mut State, key: PublicKey) -> Vec<Change> {
-    let removed = &mut of(state).removed;
+fn ban_key(state: &mut State, key: PublicKey) -> Vec<Change> {
+    let removed = &mut membership_mut(state).banned_keys;
     if !key.is_none() && !removed.contains(&key) {
         removed.push_back(key);
-        while removed.len() > REMOVED_KEPT {
+        while removed.len() > MAX_BANNED_KEYS {
             removed.pop_front();
         }
     }
@@ -146,22 +146,22 @@ fn bar(state: &mut State, key: PublicKey) -> Vec<Change> {
 }
 
 fn unexpect(state: &mut State, myid: Option<&SentinelId>, address: &HostPort) -> Vec<Change> {
-    let meant = |e: &Expected| (myid.is_some() && e.myid.as_ref() == myid) || e.address == *address;
-    stop_expecting(state, meant);
+    let matches = |e: &Expected| (myid.is_some() && e.myid.as_ref() == myid) || e.address == *address;
+    stop_expecting(state, matches);
     Vec::new()
 }
 
-fn watch_by_all(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
+fn monitor_by_all(state: &mut State, master: &MasterName) -> Result<Vec<Change>, Rejection> {
     if !state.groups.contains_key(master) {
         return Err(Rejection::NoSuchMaster);
     }
     if !state.membership.monitored_by_all.contains(master) {
-        of(state).monitored_by_all.insert(master.clone());
+        membership_mut(state).monitored_by_all.insert(master.clone());
     }
     Ok(Vec::new())
 }
 
-fn gone(state: &mut State, is_gone: impl Fn(NodeId) -> bool) -> Vec<Change> {
+fn remove_members(state: &mut State, is_gone: impl Fn(NodeId) -> bool) -> Vec<Change> {
     let nodes: Vec<NodeId> = state
         .members
         .keys()
@@ -178,15 +178,19 @@ fn gone(state: &mut State, is_gone: impl Fn(NodeId) -> bool) -> Vec<Change> {
 
 /// Applies a Raft configuration, and deletes the records of members that are not in it. In a joint configuration, `voters` is the
 /// union of both halves.
-pub fn configured(state: &mut State, voters: &BTreeSet<NodeId>, learners: &BTreeSet<NodeId>) -> Vec<Change> {
+pub fn apply_raft_config(
+    state: &mut State,
+    voters: &BTreeSet<NodeId>,
+    learners: &BTreeSet<NodeId>,
+) -> Vec<Change> {
     if state.membership.dissolved.is_some() {
         return Vec::new();
     }
-    let history = &state.membership.voters;
-    if !history.contains(voters) && history.len() < HISTORY_OF_VOTERS {
-        of(state).voters.push(voters.clone());
+    let history = &state.membership.voter_history;
+    if !history.contains(voters) && history.len() < MAX_VOTER_HISTORY {
+        membership_mut(state).voter_history.push(voters.clone());
     }
-    gone(state, |node| !voters.contains(&node) && !learners.contains(&node))
+    remove_members(state, |node| !voters.contains(&node) && !learners.contains(&node))
 }
 
 #[cfg(test)]

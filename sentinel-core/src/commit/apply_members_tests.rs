@@ -45,7 +45,7 @@ fn enabling_failover_is_permanent_and_prevents_dissolving() {
         Rejection::FailoverEnabled,
     );
     assert!(!state.may_act(&name()), "a lone node never acts");
-    of(&mut state).cluster_id = 7;
+    membership_mut(&mut state).cluster_id = 7;
     assert!(state.may_act(&name()));
     done(
         &mut state,
@@ -57,7 +57,7 @@ fn enabling_failover_is_permanent_and_prevents_dissolving() {
     assert!(!state.may_act(&name()));
     done(&mut state, &Command::Resume { master: name() });
     assert!(state.may_act(&name()));
-    of(&mut state).predecessors.push(9);
+    membership_mut(&mut state).predecessors.push(9);
     let index = state.last_applied + 1;
     let (outcome, _) = apply(
         &mut state,
@@ -85,7 +85,7 @@ fn nothing_is_applied_after_dissolve() {
         &Command::Remove { master: name() },
         Rejection::Dissolved,
     );
-    assert!(configured(&mut state, &BTreeSet::from([NodeId(1)]), &BTreeSet::new()).is_empty());
+    assert!(apply_raft_config(&mut state, &BTreeSet::from([NodeId(1)]), &BTreeSet::new()).is_empty());
     assert_eq!(state.members.len(), 3);
 }
 
@@ -107,7 +107,7 @@ fn an_expected_sentinel_is_counted_once_until_it_joins() {
             sentinels: vec![expected(3, Some(9))],
         },
     );
-    let member = Member::unproven(id(9), at(4));
+    let member = Member::without_key(id(9), at(4));
     done(
         &mut state,
         &Command::Admit {
@@ -130,12 +130,12 @@ fn an_expected_sentinel_is_counted_once_until_it_joins() {
 fn a_member_outside_the_raft_configuration_is_removed() {
     let mut state = three_nodes(options());
     let nodes = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<BTreeSet<_>>();
-    let gone = configured(&mut state, &nodes(&[1]), &nodes(&[2]));
+    let gone = apply_raft_config(&mut state, &nodes(&[1]), &nodes(&[2]));
     assert!(matches!(gone.as_slice(), [Change::MemberGone(NodeId(3), _)]));
-    configured(&mut state, &nodes(&[1, 2]), &nodes(&[]));
-    configured(&mut state, &nodes(&[1]), &nodes(&[]));
+    apply_raft_config(&mut state, &nodes(&[1, 2]), &nodes(&[]));
+    apply_raft_config(&mut state, &nodes(&[1]), &nodes(&[]));
     assert_eq!(
-        state.membership.voters,
+        state.membership.voter_history,
         [nodes(&[1]), nodes(&[1, 2])],
         "each once"
     );
@@ -145,7 +145,7 @@ fn a_member_outside_the_raft_configuration_is_removed() {
 #[test]
 fn the_list_of_banned_keys_is_bounded() {
     let mut state = three_nodes(options());
-    for byte in 0..=u8::try_from(REMOVED_KEPT).unwrap() {
+    for byte in 0..=u8::try_from(MAX_BANNED_KEYS).unwrap() {
         let mut key = [byte; 32];
         key[31] = 1;
         done(
@@ -156,13 +156,13 @@ fn the_list_of_banned_keys_is_bounded() {
             },
         );
     }
-    assert_eq!(state.membership.removed.len(), REMOVED_KEPT);
-    assert_eq!(state.membership.removed.front().unwrap().0[0], 1);
+    assert_eq!(state.membership.banned_keys.len(), MAX_BANNED_KEYS);
+    assert_eq!(state.membership.banned_keys.front().unwrap().0[0], 1);
 }
 
 #[test]
 fn a_claim_moves_the_address_only_before_failover_is_enabled() {
-    let claim = |expected: u16, config_epoch| Command::Claim {
+    let claim = |expected: u16, config_epoch| Command::CorrectAddress {
         master: name(),
         address: at(6380),
         expected: at(expected),
@@ -170,7 +170,7 @@ fn a_claim_moves_the_address_only_before_failover_is_enabled() {
     };
     let mut state = three_nodes(options());
     refused(&mut state, &claim(6379, 0), Rejection::FailoverEnabled);
-    of(&mut state).enabled = Default::default();
+    membership_mut(&mut state).enabled = Default::default();
     refused(
         &mut state,
         &claim(6379, 1),

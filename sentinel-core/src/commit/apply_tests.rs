@@ -20,7 +20,7 @@ fn open(failover_epoch: u64, choice: Option<HostPort>) -> Command {
             odown_quorum: 2,
         },
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: choice.map(|c| (c, Vec::new())),
         at: WallTime(3),
     }
@@ -152,8 +152,8 @@ fn only_the_chosen_replica_can_become_the_master() {
     assert_eq!(rejected(&mut state, &switch_to(1, 6381)), Rejection::WrongPhase);
     remember(&mut state, 6380);
     apply(&mut state, 15, &choose(6381, 1, Some(at(6380))));
-    let told = &state.groups[&name()].lineage.servers[&at(6380)];
-    assert!(told.was_master, "it may become one late");
+    let record = &state.groups[&name()].lineage.servers[&at(6380)];
+    assert!(record.was_master, "it may become one late");
     assert_eq!(
         rejected(&mut state, &choose(6380, 1, None)),
         Rejection::WrongPhase,
@@ -288,7 +288,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                     failover_leader,
                     cause,
                     evidence,
-                    before,
+                    earlier_steps,
                     choice,
                     at,
                     ..
@@ -299,7 +299,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                     failover_leader,
                     cause,
                     evidence,
-                    before,
+                    earlier_steps,
                     choice,
                     at,
                 },
@@ -387,9 +387,9 @@ proptest! {
 #[test]
 fn aliases_are_forgotten_except_during_a_failover() {
     let mut state = group_of_three();
-    let forget = |beside: u16| Command::ForgetAliases {
+    let forget = |master_port: u16| Command::ForgetAliases {
         master: name(),
-        address: at(beside),
+        address: at(master_port),
         aliases: vec![at(6381), at(6999)],
     };
     let (outcome, _) = apply(&mut state, 10, &forget(6380));
@@ -431,7 +431,7 @@ fn replication_history_accumulates_until_an_unknown_address_is_set() {
     let ids = |state: &State| {
         state.groups[&name()]
             .lineage
-            .line
+            .chain
             .ids()
             .cloned()
             .collect::<Vec<_>>()

@@ -10,7 +10,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, I
 use super::BY_OPERATOR;
 use super::LedgerChange;
 use super::apply::apply_command;
-use super::audit::{Altered, Attribution, Entry};
+use super::audit::{Attribution, Entry, OptionDiff};
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
@@ -27,19 +27,19 @@ pub(super) fn apply_attributed(
     if matches!(command, Command::Attributed { .. }) {
         return Err(Rejection::WrongPhase);
     }
-    let told = tell(state, command);
+    let summary = summarize(state, command);
     let changes = apply_command(state, index, command)?;
     if let Some(Summary {
         master,
-        what,
+        text,
         options,
-    }) = told
+    }) = summary
     {
         let entry = Entry {
             index,
             by: by.clone(),
             master,
-            what,
+            summary: text,
             options,
         };
         Arc::make_mut(&mut state.audit).push(entry);
@@ -50,32 +50,32 @@ pub(super) fn apply_attributed(
 /// The description of a command in the audit log.
 struct Summary {
     master: Option<MasterName>,
-    what: String,
-    options: Vec<Altered>,
+    text: String,
+    options: Vec<OptionDiff>,
 }
 
 impl Summary {
-    fn of(master: &MasterName, what: String) -> Self {
+    fn of(master: &MasterName, text: String) -> Self {
         Self {
             master: Some(master.clone()),
-            what,
+            text,
             options: Vec::new(),
         }
     }
 
-    fn with(mut self, options: Vec<Altered>) -> Self {
+    fn with_options(mut self, options: Vec<OptionDiff>) -> Self {
         self.options = options;
         self
     }
 }
 
 /// Formats an address as two command arguments.
-fn at(server: &HostPort) -> String {
+fn as_args(server: &HostPort) -> String {
     format!("{} {}", server.host, server.port)
 }
 
 /// Describes a command in `SENTINEL` syntax. Returns `None` if it changes nothing, or if users cannot request it.
-fn tell(state: &State, command: &Command) -> Option<Summary> {
+fn summarize(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::Monitor {
             master,
@@ -84,54 +84,57 @@ fn tell(state: &State, command: &Command) -> Option<Summary> {
             ..
         } => {
             let new = !state.groups.contains_key(master);
-            let what = format!(
+            let text = format!(
                 "SENTINEL MONITOR {master} {} {}",
-                at(address),
+                as_args(address),
                 options.odown_quorum
             );
-            let usual = GroupOptions::with_quorum(options.odown_quorum);
-            new.then(|| Summary::of(master, what).with(Altered::between(&usual, options)))?
+            let defaults = GroupOptions::with_quorum(options.odown_quorum);
+            new.then(|| Summary::of(master, text).with_options(OptionDiff::between(&defaults, options)))?
         }
         Command::Remove { master } => {
             let group = state.groups.get(master)?;
-            let what = format!("SENTINEL REMOVE {master} (it was at {})", group.address);
-            let usual = GroupOptions::with_quorum(1);
-            Summary::of(master, what).with(Altered::between(&group.options, &usual))
+            let text = format!("SENTINEL REMOVE {master} (it was at {})", group.address);
+            let defaults = GroupOptions::with_quorum(1);
+            Summary::of(master, text).with_options(OptionDiff::between(&group.options, &defaults))
         }
         Command::SetOptions { master, changes } => {
             let mut options = state.groups.get(master)?.options.clone();
             let altered = |change: &OptionChange| {
-                let before = change.as_in(&options);
-                change.make(&mut options);
-                Altered::new(&before, &change.as_in(&options))
+                let before = change.value_in(&options);
+                change.apply_to(&mut options);
+                OptionDiff::new(&before, &change.value_in(&options))
             };
-            let altered: Vec<Altered> = changes.iter().filter_map(altered).collect();
+            let altered: Vec<OptionDiff> = changes.iter().filter_map(altered).collect();
             let words: Vec<String> = altered.iter().map(|option| option.after.event_text()).collect();
-            let what = format!("SENTINEL SET {master} {}", words.join(" "));
-            (!altered.is_empty()).then(|| Summary::of(master, what).with(altered))?
+            let text = format!("SENTINEL SET {master} {}", words.join(" "));
+            (!altered.is_empty()).then(|| Summary::of(master, text).with_options(altered))?
         }
         Command::SetAddress { master, address, .. } => {
             let before = &state.groups.get(master)?.address;
-            let what = format!("sentinel monitor {master} {} (it was at {before})", at(address));
-            Summary::of(master, what)
+            let text = format!(
+                "sentinel monitor {master} {} (it was at {before})",
+                as_args(address)
+            );
+            Summary::of(master, text)
         }
         Command::Reset { masters } => {
             let names: Vec<&str> = masters.iter().map(MasterName::as_str).collect();
             Summary {
                 master: masters.first().filter(|_| masters.len() == 1).cloned(),
-                what: format!("SENTINEL RESET {}", names.join(" ")),
+                text: format!("SENTINEL RESET {}", names.join(" ")),
                 options: Vec::new(),
             }
         }
         Command::BanKey { .. } | Command::Unexpect { .. } | Command::RaiseLogVersion { .. } => {
-            return tell_of_sentinels(state, command);
+            return summarize_membership(state, command);
         }
-        _ => return tell_order(state, command),
+        _ => return summarize_control(state, command),
     })
 }
 
 /// Describes the commands that start, pause or otherwise control a master's failovers.
-fn tell_order(state: &State, command: &Command) -> Option<Summary> {
+fn summarize_control(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
         Command::OpenFailover {
             master,
@@ -139,7 +142,9 @@ fn tell_order(state: &State, command: &Command) -> Option<Summary> {
             choice,
             ..
         } => {
-            let to = choice.as_ref().map(|(replica, _)| format!(" TO {}", at(replica)));
+            let to = choice
+                .as_ref()
+                .map(|(replica, _)| format!(" TO {}", as_args(replica)));
             let how = match cause {
                 PlanCause::Coordinated => " COORDINATED",
                 PlanCause::Named { accept_loss: true } => " ACCEPT-LOSS",
@@ -150,9 +155,10 @@ fn tell_order(state: &State, command: &Command) -> Option<Summary> {
                 format!("SENTINEL FAILOVER {master}{}{how}", to.unwrap_or_default()),
             )
         }
-        Command::AcceptLoss { master, address, .. } => {
-            Summary::of(master, format!("SENTINEL ACCEPT-LOSS {master} {}", at(address)))
-        }
+        Command::AcceptLoss { master, address, .. } => Summary::of(
+            master,
+            format!("SENTINEL ACCEPT-LOSS {master} {}", as_args(address)),
+        ),
         Command::Suspend { master, other } if *other == BY_OPERATOR => {
             let new = !state.membership.suspended.contains_key(master);
             new.then(|| Summary::of(master, format!("SENTINEL PAUSE {master}")))?
@@ -165,15 +171,15 @@ fn tell_order(state: &State, command: &Command) -> Option<Summary> {
         } => {
             let seconds = downtime.until.0.saturating_sub(now.0) / 1_000;
             let reason = &downtime.reason;
-            let what = format!("SENTINEL DOWNTIME {} {seconds} {reason}", at(server));
-            Summary::of(master, what.trim_end().to_owned())
+            let text = format!("SENTINEL DOWNTIME {} {seconds} {reason}", as_args(server));
+            Summary::of(master, text.trim_end().to_owned())
         }
         Command::Ledger(master, change) => Summary::of(
             master,
             match &**change {
-                LedgerChange::Add(server, _) => format!("SENTINEL ADD-REPLICA {master} {}", at(server)),
+                LedgerChange::Add(server, _) => format!("SENTINEL ADD-REPLICA {master} {}", as_args(server)),
                 LedgerChange::Destroy(server) => {
-                    format!("SENTINEL DECLARE-DESTROYED {master} {}", at(server))
+                    format!("SENTINEL DECLARE-DESTROYED {master} {}", as_args(server))
                 }
                 LedgerChange::Enable(..) => {
                     let server = state.groups.get(master)?.ledger.as_ref()?.alarm.as_ref()?;
@@ -187,8 +193,8 @@ fn tell_order(state: &State, command: &Command) -> Option<Summary> {
     })
 }
 
-fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
-    let what = match command {
+fn summarize_membership(state: &State, command: &Command) -> Option<Summary> {
+    let text = match command {
         Command::BanKey { node, .. } => match state.members.get(node) {
             Some(member) => format!("SENTINEL RAFT REMOVE {} ({})", member.myid, member.address),
             None => format!("SENTINEL RAFT REMOVE {node}"),
@@ -203,7 +209,7 @@ fn tell_of_sentinels(state: &State, command: &Command) -> Option<Summary> {
     };
     Some(Summary {
         master: None,
-        what,
+        text,
         options: Vec::new(),
     })
 }
@@ -232,17 +238,17 @@ impl<'de> Visitor<'de> for Unattributed {
         if variant == ATTRIBUTED_VARIANT {
             return Err(A::Error::custom("a command with two authors"));
         }
-        Command::deserialize(EnumAccessDeserializer::new(Seen { variant, content }))
+        Command::deserialize(EnumAccessDeserializer::new(PeekedEnum { variant, content }))
     }
 }
 
 /// Replays an enum whose variant index has already been read.
-struct Seen<V> {
+struct PeekedEnum<V> {
     variant: u32,
     content: V,
 }
 
-impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for Seen<V> {
+impl<'de, V: serde::de::VariantAccess<'de>> EnumAccess<'de> for PeekedEnum<V> {
     type Error = V::Error;
     type Variant = V;
 

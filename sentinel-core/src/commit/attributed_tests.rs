@@ -8,9 +8,9 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn attributed(who: &str, command: Command) -> Command {
+fn attributed(user: &str, command: Command) -> Command {
     let author = Author {
-        name: who.to_owned(),
+        name: user.to_owned(),
         request: "SENTINEL X".to_owned(),
         ..Author::default()
     };
@@ -49,9 +49,9 @@ fn monitored() -> State {
     state
 }
 
-fn told(state: &State) -> Vec<(u64, String, String)> {
+fn audit_entries(state: &State) -> Vec<(u64, String, String)> {
     let entries = state.audit.entries();
-    let line = |entry: &Arc<Entry>| (entry.index, entry.by.author.name.clone(), entry.what.clone());
+    let line = |entry: &Arc<Entry>| (entry.index, entry.by.author.name.clone(), entry.summary.clone());
     entries.map(line).collect()
 }
 
@@ -85,8 +85,8 @@ fn changes_are_audited_with_their_author_and_without_passwords() {
         ),
         (6, "anna", "SENTINEL REMOVE m (it was at 10.0.0.1:6379)"),
     ];
-    let expected = expected.map(|(index, who, what)| (index, who.to_owned(), what.to_owned()));
-    assert_eq!(told(&state), expected);
+    let expected = expected.map(|(index, user, what)| (index, user.to_owned(), what.to_owned()));
+    assert_eq!(audit_entries(&state), expected);
     let all: Vec<&Arc<Entry>> = state.audit.entries().collect();
     let grace = OptionChange::DataGraceMs;
     assert_eq!(all[1].options[1].before, grace(30_000));
@@ -133,16 +133,16 @@ fn the_audit_log_is_bounded() {
             changes,
         };
         // Push the entry directly, because the size limits of commands are not under test.
-        let told = tell(&state, &command).unwrap();
+        let summary = summarize(&state, &command).unwrap();
         let Command::Attributed { by, .. } = attributed(&long(n), command) else {
             panic!("signed");
         };
         let entry = Entry {
             index: n,
             by: *by,
-            master: told.master,
-            what: told.what,
-            options: told.options,
+            master: summary.master,
+            summary: summary.text,
+            options: summary.options,
         };
         Arc::make_mut(&mut state.audit).push(entry);
     }
@@ -155,7 +155,7 @@ fn the_audit_log_is_bounded() {
         entries
             .last()
             .unwrap()
-            .what
+            .summary
             .ends_with("are too long for the audit)")
     );
 }

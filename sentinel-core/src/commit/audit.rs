@@ -25,7 +25,7 @@ const TEXT_BYTES: usize = 512;
 /// The maximum size of the options in one entry. Those that do not fit are omitted.
 const OPTION_BYTES: usize = 16 * 1024;
 /// The overhead of an entry or an option, excluding its text.
-const FRAME_BYTES: usize = 96;
+const OVERHEAD_BYTES: usize = 96;
 
 /// The user who requested a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +53,7 @@ pub struct Attribution {
 
 /// An option before and after a change, with passwords masked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Altered {
+pub struct OptionDiff {
     /// The change that restores the previous value.
     pub before: OptionChange,
     /// The new value.
@@ -70,9 +70,9 @@ pub struct Entry {
     /// The affected master, if there is exactly one.
     pub master: Option<MasterName>,
     /// The equivalent command, without passwords.
-    pub what: String,
+    pub summary: String,
     /// Options that it changed.
-    pub options: Vec<Altered>,
+    pub options: Vec<OptionDiff>,
 }
 
 /// The most recent changes, oldest first. Cloning is cheap.
@@ -110,7 +110,7 @@ impl Entry {
             &mut author.address,
             &mut author.request,
         ];
-        texts.into_iter().for_each(cut);
+        texts.into_iter().for_each(truncate);
         let mut left = OPTION_BYTES;
         let all = self.options.len();
         self.options.retain(|option| {
@@ -118,10 +118,10 @@ impl Entry {
             left = fits.unwrap_or(left);
             fits.is_some()
         });
-        cut(&mut self.what);
+        truncate(&mut self.summary);
         let more = all.saturating_sub(self.options.len());
         if more > 0 {
-            self.what
+            self.summary
                 .push_str(&format!(" ({more} options are too long for the audit)"));
         }
     }
@@ -133,15 +133,15 @@ impl Entry {
             &author.role,
             &author.address,
             &author.request,
-            &self.what,
+            &self.summary,
         ];
         let texts: usize = texts.iter().map(|text| text.len()).sum();
-        let options: usize = self.options.iter().map(Altered::bytes).sum();
-        texts.saturating_add(options).saturating_add(FRAME_BYTES)
+        let options: usize = self.options.iter().map(OptionDiff::bytes).sum();
+        texts.saturating_add(options).saturating_add(OVERHEAD_BYTES)
     }
 }
 
-impl Altered {
+impl OptionDiff {
     /// Returns `None` if the values are equal.
     pub(super) fn new(before: &OptionChange, after: &OptionChange) -> Option<Self> {
         (before != after).then(|| Self {
@@ -152,12 +152,14 @@ impl Altered {
 
     /// Lists the options that differ between `before` and `after`.
     pub(super) fn between(before: &GroupOptions, after: &GroupOptions) -> Vec<Self> {
-        let rows = OPTIONS.iter().map(|row| (row.of(before), row.of(after)));
+        let rows = OPTIONS
+            .iter()
+            .map(|row| (row.value_in(before), row.value_in(after)));
         let renamed = before.rename_commands.keys().chain(after.rename_commands.keys());
         let renamed: BTreeSet<&String> = renamed.collect();
         let renamed = renamed.into_iter().map(|old| {
             let command = OptionChange::RenameCommand(old.clone(), old.clone());
-            (command.as_in(before), command.as_in(after))
+            (command.value_in(before), command.value_in(after))
         });
         let both = rows.chain(renamed);
         both.filter_map(|(before, after)| Self::new(&before, &after))
@@ -166,12 +168,12 @@ impl Altered {
 
     fn bytes(&self) -> usize {
         let values = self.before.value().len().saturating_add(self.after.value().len());
-        values.saturating_add(FRAME_BYTES)
+        values.saturating_add(OVERHEAD_BYTES)
     }
 }
 
 /// Truncates long text at a character boundary.
-fn cut(text: &mut String) {
+fn truncate(text: &mut String) {
     if text.len() > TEXT_BYTES {
         let end = (0..=TEXT_BYTES).rev().find(|end| text.is_char_boundary(*end));
         text.truncate(end.unwrap_or(0));

@@ -37,16 +37,25 @@ pub fn bootstrapped(settings: &State, cluster_id: u64, node: NodeId, member: &Me
 ///
 /// `committed` is the last index that is known to be committed. The old cluster may replace the entries after it.
 #[must_use]
-pub fn rebuilt((held, committed): (&State, u64), cluster_id: u64, node: NodeId, member: &Member) -> State {
-    let mut state = held.clone();
+pub fn rebuilt(
+    (survivor, committed): (&State, u64),
+    cluster_id: u64,
+    node: NodeId,
+    member: &Member,
+) -> State {
+    let mut state = survivor.clone();
     state.members.clear();
     state.recovery.unstored_sync = None;
-    if held.understood >= sentinel_proto::peer::MERGE_SINCE {
+    if survivor.log_version >= sentinel_proto::peer::MERGE_SINCE {
         Arc::make_mut(&mut state.provenance)
             .included
-            .insert(held.membership.cluster_id, committed);
+            .insert(survivor.membership.cluster_id, committed);
     }
-    restamp_tail(&mut state, (held.membership.cluster_id, committed), cluster_id);
+    restamp_tail(
+        &mut state,
+        (survivor.membership.cluster_id, committed),
+        cluster_id,
+    );
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.cluster_id);
     if membership.predecessors.len() > PREDECESSORS_KEPT {
@@ -54,7 +63,7 @@ pub fn rebuilt((held, committed): (&State, u64), cluster_id: u64, node: NodeId, 
     }
     membership.cluster_id = cluster_id;
     membership.dissolved = None;
-    membership.voters.clear();
+    membership.voter_history.clear();
     admit(&mut state, node, member);
     state
 }
@@ -76,11 +85,11 @@ fn restamp_tail(state: &mut State, (old, committed): (u64, u64), cluster_id: u64
 
 /// A sentinel's own settings, with the changes that a cluster acknowledged before it gave way to another.
 #[must_use]
-pub fn carried_over(mut settings: State, left: &State) -> State {
-    for group in left.groups.values() {
+pub fn carried_over(mut settings: State, former: &State) -> State {
+    for group in former.groups.values() {
         if let Some(own) = settings.groups.get_mut(&group.name) {
             Arc::make_mut(own).options = group.options.clone();
-        } else if left.membership.monitored_by_all.contains(&group.name) {
+        } else if former.membership.monitored_by_all.contains(&group.name) {
             settings.groups.insert(
                 group.name.clone(),
                 Arc::new(super::Group {
@@ -99,9 +108,9 @@ pub fn carried_over(mut settings: State, left: &State) -> State {
 /// The settings of a sentinel that leaves its cluster for another branch of it. They keep that cluster's masters, so that the
 /// sentinel still reports them to clients, and can hand them over even after a restart.
 #[must_use]
-pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State {
-    let (membership, groups) = (&left.membership, || left.groups.values());
-    if left.is_unjoined() {
+pub fn departed(mut settings: State, (former, committed): (&State, u64)) -> State {
+    let (membership, groups) = (&former.membership, || former.groups.values());
+    if former.is_unjoined() {
         return settings;
     }
     let unjoined = |group: &Arc<super::Group>| super::Group {
@@ -114,15 +123,15 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
         let is_newer = |group: &Arc<super::Group>| {
             own.config_epoch > group.config_epoch && !membership.enabled.contains(&own.name)
         };
-        left.groups.get(&own.name).is_none_or(is_newer)
+        former.groups.get(&own.name).is_none_or(is_newer)
     };
-    let own: BTreeSet<MasterName> = settings
+    let file_masters: BTreeSet<MasterName> = settings
         .groups
         .values()
         .filter(is_own)
         .map(|group| group.name.clone())
         .collect();
-    for group in groups().filter(|group| !own.contains(&group.name)) {
+    for group in groups().filter(|group| !file_masters.contains(&group.name)) {
         settings
             .groups
             .insert(group.name.clone(), Arc::new(unjoined(group)));
@@ -133,23 +142,23 @@ pub fn departed(mut settings: State, (left, committed): (&State, u64)) -> State 
         (membership.cluster_id, committed),
         !membership.cluster_id,
     );
-    settings.current_epoch = left.current_epoch;
+    settings.current_epoch = former.current_epoch;
     Arc::make_mut(&mut settings.membership).monitored_by_all = membership.monitored_by_all.clone();
     let mut included: BTreeMap<u64, u64> = membership
         .predecessors
         .iter()
         .map(|cluster_id| (*cluster_id, 0))
         .collect();
-    included.extend(&left.provenance.included);
+    included.extend(&former.provenance.included);
     included.insert(membership.cluster_id, committed);
     let paused = membership
         .suspended
         .iter()
-        .filter(|(_, held)| **held == BY_OPERATOR);
+        .filter(|(_, suspended_for)| **suspended_for == BY_OPERATOR);
     let departure = Some(Departure {
         cluster_id: membership.cluster_id,
-        own,
-        ledgers: groups()
+        file_masters,
+        sync_masters: groups()
             .filter(|group| group.ledger.is_some())
             .map(|group| group.name.clone())
             .collect(),

@@ -90,7 +90,7 @@ pub enum Command {
         /// What each sentinel observed.
         evidence: Vec<EvidenceNote>,
         /// Steps before opening (first down, ODOWN).
-        before: Vec<(Step, WallTime)>,
+        earlier_steps: Vec<(Step, WallTime)>,
         /// The chosen and the refused replicas, if the proposer could already choose. This saves one commit.
         choice: Option<(HostPort, Vec<Refusal>)>,
         /// Proposer's clock.
@@ -193,7 +193,7 @@ pub enum Command {
         sentinels: Vec<Expected>,
     },
     /// Expected sentinels that turned out to be members under other addresses.
-    PeerConnected {
+    ExpectedArrived {
         /// The entries to remove from the expected set.
         sentinels: Vec<Expected>,
     },
@@ -235,7 +235,7 @@ pub enum Command {
     },
     /// Corrects the address before failover is enabled, as when two files disagree in the same config epoch and only one of their
     /// servers reports the master role.
-    Claim {
+    CorrectAddress {
         /// The master's name.
         master: MasterName,
         /// The server that reports the master role.
@@ -280,7 +280,7 @@ pub enum Command {
         /// The master address that the proposer saw; stale when it is not the committed one.
         address: HostPort,
         /// The run IDs and replication IDs that the servers reported at that time.
-        truth: ChosenData,
+        chosen: ChosenData,
     },
     /// Records exactly what a failover lost: how far the old master was ahead of the new one when it was demoted.
     RecordLoss {
@@ -303,7 +303,7 @@ pub enum Command {
         branches: Vec<Branch>,
     },
     /// Records how much of `data-grace` the candidates have spent waiting, or resets that time when the master is back.
-    RecordHeld {
+    RecordGraceUsed {
         /// The master's name.
         master: MasterName,
         /// The master that they are to replace; stale when it is not the committed one.

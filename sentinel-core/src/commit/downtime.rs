@@ -36,7 +36,7 @@ impl Group {
 
     /// Whether an event only reports that a server in downtime went down or came back, and so should not raise an alert.
     #[must_use]
-    pub fn expects(&self, event: &Event, now: WallTime) -> bool {
+    pub fn is_downtime_event(&self, event: &Event, now: WallTime) -> bool {
         use EventName::{Odown, OdownEnd, Sdown, SdownEnd};
         let server = match event.instance() {
             Some(InstanceRef::Master { address, .. } | InstanceRef::Replica { address, .. }) => address,
@@ -46,7 +46,7 @@ impl Group {
     }
 
     /// All servers that are in downtime at `now`.
-    pub fn resting(&self, now: WallTime) -> impl Iterator<Item = (&HostPort, &Downtime)> {
+    pub fn in_downtime(&self, now: WallTime) -> impl Iterator<Item = (&HostPort, &Downtime)> {
         let own = self
             .downtimes
             .iter()
@@ -94,7 +94,7 @@ mod tests {
         MasterName::new("m").unwrap()
     }
 
-    fn rest(state: &mut State, server: &HostPort, until: u64, now: u64) -> Outcome {
+    fn schedule(state: &mut State, server: &HostPort, until: u64, now: u64) -> Outcome {
         let downtime = Downtime {
             until: WallTime(until),
             reason: "a new disk".to_owned(),
@@ -119,11 +119,11 @@ mod tests {
             at: WallTime(1),
         };
         apply(&mut state, 1, &monitor);
-        assert_eq!(rest(&mut state, &at(1), 100, 10), Outcome::Done);
+        assert_eq!(schedule(&mut state, &at(1), 100, 10), Outcome::Done);
         let group = &state.groups[&name()];
         let about = |event, port| {
             let master = InstanceRef::master(&name(), &at(port));
-            group.expects(&Event::about(event, &master), WallTime(50))
+            group.is_downtime_event(&Event::about(event, &master), WallTime(50))
         };
         assert!(about(EventName::Sdown, 1) && about(EventName::OdownEnd, 1));
         assert!(!about(EventName::Sdown, 2) && !about(EventName::SwitchMaster, 1));
@@ -147,22 +147,22 @@ mod tests {
         };
         apply(&mut state, 2, &add);
         let stranger = Outcome::Rejected(Rejection::NotAReplica(at(9)));
-        assert_eq!(rest(&mut state, &at(9), 100, 10), stranger);
+        assert_eq!(schedule(&mut state, &at(9), 100, 10), stranger);
         for server in [at(1), at(2)] {
-            assert_eq!(rest(&mut state, &server, 100, 10), Outcome::Done);
+            assert_eq!(schedule(&mut state, &server, 100, 10), Outcome::Done);
         }
-        let resting = |state: &State, now| {
+        let in_downtime = |state: &State, now| {
             let group = &state.groups[&name()];
-            let ports = group.resting(WallTime(now)).map(|(server, _)| server.port);
+            let ports = group.in_downtime(WallTime(now)).map(|(server, _)| server.port);
             ports.collect::<Vec<u16>>()
         };
-        assert_eq!(resting(&state, 99), [1, 2]);
-        assert_eq!(resting(&state, 100), []);
+        assert_eq!(in_downtime(&state, 99), [1, 2]);
+        assert_eq!(in_downtime(&state, 100), []);
         assert!(state.groups[&name()].downtime(&at(3), WallTime(1)).is_none());
-        assert_eq!(rest(&mut state, &at(2), 0, 20), Outcome::Done);
-        assert_eq!(resting(&state, 20), [1]);
+        assert_eq!(schedule(&mut state, &at(2), 0, 20), Outcome::Done);
+        assert_eq!(in_downtime(&state, 20), [1]);
         // Expired downtimes are deleted.
-        assert_eq!(rest(&mut state, &at(3), 300, 200), Outcome::Done);
+        assert_eq!(schedule(&mut state, &at(3), 300, 200), Outcome::Done);
         assert_eq!(state.groups[&name()].downtimes.len(), 1);
     }
 }

@@ -38,7 +38,7 @@ pub const MAX_STATE_BYTES: usize = 16 * 1024 * 1024;
 const GROUP_BYTES: usize = 1_024;
 /// The estimated size of a replica, excluding its host name. Each retained failover plan may hold another copy.
 const REPLICA_BYTES: usize = 48;
-const COPIES: usize = HISTORY_LENGTH + 2;
+const REPLICA_COPIES: usize = HISTORY_LENGTH + 2;
 
 /// Refuses a command that is too large by itself.
 ///
@@ -51,7 +51,9 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
             address,
             options,
             ..
-        } => name(master).and(host(address)).and(values(options)),
+        } => check_name(master)
+            .and(check_host(address))
+            .and(check_values(options)),
         Command::Import {
             master,
             address,
@@ -59,71 +61,73 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
             replicas,
             ..
         } => {
-            name(master).and(host(address)).and(values(options))?;
-            count("The number of replicas of a master", replicas.len(), MAX_REPLICAS)?;
-            replicas.iter().try_for_each(host)
+            check_name(master)
+                .and(check_host(address))
+                .and(check_values(options))?;
+            check_count("The number of replicas of a master", replicas.len(), MAX_REPLICAS)?;
+            replicas.iter().try_for_each(check_host)
         }
         Command::SetOptions { changes, .. } => {
-            count("The number of options in one command", changes.len(), MAX_RENAMED)?;
-            changes.iter().try_for_each(change)
+            check_count("The number of options in one command", changes.len(), MAX_RENAMED)?;
+            changes.iter().try_for_each(check_change)
         }
-        Command::SetAddress { address, .. } | Command::Claim { address, .. } => host(address),
-        Command::AddReplicas { replicas, .. } => replicas.iter().try_for_each(host),
+        Command::SetAddress { address, .. } | Command::CorrectAddress { address, .. } => check_host(address),
+        Command::AddReplicas { replicas, .. } => replicas.iter().try_for_each(check_host),
         Command::RecordLineage {
             branches, servers, ..
         } => {
-            count(
+            check_count(
                 "The number of servers in one command",
                 servers.len(),
                 MAX_REPLICAS + 1,
             )?;
-            ids(branches)?;
-            servers.iter().try_for_each(|(_, of)| record(of))
+            check_ids(branches)?;
+            servers.iter().try_for_each(|(_, of)| check_record(of))
         }
-        Command::RecordPositions { groups } => positions(groups),
-        Command::AcceptLoss { truth, .. } => {
-            let most = MAX_REPLICAS + 1;
-            count(
+        Command::RecordPositions { groups } => check_positions(groups),
+        Command::AcceptLoss { chosen, .. } => {
+            let limit = MAX_REPLICAS + 1;
+            check_count(
                 "The number of servers in one command",
-                truth.processes.len(),
-                most,
+                chosen.processes.len(),
+                limit,
             )?;
-            count(
+            check_count(
                 "The number of replication ids in one command",
-                truth.ids.len(),
-                most,
+                chosen.ids.len(),
+                limit,
             )?;
-            let processes = truth.processes.values();
+            let processes = chosen.processes.values();
             processes
-                .chain(&truth.ids)
-                .chain([&truth.run_id, &truth.id])
-                .try_for_each(|id| bytes("A replication id", id, MAX_VALUE_BYTES))
+                .chain(&chosen.ids)
+                .chain([&chosen.run_id, &chosen.id])
+                .try_for_each(|id| check_len("A replication id", id, MAX_VALUE_BYTES))
         }
         Command::Conclude {
             conclusion: Conclusion::SwitchTo {
                 branches, process, ..
             },
             ..
-        } => ids(branches).and(record(process)),
-        Command::SetDowntime { downtime, .. } => bytes("A reason", &downtime.reason, MAX_REASON_BYTES),
-        Command::Drain(_, drain) => bytes("A run ID", &drain.run_id, MAX_VALUE_BYTES),
+        } => check_ids(branches).and(check_record(process)),
+        Command::SetDowntime { downtime, .. } => check_len("A reason", &downtime.reason, MAX_REASON_BYTES),
+        Command::Drain(_, drain) => check_len("A run ID", &drain.run_id, MAX_VALUE_BYTES),
         Command::Attributed { command, .. } => check(command),
         _ => Ok(()),
     }
 }
 
-fn positions(groups: &[Positions]) -> Result<(), Rejection> {
-    count(
+fn check_positions(groups: &[Positions]) -> Result<(), Rejection> {
+    check_count(
         "The number of masters in one command",
         groups.len(),
         MAX_POSITIONS,
     )?;
     let servers = groups.iter().map(|of| of.servers.len()).max().unwrap_or(0);
-    count("The number of servers in one command", servers, MAX_REPLICAS + 1)
+    check_count("The number of servers in one command", servers, MAX_REPLICAS + 1)
 }
 
 /// Rejects a command that would make the state too large.
-pub(super) fn fits(state: &State, command: &Command) -> Result<(), Rejection> {
+pub(super) fn check_state_size(state: &State, command: &Command) -> Result<(), Rejection> {
     let more = match command {
         Command::Monitor {
             master,
@@ -150,7 +154,7 @@ pub(super) fn fits(state: &State, command: &Command) -> Result<(), Rejection> {
         return Ok(());
     }
     let total: usize = state.groups.values().map(|group| bytes_of(group)).sum();
-    count(
+    check_count(
         "The size of all monitored masters together, in bytes",
         total.saturating_add(more),
         MAX_STATE_BYTES,
@@ -168,7 +172,7 @@ fn group_bytes(
     let known = state.groups.get(master);
     if known.is_none() {
         let groups = state.groups.len().saturating_add(1);
-        count("The number of monitored masters", groups, MAX_GROUPS)?;
+        check_count("The number of monitored masters", groups, MAX_GROUPS)?;
     }
     let new: usize = replicas.iter().map(replica_bytes).sum();
     Ok(match known {
@@ -195,7 +199,7 @@ fn replica_bytes(replica: &HostPort) -> usize {
         .host
         .len()
         .saturating_add(REPLICA_BYTES)
-        .saturating_mul(COPIES)
+        .saturating_mul(REPLICA_COPIES)
 }
 
 fn option_bytes(options: &GroupOptions) -> usize {
@@ -216,7 +220,7 @@ fn change_bytes(change: &OptionChange) -> usize {
 
 fn texts(options: &GroupOptions) -> impl Iterator<Item = (&'static str, String)> {
     let rows = OPTIONS.iter().filter(|row| row.is_text());
-    rows.map(|row| (row.name, row.of(options).value()))
+    rows.map(|row| (row.name, row.value_in(options).value()))
 }
 
 fn text_of(change: &OptionChange) -> Option<(&'static str, String)> {
@@ -224,59 +228,63 @@ fn text_of(change: &OptionChange) -> Option<(&'static str, String)> {
     Some((row.name, change.value()))
 }
 
-fn values(options: &GroupOptions) -> Result<(), Rejection> {
-    texts(options).try_for_each(|(what, text)| bytes(what, &text, MAX_VALUE_BYTES))?;
-    renamed_count(options.rename_commands.len())?;
+fn check_values(options: &GroupOptions) -> Result<(), Rejection> {
+    texts(options).try_for_each(|(subject, text)| check_len(subject, &text, MAX_VALUE_BYTES))?;
+    check_renamed_count(options.rename_commands.len())?;
     let renamed = options.rename_commands.iter().flat_map(|(old, new)| [old, new]);
-    renamed.into_iter().try_for_each(|text| command_name(text))
+    renamed.into_iter().try_for_each(|text| check_command_name(text))
 }
 
 /// Checks a group's number of renamed commands after a change.
-pub(super) fn renamed_count(number: usize) -> Result<(), Rejection> {
-    count("The number of renamed commands of a master", number, MAX_RENAMED)
+pub(super) fn check_renamed_count(number: usize) -> Result<(), Rejection> {
+    check_count("The number of renamed commands of a master", number, MAX_RENAMED)
 }
 
-fn change(change: &OptionChange) -> Result<(), Rejection> {
+fn check_change(change: &OptionChange) -> Result<(), Rejection> {
     match change {
-        OptionChange::RenameCommand(old, new) => command_name(old).and(command_name(new)),
+        OptionChange::RenameCommand(old, new) => check_command_name(old).and(check_command_name(new)),
         other => match text_of(other) {
-            Some((what, text)) => bytes(what, &text, MAX_VALUE_BYTES),
+            Some((subject, text)) => check_len(subject, &text, MAX_VALUE_BYTES),
             None => Ok(()),
         },
     }
 }
 
-fn ids(branches: &[Branch]) -> Result<(), Rejection> {
+fn check_ids(branches: &[Branch]) -> Result<(), Rejection> {
     branches
         .iter()
-        .try_for_each(|branch| bytes("A replication id", &branch.id, MAX_VALUE_BYTES))
+        .try_for_each(|branch| check_len("A replication id", &branch.id, MAX_VALUE_BYTES))
 }
 
-fn record(of: &Record) -> Result<(), Rejection> {
-    bytes("A run id", &of.run_id, MAX_VALUE_BYTES)?;
+fn check_record(of: &Record) -> Result<(), Rejection> {
+    check_len("A run id", &of.run_id, MAX_VALUE_BYTES)?;
     [&of.config_file, &of.executable]
         .into_iter()
-        .try_for_each(|path| bytes("A path", path, MAX_VALUE_BYTES))
+        .try_for_each(|path| check_len("A path", path, MAX_VALUE_BYTES))
 }
 
-fn command_name(text: &str) -> Result<(), Rejection> {
-    bytes("The name of a command", text, MAX_COMMAND_BYTES)
+fn check_command_name(text: &str) -> Result<(), Rejection> {
+    check_len("The name of a command", text, MAX_COMMAND_BYTES)
 }
 
-fn name(master: &MasterName) -> Result<(), Rejection> {
-    bytes("The name of a master", master.as_str(), MAX_NAME_BYTES)
+fn check_name(master: &MasterName) -> Result<(), Rejection> {
+    check_len("The name of a master", master.as_str(), MAX_NAME_BYTES)
 }
 
-fn host(address: &HostPort) -> Result<(), Rejection> {
-    bytes("The name of a host", &address.host, MAX_HOST_BYTES)
+fn check_host(address: &HostPort) -> Result<(), Rejection> {
+    check_len("The name of a host", &address.host, MAX_HOST_BYTES)
 }
 
-fn bytes(what: &str, text: &str, limit: usize) -> Result<(), Rejection> {
-    refuse_beyond(format!("{what} is limited to {limit} bytes"), text.len(), limit)
+fn check_len(subject: &str, text: &str, limit: usize) -> Result<(), Rejection> {
+    refuse_beyond(
+        format!("{subject} is limited to {limit} bytes"),
+        text.len(),
+        limit,
+    )
 }
 
-pub(super) fn count(what: &str, number: usize, limit: usize) -> Result<(), Rejection> {
-    refuse_beyond(format!("{what} is limited to {limit}"), number, limit)
+pub(super) fn check_count(subject: &str, number: usize, limit: usize) -> Result<(), Rejection> {
+    refuse_beyond(format!("{subject} is limited to {limit}"), number, limit)
 }
 
 fn refuse_beyond(text: String, number: usize, limit: usize) -> Result<(), Rejection> {

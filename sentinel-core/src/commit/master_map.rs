@@ -45,8 +45,8 @@ impl<V: Clone> MasterMap<V> {
     {
         let number = self.chunk_of(name);
         let (_, chunk) = self.chunks.get(number)?;
-        let place = chunk.binary_search_by(|(other, _)| other.borrow().cmp(name));
-        Some((number, place.ok()?))
+        let slot = chunk.binary_search_by(|(other, _)| other.borrow().cmp(name));
+        Some((number, slot.ok()?))
     }
 
     fn take_chunk(&mut self, number: usize) -> Vec<(MasterName, V)> {
@@ -68,15 +68,15 @@ impl<V: Clone> MasterMap<V> {
     where
         MasterName: Borrow<Q>,
     {
-        let (number, place) = self.find(name)?;
-        Some(&self.chunks.get(number)?.1.get(place)?.1)
+        let (number, slot) = self.find(name)?;
+        Some(&self.chunks.get(number)?.1.get(slot)?.1)
     }
 
     /// Returns the value for writing. Clones of the map are not affected.
     pub fn get_mut(&mut self, name: &MasterName) -> Option<&mut V> {
-        let (number, place) = self.find(name)?;
+        let (number, slot) = self.find(name)?;
         let (_, chunk) = Arc::make_mut(&mut self.chunks).get_mut(number)?;
-        Some(&mut Arc::make_mut(chunk).get_mut(place)?.1)
+        Some(&mut Arc::make_mut(chunk).get_mut(slot)?.1)
     }
 
     /// Whether the name is known.
@@ -103,10 +103,10 @@ impl<V: Clone> MasterMap<V> {
 
     /// Removes a name, and returns its value.
     pub fn remove(&mut self, name: &MasterName) -> Option<V> {
-        let (number, place) = self.find(name)?;
+        let (number, slot) = self.find(name)?;
         self.len = self.len.saturating_sub(1);
         let mut entries = self.take_chunk(number);
-        let (_, value) = entries.remove(place);
+        let (_, value) = entries.remove(slot);
         self.put_chunk(number, entries);
         Some(value)
     }
@@ -209,7 +209,7 @@ impl<V: Clone> Index<&MasterName> for MasterMap<V> {
     type Output = V;
 
     fn index(&self, name: &MasterName) -> &V {
-        &self.chunks[self.chunk_of(name)].1[self.find(name).map_or(usize::MAX, |(_, place)| place)].1
+        &self.chunks[self.chunk_of(name)].1[self.find(name).map_or(usize::MAX, |(_, slot)| slot)].1
     }
 }
 

@@ -24,7 +24,7 @@ use crate::model::history::{Lineage, Protection};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MergeStep {
     /// Suspends failovers and repairs of these masters until `Resume`.
-    Hold(Vec<MasterName>),
+    Suspend(Vec<MasterName>),
     /// Takes over changes of one master.
     Master(Box<MergedMaster>),
     /// Records in the audit log what was not taken over.
@@ -41,7 +41,7 @@ pub enum MergeStep {
         current_epoch: u64,
     },
     /// Ends the suspensions that `Suspend` began.
-    Release,
+    Resume,
 }
 
 /// What changes about one master.
@@ -82,15 +82,15 @@ pub struct Adopted {
 
 pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Result<Vec<Change>, Rejection> {
     match step {
-        MergeStep::Hold(masters) => {
+        MergeStep::Suspend(masters) => {
             // This suspension lasts a second or two and needs no operator, so it publishes no event.
             masters
                 .iter()
                 .for_each(|master| drop(suspend(state, master, FOR_MERGE)));
         }
-        MergeStep::Release => Arc::make_mut(&mut state.membership)
+        MergeStep::Resume => Arc::make_mut(&mut state.membership)
             .suspended
-            .retain(|_, held| *held != FOR_MERGE),
+            .retain(|_, suspended_for| *suspended_for != FOR_MERGE),
         MergeStep::Master(merged) => {
             // The steps can be rejected one by one, and a rejected entry must change nothing.
             let mut next = state.clone();
@@ -105,7 +105,7 @@ pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Re
             *state = next;
             return Ok(changes);
         }
-        MergeStep::Lost(by, master, what) => audit(state, index, by, Some(master), what.clone()),
+        MergeStep::Lost(by, master, summary) => audit(state, index, by, Some(master), summary.clone()),
         MergeStep::Done {
             by,
             cluster_id,
@@ -252,12 +252,12 @@ fn reconfigure(state: &mut State, merged: &MergedMaster, above: u64) -> Result<V
     Ok(changes)
 }
 
-fn audit(state: &mut State, index: u64, by: &Attribution, master: Option<&MasterName>, what: String) {
+fn audit(state: &mut State, index: u64, by: &Attribution, master: Option<&MasterName>, summary: String) {
     Arc::make_mut(&mut state.audit).push(Entry {
         index,
         by: by.clone(),
         master: master.cloned(),
-        what,
+        summary,
         options: Vec::new(),
     });
 }

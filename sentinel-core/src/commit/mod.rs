@@ -49,7 +49,7 @@ mod stored;
 
 pub use apply::apply;
 pub use apply_ledger::LedgerChange;
-pub use apply_members::configured;
+pub use apply_members::apply_raft_config;
 pub use audit::{Attribution, Audit, Author};
 pub use change::Change;
 pub use command::{Command, Conclusion, Outcome, Rejection};
@@ -58,7 +58,7 @@ pub use draining::{Drain, DrainMark, Draining};
 pub use master_map::{MasterMap, MasterSet};
 pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
-pub use positions::{Advance, MAX_POSITIONS, Positions};
+pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
 pub use state::{
     BY_OPERATOR, Expected, FOR_MERGE, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery,
     State, is_cluster,

@@ -145,7 +145,7 @@ pub enum ValueKind {
     /// `sync` or `async`.
     SyncAsync(fn(bool) -> OptionChange),
     /// A string; an empty one unsets the option.
-    Word(fn(Option<String>) -> OptionChange),
+    Text(fn(Option<String>) -> OptionChange),
     /// Like `Text`, but masked in output.
     Secret(fn(Option<String>) -> OptionChange),
     /// The path of a program; an empty one unsets it. Each sentinel may have its own.
@@ -160,16 +160,16 @@ pub struct OptionRow {
     /// Its description in the manual.
     pub help: &'static str,
     /// An accepted alias.
-    pub also: Option<&'static str>,
+    pub alias: Option<&'static str>,
     /// The type of its value.
-    pub takes: ValueKind,
+    pub kind: ValueKind,
     /// The option is an extension that Redis Sentinel lacks.
-    pub is_ours: bool,
-    of: fn(&GroupOptions) -> OptionChange,
+    pub is_extension: bool,
+    read: fn(&GroupOptions) -> OptionChange,
 }
 
 /// Displayed instead of a password.
-const HIDDEN: &str = "******";
+const MASK: &str = "******";
 
 /// The name of the quorum option. In the file it is an argument of `sentinel monitor`, and has no line of its own.
 pub const QUORUM: &str = "quorum";
@@ -177,28 +177,28 @@ pub const QUORUM: &str = "quorum";
 const fn row(
     name: &'static str,
     help: &'static str,
-    takes: ValueKind,
-    of: fn(&GroupOptions) -> OptionChange,
+    kind: ValueKind,
+    read: fn(&GroupOptions) -> OptionChange,
 ) -> OptionRow {
     OptionRow {
         name,
         help,
-        also: None,
-        takes,
-        is_ours: false,
-        of,
+        alias: None,
+        kind,
+        is_extension: false,
+        read,
     }
 }
 
-const fn ours(
+const fn extension(
     name: &'static str,
     help: &'static str,
-    takes: ValueKind,
-    of: fn(&GroupOptions) -> OptionChange,
+    kind: ValueKind,
+    read: fn(&GroupOptions) -> OptionChange,
 ) -> OptionRow {
     OptionRow {
-        is_ours: true,
-        ..row(name, help, takes, of)
+        is_extension: true,
+        ..row(name, help, kind, read)
     }
 }
 
@@ -249,11 +249,11 @@ pub const OPTIONS: [OptionRow; 16] = [
     row(
         "auth-user",
         "ACL user for the servers",
-        ValueKind::Word(C::AuthUser),
+        ValueKind::Text(C::AuthUser),
         |o| C::AuthUser(o.auth_user.clone()),
     ),
     OptionRow {
-        also: Some("primary-reboot-down-after-period"),
+        alias: Some("primary-reboot-down-after-period"),
         ..row(
             "master-reboot-down-after-period",
             "A restarted master that is still loading after this time is down; 0 disables it",
@@ -261,43 +261,43 @@ pub const OPTIONS: [OptionRow; 16] = [
             |o| C::MasterRebootDownAfterMs(o.master_reboot_down_after_ms),
         )
     },
-    ours(
+    extension(
         "crash-down-after-milliseconds",
         "Shorter timeout for a master whose process or container has crashed; 0 disables it",
         ValueKind::Ms(0, C::CrashDownAfterMs),
         |o| C::CrashDownAfterMs(o.crash_down_after_ms),
     ),
-    ours(
+    extension(
         "replica-witness",
         "Do not fail over while replicas still receive from the master",
         ValueKind::YesNo(C::ReplicaWitness),
         |o| C::ReplicaWitness(o.replica_witness),
     ),
-    ours(
+    extension(
         "data-grace",
         "Longest wait for an unreachable server that may have more data; 0 disables data rules 1 to 4",
         ValueKind::Ms(0, C::DataGraceMs),
         |o| C::DataGraceMs(o.data_grace_ms),
     ),
-    ours(
+    extension(
         "data-park",
         "Make a restarted master read-only while an unreachable server may have more data",
         ValueKind::YesNo(C::DataPark),
         |o| C::DataPark(o.data_park),
     ),
-    ours(
+    extension(
         "auto-failover",
         "With `no`, only an operator starts a failover",
         ValueKind::YesNo(C::AutoFailover),
         |o| C::AutoFailover(o.auto_failover),
     ),
-    ours(
+    extension(
         "forget-replicas-after",
         "Forget unreachable replicas; 0 is never. A forgotten former master is not demoted if it returns",
         ValueKind::Ms(0, C::ForgetReplicasAfterMs),
         |o| C::ForgetReplicasAfterMs(o.forget_replicas_after_ms),
     ),
-    ours(
+    extension(
         "durability",
         "With `sync`, no failover loses a confirmed write",
         ValueKind::SyncAsync(C::Durability),
@@ -310,33 +310,33 @@ pub const OPTIONS: [OptionRow; 16] = [
 pub fn option_named(name: &str) -> Option<&'static OptionRow> {
     OPTIONS
         .iter()
-        .find(|row| row.name == name || row.also == Some(name))
+        .find(|row| row.name == name || row.alias == Some(name))
 }
 
 impl OptionRow {
     /// Whether the value is a string, and so needs a length limit.
     #[must_use]
     pub fn is_text(&self) -> bool {
-        match self.takes {
-            ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => true,
+        match self.kind {
+            ValueKind::Text(_) | ValueKind::Secret(_) | ValueKind::Script(_) => true,
             ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => false,
         }
     }
 
     /// Returns this option's value in `options`, as the change that would set it.
     #[must_use]
-    pub fn of(&self, options: &GroupOptions) -> OptionChange {
-        (self.of)(options)
+    pub fn value_in(&self, options: &GroupOptions) -> OptionChange {
+        (self.read)(options)
     }
 
     /// Whether this option must be positive but is 0 in `options`.
-    pub(super) fn is_wrongly_zero(&self, options: &GroupOptions) -> bool {
-        match self.takes {
-            ValueKind::Ms(least, change) => least > 0 && self.of(options) == change(0),
-            ValueKind::Count(change) => self.of(options) == change(0),
+    pub(super) fn is_invalid_zero(&self, options: &GroupOptions) -> bool {
+        match self.kind {
+            ValueKind::Ms(least, change) => least > 0 && self.value_in(options) == change(0),
+            ValueKind::Count(change) => self.value_in(options) == change(0),
             ValueKind::YesNo(_)
             | ValueKind::SyncAsync(_)
-            | ValueKind::Word(_)
+            | ValueKind::Text(_)
             | ValueKind::Secret(_)
             | ValueKind::Script(_) => false,
         }
@@ -347,22 +347,22 @@ impl OptionChange {
     /// The option's row in the table; `None` for `rename-command`.
     #[must_use]
     pub fn row(&self) -> Option<&'static OptionRow> {
-        let usual = GroupOptions::with_quorum(1);
+        let defaults = GroupOptions::with_quorum(1);
         OPTIONS
             .iter()
-            .find(|row| discriminant(&row.of(&usual)) == discriminant(self))
+            .find(|row| discriminant(&row.value_in(&defaults)) == discriminant(self))
     }
 
     /// Returns the same option with its value in `options`.
     #[must_use]
-    pub fn as_in(&self, options: &GroupOptions) -> Self {
+    pub fn value_in(&self, options: &GroupOptions) -> Self {
         match (self, self.row()) {
             (Self::RenameCommand(old, _), _) => {
                 let old = old.to_ascii_uppercase();
                 let new = options.rename_commands.get(&old).unwrap_or(&old).clone();
                 Self::RenameCommand(old, new)
             }
-            (_, Some(row)) => row.of(options),
+            (_, Some(row)) => row.value_in(options),
             (other, None) => other.clone(),
         }
     }
@@ -370,8 +370,8 @@ impl OptionChange {
     /// Masks a password. The result still shows whether one is set.
     #[must_use]
     pub fn without_secret(&self) -> Self {
-        match self.row().map(|row| row.takes) {
-            Some(ValueKind::Secret(change)) if *self != change(None) => change(Some(HIDDEN.to_owned())),
+        match self.row().map(|row| row.kind) {
+            Some(ValueKind::Secret(change)) if *self != change(None) => change(Some(MASK.to_owned())),
             _ => self.clone(),
         }
     }
@@ -380,13 +380,13 @@ impl OptionChange {
     #[must_use]
     pub fn is_secret(&self) -> bool {
         self.row()
-            .is_some_and(|row| matches!(row.takes, ValueKind::Secret(_)))
+            .is_some_and(|row| matches!(row.kind, ValueKind::Secret(_)))
     }
 
     /// Whether this is a password that has been masked.
     #[must_use]
-    pub fn is_hidden(&self) -> bool {
-        self.is_secret() && self.value() == HIDDEN
+    pub fn is_masked(&self) -> bool {
+        self.is_secret() && self.value() == MASK
     }
 
     /// The value in the file's syntax, without quotes. Passwords are not masked.
@@ -416,14 +416,14 @@ impl OptionChange {
     #[must_use]
     pub fn event_text(&self) -> String {
         match self.row() {
-            Some(row) if matches!(row.takes, ValueKind::Secret(_)) => format!("{} ******", row.name),
+            Some(row) if matches!(row.kind, ValueKind::Secret(_)) => format!("{} ******", row.name),
             Some(row) => format!("{} {}", row.name, self.value()),
             None => format!("rename-command {}", self.value()),
         }
     }
 
     /// Applies the change to `options`.
-    pub fn make(&self, options: &mut GroupOptions) {
+    pub fn apply_to(&self, options: &mut GroupOptions) {
         match self.clone() {
             Self::OdownQuorum(n) => options.odown_quorum = n,
             Self::DownAfterMs(n) => options.down_after_ms = n,

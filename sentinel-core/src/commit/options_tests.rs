@@ -3,17 +3,17 @@ use sentinel_proto::command::SET_OPTIONS;
 use super::*;
 
 /// A value that is not the default.
-fn other(takes: ValueKind) -> OptionChange {
-    match takes {
+fn non_default(kind: ValueKind) -> OptionChange {
+    match kind {
         ValueKind::Ms(_, change) => change(77),
         ValueKind::SyncAsync(change) => change(true),
         ValueKind::Count(change) => change(7),
         ValueKind::YesNo(change) => {
             let yes = change(true);
-            let is_default = yes.row().unwrap().of(&GroupOptions::with_quorum(1)) == yes;
+            let is_default = yes.row().unwrap().value_in(&GroupOptions::with_quorum(1)) == yes;
             change(!is_default)
         }
-        ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change) => {
+        ValueKind::Text(change) | ValueKind::Secret(change) | ValueKind::Script(change) => {
             change(Some("x".to_owned()))
         }
     }
@@ -23,14 +23,16 @@ fn other(takes: ValueKind) -> OptionChange {
 fn each_row_reads_and_writes_only_its_own_option() {
     for row in &OPTIONS {
         let mut options = GroupOptions::with_quorum(1);
-        let change = other(row.takes);
-        change.make(&mut options);
-        assert_eq!(row.of(&options), change, "{}", row.name);
+        let change = non_default(row.kind);
+        change.apply_to(&mut options);
+        assert_eq!(row.value_in(&options), change, "{}", row.name);
         assert_eq!(change.row().map(|row| row.name), Some(row.name));
         let others = OPTIONS.iter().filter(|other| other.name != row.name);
         let usual = GroupOptions::with_quorum(1);
         assert!(
-            others.clone().all(|other| other.of(&options) == other.of(&usual)),
+            others
+                .clone()
+                .all(|other| other.value_in(&options) == other.value_in(&usual)),
             "{}",
             row.name
         );
@@ -41,7 +43,7 @@ fn each_row_reads_and_writes_only_its_own_option() {
 fn sentinel_set_accepts_exactly_the_options_in_the_table() {
     let named = OPTIONS
         .iter()
-        .flat_map(|row| row.also.into_iter().chain([row.name]));
+        .flat_map(|row| row.alias.into_iter().chain([row.name]));
     let mut known: Vec<&str> = named.chain(["rename-command"]).collect();
     let mut asked = SET_OPTIONS.to_vec();
     known.sort_unstable();

@@ -36,7 +36,7 @@ impl PlanCause {
 
     /// Whether the failover leader pauses writes on the master and waits for the replica to catch up.
     #[must_use]
-    pub fn revokes(&self) -> bool {
+    pub fn is_forced(&self) -> bool {
         matches!(self, Self::Forced | Self::Named { .. })
     }
 }
@@ -222,16 +222,16 @@ pub struct Plan {
 impl Plan {
     /// Whether writes on the master are paused, or are about to be.
     #[must_use]
-    pub fn holds_writes_back(&self) -> bool {
-        self.cause.revokes() && matches!(self.phase, Phase::Chosen { .. })
+    pub fn pauses_writes(&self) -> bool {
+        self.cause.is_forced() && matches!(self.phase, Phase::Chosen { .. })
     }
 
     /// Whether the plan gave up on this replica after it may have been sent a promotion.
     #[must_use]
-    pub fn may_have_sent(&self, replica: &HostPort) -> bool {
+    pub fn may_have_promoted(&self, replica: &HostPort) -> bool {
         // A replica that was replaced before it was sent anything is recorded as `RankedLower` instead of `PromotionFailed`.
-        let is_untold = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
-        self.failed.contains(replica) && !self.refused.iter().any(is_untold)
+        let was_never_sent = |r: &Refusal| r.replica == *replica && r.reason == RefusalReason::RankedLower;
+        self.failed.contains(replica) && !self.refused.iter().any(was_never_sent)
     }
 
     /// The absolute difference in milliseconds between `wall` and the proposer's clock when the plan was opened.

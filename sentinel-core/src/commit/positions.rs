@@ -21,14 +21,14 @@ pub struct Positions {
     /// The config epoch in which the offsets were observed. They are ignored after a failover.
     pub config_epoch: u64,
     /// Proposer's clock.
-    pub seen: WallTime,
+    pub observed_at: WallTime,
     /// The servers that are in sync.
-    pub servers: Vec<Advance>,
+    pub servers: Vec<OffsetUpdate>,
 }
 
 /// The progress of one server whose run ID and replication ID still match its record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Advance {
+pub struct OffsetUpdate {
     /// The server.
     pub server: HostPort,
     /// [`Record::seen`] of the record to update. A later record may describe another process.
@@ -39,18 +39,18 @@ pub struct Advance {
     pub keys: u64,
 }
 
-impl Advance {
+impl OffsetUpdate {
     /// Returns the updated record, or `None` if this update is not based on `before`.
-    fn of(&self, before: &Record, seen: WallTime) -> Option<Record> {
-        let is_meant = before.in_sync && before.seen == self.since;
-        let id = before.position.as_ref().filter(|_| is_meant)?.id.clone();
+    fn applied_to(&self, before: &Record, observed_at: WallTime) -> Option<Record> {
+        let is_current = before.in_sync && before.seen == self.since;
+        let id = before.position.as_ref().filter(|_| is_current)?.id.clone();
         Some(Record {
             position: Some(Position {
                 id,
                 offset: self.offset,
             }),
             keys: self.keys,
-            seen,
+            seen: observed_at,
             ..before.clone()
         })
     }
@@ -58,28 +58,28 @@ impl Advance {
 
 impl Positions {
     /// Encodes records made at `observed_at` compactly. Returns `None` if anything but offsets and key counts has changed.
-    pub(crate) fn of(group: &Group, records: &[(HostPort, Record)], seen: WallTime) -> Option<Self> {
+    pub(crate) fn of(group: &Group, records: &[(HostPort, Record)], observed_at: WallTime) -> Option<Self> {
         let advance = |(server, record): &(HostPort, Record)| {
             let before = group.lineage.servers.get(server)?;
-            let advance = Advance {
+            let advance = OffsetUpdate {
                 server: server.clone(),
                 since: before.seen,
                 offset: record.position.as_ref()?.offset,
                 keys: record.keys,
             };
-            (advance.of(before, seen)? == *record).then_some(advance)
+            (advance.applied_to(before, observed_at)? == *record).then_some(advance)
         };
         Some(Self {
             master: group.name.clone(),
             config_epoch: group.config_epoch,
-            seen,
+            observed_at,
             servers: records.iter().map(advance).collect::<Option<_>>()?,
         })
     }
 
     pub(super) fn record(&self, state: &mut State) {
-        let is_meant = |group: &Arc<Group>| group.config_epoch == self.config_epoch;
-        if !state.groups.get(&self.master).is_some_and(is_meant) {
+        let is_current = |group: &Arc<Group>| group.config_epoch == self.config_epoch;
+        if !state.groups.get(&self.master).is_some_and(is_current) {
             return;
         }
         let Ok(group) = group_mut(state, &self.master) else {
@@ -90,10 +90,10 @@ impl Positions {
             let Some(record) = lineage.servers.get_mut(&advance.server) else {
                 continue;
             };
-            if let Some(later) = advance.of(record, self.seen) {
+            if let Some(later) = advance.applied_to(record, self.observed_at) {
                 *record = later;
             }
         }
-        lineage.note_followers();
+        lineage.forget_resynced();
     }
 }

@@ -69,9 +69,9 @@ pub struct Departure {
     /// That cluster's ID.
     pub cluster_id: u64,
     /// The masters in these settings that come from the sentinel's own file, and not from that cluster.
-    pub own: BTreeSet<MasterName>,
+    pub file_masters: BTreeSet<MasterName>,
     /// The masters for which `durability sync` was in force.
-    pub ledgers: BTreeSet<MasterName>,
+    pub sync_masters: BTreeSet<MasterName>,
     /// The masters that an operator had paused.
     pub paused: BTreeSet<MasterName>,
 }
@@ -106,7 +106,7 @@ impl State {
 
 /// Stamps the settings that an entry has changed. An earlier release could not read a snapshot's stamps.
 pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
-    if state.is_unjoined() || state.understood < MERGE_SINCE {
+    if state.is_unjoined() || state.log_version < MERGE_SINCE {
         return;
     }
     let cluster_id = state.membership.cluster_id;

@@ -4,7 +4,7 @@
 
 use sentinel_proto::types::MasterName;
 
-use super::audit::Altered;
+use super::audit::OptionDiff;
 use super::options::OptionChange;
 use super::state::State;
 
@@ -12,9 +12,9 @@ use super::state::State;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rollback {
     /// The options that differ, with the current value in `before` and the earlier one in `after`.
-    pub options: Vec<Altered>,
+    pub options: Vec<OptionDiff>,
     /// A password that has changed since, and cannot be restored.
-    pub forgotten: Option<OptionChange>,
+    pub lost_secret: Option<OptionChange>,
 }
 
 /// Why the earlier options cannot be restored.
@@ -43,24 +43,24 @@ pub fn options_before(state: &State, master: &MasterName, index: u64) -> Result<
     if index <= group.incarnation {
         return Err(NoRollback::NotMonitored(group.incarnation));
     }
-    let (mut options, mut forgotten) = (group.options.clone(), None);
+    let (mut options, mut lost_secret) = (group.options.clone(), None);
     let since = state.audit.entries().rev().take_while(|e| e.index >= index);
     let own = since.filter(|entry| entry.master.as_ref() == Some(master));
     for altered in own.flat_map(|entry| entry.options.iter().rev()) {
         // Only the oldest value counts, because a password may have been set, changed and removed since.
-        let is_hidden = altered.before.is_hidden();
-        if is_hidden || altered.before.is_secret() {
-            forgotten = is_hidden.then(|| altered.before.clone());
+        let is_masked = altered.before.is_masked();
+        if is_masked || altered.before.is_secret() {
+            lost_secret = is_masked.then(|| altered.before.clone());
         }
-        let then = match is_hidden {
-            true => altered.before.as_in(&group.options),
+        let then = match is_masked {
+            true => altered.before.value_in(&group.options),
             false => altered.before.clone(),
         };
-        then.make(&mut options);
+        then.apply_to(&mut options);
     }
     Ok(Rollback {
-        options: Altered::between(&group.options, &options),
-        forgotten,
+        options: OptionDiff::between(&group.options, &options),
+        lost_secret,
     })
 }
 

@@ -9,7 +9,7 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn make(state: &mut State, index: u64, command: Command) {
+fn commit(state: &mut State, index: u64, command: Command) {
     let by = Attribution {
         author: Author::default(),
         sentinel: SentinelId::from_bytes([1; 20]),
@@ -27,7 +27,7 @@ fn set(state: &mut State, index: u64, master: &str, changes: &[OptionChange]) {
         master: name(master),
         changes: changes.to_vec(),
     };
-    make(state, index, command);
+    commit(state, index, command);
 }
 
 fn monitored() -> State {
@@ -39,7 +39,7 @@ fn monitored() -> State {
             options: GroupOptions::with_quorum(2),
             at: WallTime(1),
         };
-        make(&mut state, index, monitor);
+        commit(&mut state, index, monitor);
     }
     state
 }
@@ -72,7 +72,7 @@ fn every_earlier_state_can_be_restored() {
     }
     for (index, options) in known {
         let back = options_before(&state, &name("m"), index).unwrap();
-        assert_eq!(back.forgotten, None);
+        assert_eq!(back.lost_secret, None);
         let mut copy = state.clone();
         let changes: Vec<OptionChange> = back.options.iter().map(|o| o.after.clone()).collect();
         if !changes.is_empty() {
@@ -102,18 +102,18 @@ fn a_changed_password_is_kept_and_reported() {
     let back = |index| options_before(&state, &name("m"), index).unwrap();
     // The absence of a password can be restored.
     assert_eq!(
-        (back(13).options[0].after.clone(), back(13).forgotten),
+        (back(13).options[0].after.clone(), back(13).lost_secret),
         (pass(""), None)
     );
     assert_eq!(
-        (back(12).options, back(12).forgotten),
+        (back(12).options, back(12).lost_secret),
         (vec![], Some(pass("******")))
     );
     assert_eq!(
-        (back(11).options.len(), back(11).forgotten),
+        (back(11).options.len(), back(11).lost_secret),
         (1, Some(pass("******")))
     );
-    assert_eq!((back(10).options.len(), back(10).forgotten), (2, None));
+    assert_eq!((back(10).options.len(), back(10).lost_secret), (2, None));
 }
 
 #[test]

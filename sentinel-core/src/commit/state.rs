@@ -40,7 +40,7 @@ pub struct State {
     /// The cluster's identity, and the masters that it may fail over.
     pub membership: Arc<Membership>,
     /// The log version that all members support, or 0 for the earliest releases. See [`sentinel_proto::peer::LOG_VERSION`].
-    pub understood: u32,
+    pub log_version: u32,
     /// The audit log.
     pub audit: Arc<Audit>,
     /// What automatic recovery depends on, and when it ran.
@@ -79,10 +79,10 @@ pub struct Membership {
     /// The masters added by `SENTINEL MONITOR`, which every member monitors.
     pub monitored_by_all: MasterSet,
     /// Keys of members that an operator removed, oldest first, at most [`MAX_BANNED_KEYS`].
-    pub removed: VecDeque<PublicKey>,
+    pub banned_keys: VecDeque<PublicKey>,
     /// Each distinct set of voters, in order of appearance. A joint configuration counts as the union of its halves. Only the rules
     /// for clusters of at most two voters need this, so at most [`MAX_VOTER_HISTORY`] sets are kept.
-    pub voters: Vec<BTreeSet<NodeId>>,
+    pub voter_history: Vec<BTreeSet<NodeId>>,
 }
 
 impl Membership {
@@ -99,10 +99,10 @@ impl Membership {
 }
 
 /// The maximum number of banned keys that are remembered.
-pub const REMOVED_KEPT: usize = 64;
+pub const MAX_BANNED_KEYS: usize = 64;
 
 /// The maximum number of voter sets that are remembered. This many suffice to tell whether there were ever more than two voters.
-pub const HISTORY_OF_VOTERS: usize = 64;
+pub const MAX_VOTER_HISTORY: usize = 64;
 
 /// A sentinel that a member's file lists for a master. It counts as one of that master's sentinels before it joins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -118,7 +118,7 @@ pub struct Expected {
 impl Expected {
     /// Whether a sentinel matches this entry by ID or by address.
     #[must_use]
-    pub fn is_met_by(&self, myid: &SentinelId, address: &HostPort) -> bool {
+    pub fn matches(&self, myid: &SentinelId, address: &HostPort) -> bool {
         self.myid.as_ref() == Some(myid) || self.address == *address
     }
 }
@@ -140,20 +140,20 @@ impl State {
     /// Whether `Command::Attributed` may be proposed. During an upgrade, a member on an earlier release could not read it.
     #[must_use]
     pub fn supports_attribution(&self) -> bool {
-        self.is_unjoined() || self.understood >= ATTRIBUTION_SINCE
+        self.is_unjoined() || self.log_version >= ATTRIBUTION_SINCE
     }
 
     /// Whether every member can read the entries of `durability sync`.
     #[must_use]
-    pub fn takes_durability(&self) -> bool {
-        self.is_unjoined() || self.understood >= sentinel_proto::peer::DURABILITY_SINCE
+    pub fn supports_durability(&self) -> bool {
+        self.is_unjoined() || self.log_version >= sentinel_proto::peer::DURABILITY_SINCE
     }
 
     /// Whether a `Reset` entry leaves the replicas alone. Every member must apply an entry in the same way, so it forgets them
     /// until all are upgraded.
     #[must_use]
     pub fn reset_keeps_replicas(&self) -> bool {
-        self.is_unjoined() || self.understood >= sentinel_proto::peer::RESET_KEEPS_SINCE
+        self.is_unjoined() || self.log_version >= sentinel_proto::peer::RESET_KEEPS_SINCE
     }
 
     /// Whether any master uses `durability sync`, or is about to.
@@ -168,8 +168,8 @@ impl State {
     /// only the server's own address, although under TLS 1.3 a server that connects to itself freezes for seconds.
     #[must_use]
     pub fn parking_address(&self, server: &HostPort) -> HostPort {
-        match self.understood >= sentinel_proto::peer::NOWHERE_SINCE {
-            true => HostPort::nowhere(),
+        match self.log_version >= sentinel_proto::peer::PARKING_ADDRESS_SINCE {
+            true => HostPort::parking_address(),
             false => server.clone(),
         }
     }
@@ -195,7 +195,7 @@ impl State {
     }
 
     /// The members that monitor a master.
-    pub fn watchers<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = NodeId> + 'a {
+    pub fn monitoring_members<'a>(&'a self, master: &'a MasterName) -> impl Iterator<Item = NodeId> + 'a {
         let members = self.members.keys().copied();
         members.filter(|node| self.monitors(*node, master))
     }
@@ -219,7 +219,7 @@ pub struct Member {
 impl Member {
     /// A member as earlier releases recorded it. It monitors all masters and has no key, so no peer can authenticate as it.
     #[must_use]
-    pub fn unproven(myid: SentinelId, address: HostPort) -> Self {
+    pub fn without_key(myid: SentinelId, address: HostPort) -> Self {
         Self {
             myid,
             address,

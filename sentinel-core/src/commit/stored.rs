@@ -106,7 +106,7 @@ mod tests {
         options.forget_replicas_after_ms = 7;
         // Renaming a command that has an option's name must not affect the option.
         let renamed = OptionChange::RenameCommand("auto-failover".to_owned(), "x".to_owned());
-        renamed.make(&mut options);
+        renamed.apply_to(&mut options);
         let stored = Stored::from(options.clone());
         assert_eq!(stored.rename_commands.len(), 3);
         assert_eq!(GroupOptions::from(stored), options);

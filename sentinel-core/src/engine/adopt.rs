@@ -11,13 +11,13 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 use crate::commit::State;
 use crate::decide::groups::proposal::Proposing;
-use crate::observe::delegation::concerned;
+use crate::observe::delegation::affected_masters;
 use crate::observe::repair_delay::Presence;
 use crate::time::MonoTime;
 
 impl super::Engine {
     /// Changes this node's Raft ID. The state of its new cluster arrives next.
-    pub(super) fn identify(&mut self, me: NodeId) {
+    pub(super) fn set_node_id(&mut self, me: NodeId) {
         if me == self.core.me {
             return;
         }
@@ -29,16 +29,16 @@ impl super::Engine {
             observations.opinions.clear();
             observations.proposing = Proposing::default();
         }
-        for failover_leader in self.reconciler.all() {
-            failover_leader.forget_plan();
+        for reconciler in self.reconciler.all() {
+            reconciler.forget_plan();
         }
     }
 
     /// Replaces the applied state, and returns the groups that changed. Unchanged groups are shared between the states.
     pub(super) fn adopt(&mut self, state: Arc<State>, now: MonoTime) -> BTreeSet<MasterName> {
-        let other_cluster_id = state.membership.cluster_id != self.core.state.membership.cluster_id;
+        let is_new_cluster = state.membership.cluster_id != self.core.state.membership.cluster_id;
         // A membership change can alter which sentinels monitor a group, and whether its failover is enabled.
-        let concerned = concerned(&state, &self.core.state).filter(|_| !other_cluster_id);
+        let concerned = affected_masters(&state, &self.core.state).filter(|_| !is_new_cluster);
         let touched = state
             .groups_changed_since(&self.core.state)
             .map(|group| group.name.clone());
@@ -53,31 +53,31 @@ impl super::Engine {
             };
             let before = self.core.state.groups.get(name);
             let observations = self.core.groups.entry(name.clone()).or_default();
-            let (opinions, failover_leader) = (observations.opinions.len(), self.reconciler.group(name));
+            let (opinions, reconciler) = (observations.opinions.len(), self.reconciler.group(name));
             match before {
-                Some(before) if other_cluster_id => {
+                Some(before) if is_new_cluster => {
                     observations.change_cluster(group, before.address == group.address, now);
-                    failover_leader.forget_plan();
+                    reconciler.forget_plan();
                 }
                 _ if observations.incarnation != group.incarnation => {
                     observations.begin(group, now);
-                    *failover_leader = Default::default();
+                    *reconciler = Default::default();
                 }
-                _ if observations.config_epoch != group.config_epoch => failover_leader.forget_repairs(None),
+                _ if observations.config_epoch != group.config_epoch => reconciler.forget_repairs(None),
                 _ => {}
             }
             // The listing may predate a replica's removal, and would add it again. The master's monitor will send a new one.
             if let Some((before, (_, listing))) = before
                 .zip(observations.listed.as_mut())
-                .filter(|_| !other_cluster_id)
+                .filter(|_| !is_new_cluster)
             {
                 listing
                     .replicas
                     .retain(|server| group.has_server(server) || !before.has_server(server));
             }
             observations.evaluation.invalidate();
-            observations.follow(group, now);
-            failover_leader.follow(group, observations, now);
+            observations.update(group, now);
+            reconciler.follow_log(group, observations, now);
             if observations.opinions.len() < opinions {
                 self.core.refresh.forget_hashes();
             }
@@ -89,14 +89,14 @@ impl super::Engine {
             self.reconciler.retain(|name| state.groups.contains_key(name));
             self.core
                 .probe_levels
-                .keep(|name| state.groups.contains_key(name));
+                .retain(|name| state.groups.contains_key(name));
         }
-        touched.extend(self.see_applied(state.last_applied));
-        self.core.proposed_epoch = match other_cluster_id {
+        touched.extend(self.release_applied(state.last_applied));
+        self.core.proposed_epoch = match is_new_cluster {
             true => state.current_epoch,
             false => self.core.proposed_epoch.max(state.current_epoch),
         };
-        if other_cluster_id {
+        if is_new_cluster {
             self.core.presence = Presence::default();
         }
         self.core.state = state;
@@ -107,13 +107,13 @@ impl super::Engine {
     }
 
     /// Releases the proposals that were waiting for `index` to be applied here, and returns their groups.
-    fn see_applied(&mut self, index: u64) -> Vec<MasterName> {
-        let later = self.core.awaited.split_off(&index.saturating_add(1));
-        let names = std::mem::replace(&mut self.core.awaited, later).into_values();
+    fn release_applied(&mut self, index: u64) -> Vec<MasterName> {
+        let later = self.core.awaiting_apply.split_off(&index.saturating_add(1));
+        let names = std::mem::replace(&mut self.core.awaiting_apply, later).into_values();
         let waited = |name: &MasterName| {
             self.core.groups.get_mut(name).is_some_and(|observations| {
-                let recorded = observations.proposing.see(index);
-                self.reconciler.group(name).proposing().see(index) || recorded
+                let recorded = observations.proposing.on_applied(index);
+                self.reconciler.group(name).proposing().on_applied(index) || recorded
             })
         };
         names.flatten().filter(waited).collect()

@@ -34,7 +34,7 @@ use crate::decide::groups::schedule::Schedule;
 use crate::decide::groups::tilt::Tilt;
 use crate::decide::groups::unreachable::Unreachable;
 use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Times};
-use crate::decide::quorum::{heard, next_to_forget};
+use crate::decide::quorum::{next_to_forget, take_hello};
 use crate::model::instance::{InstanceFacts, Progress};
 use crate::observe::monitor::{Conditions, MANY_GROUPS, Periods};
 use crate::observe::repair_delay::Presence;
@@ -44,7 +44,7 @@ use crate::reconcile::Reconciler;
 use crate::time::MonoTime;
 
 /// Probes are throttled during startup above this many masters. With fewer, startup takes only a few seconds anyway.
-const MANY: usize = 400;
+const THROTTLED_START_GROUPS: usize = 400;
 
 /// The groups' state, and the reconciler that acts on it.
 #[derive(Debug)]
@@ -71,8 +71,8 @@ impl Engine {
             probe_levels: ProbeLevels::default(),
             tilt: Tilt::default(),
             times: Times::default(),
-            armed: BTreeSet::new(),
-            awaited: BTreeMap::new(),
+            armed_crashes: BTreeSet::new(),
+            awaiting_apply: BTreeMap::new(),
             refresh: Refresh::default(),
             position_batch: PositionBatch::default(),
             schedule: Schedule::default(),
@@ -83,7 +83,7 @@ impl Engine {
             reconciler: Reconciler::default(),
         };
         for name in engine.adopt(state, now) {
-            engine.core.schedule.evaluated_at(&name, Some(now), now);
+            engine.core.schedule.reschedule(&name, Some(now), now);
         }
         engine
     }
@@ -108,7 +108,7 @@ impl Engine {
             self.core.state.membership.enabled.len(),
         );
         // While over a tenth of the masters wait for failover to be enabled, the cluster needs the CPU for that.
-        let is_starting = all > MANY && all.saturating_sub(enabled) > all / 10;
+        let is_starting = all > THROTTLED_START_GROUPS && all.saturating_sub(enabled) > all / 10;
         Conditions {
             periods,
             in_tilt: self.core.tilt.is_on(),
@@ -127,10 +127,10 @@ impl Engine {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let mut changed = Vec::new();
-        let moved = self.core.tilt.watch(self.core.times.tilt, now, effects);
+        let tilt_changed = self.core.tilt.check(self.core.times.tilt, now, effects);
         let touched = self.take((now, wall), input, effects);
         self.core.probe_levels.many_are_unreachable = self.core.unreachable.are_many();
-        match if moved { Touched::All } else { touched } {
+        match if tilt_changed { Touched::All } else { touched } {
             Touched::None => {}
             Touched::One(name) => self.evaluate(&name, now, wall, &mut changed, effects),
             Touched::Some(names) => {
@@ -155,7 +155,7 @@ impl Engine {
         if !changed.is_empty() {
             effects.push(GroupsEffect::Broadcast(changed));
         }
-        self.core.tilt.expect(self.poll_timeout(now));
+        self.core.tilt.expect_wake(self.poll_timeout(now));
     }
 
     /// When to be called with [`GroupsInput::Timer`] next.
@@ -180,7 +180,7 @@ impl Engine {
     ) -> Touched {
         match input {
             GroupsInput::Identity(me) => {
-                self.identify(me);
+                self.set_node_id(me);
                 Touched::None
             }
             GroupsInput::State(state) => self.take_state(state, (now, wall), effects),
@@ -190,24 +190,26 @@ impl Engine {
             } => self.take_role(raft_leader, has_majority),
             GroupsInput::Peers(connected) => self.take_peers(connected, now),
             GroupsInput::Infrastructure(measured) => self.take_infrastructure(measured),
-            GroupsInput::Opinions(from, said) => {
-                Touched::Some(self.core.take_opinions(now, from, said, effects))
+            GroupsInput::Opinions(from, batch) => {
+                Touched::Some(self.core.take_opinions(now, from, batch, effects))
             }
             GroupsInput::Digest(from, digest) => {
                 self.core.take_digest(from, &digest, now, effects);
                 Touched::None
             }
-            GroupsInput::Hello(name, hello) => match heard(&mut self.core, &name, &hello, now, effects) {
-                true => Touched::One(name),
-                false => Touched::None,
-            },
+            GroupsInput::Hello(name, hello) => {
+                match take_hello(&mut self.core, &name, &hello, now, effects) {
+                    true => Touched::One(name),
+                    false => Touched::None,
+                }
+            }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
             GroupsInput::Progressed(name, address, progress) => self
                 .take_progress(name, &address, progress, (now, wall))
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
-                self.tell(name, |group| group.listed = Some((by, listing)))
+                self.edit(name, |group| group.listed = Some((by, listing)))
             }
             GroupsInput::Proposed(name, proposer, answer) => {
                 self.answered(&name, proposer, answer, now);
@@ -219,7 +221,7 @@ impl Engine {
                 guard,
                 result,
             } => {
-                self.reconciler.take_result(
+                self.reconciler.on_result(
                     &mut self.core,
                     (operation, &instance, &guard),
                     &result,
@@ -229,10 +231,10 @@ impl Engine {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
-            GroupsInput::Surveyed(name, on, found) => self.tell(name, |group| group.surveyed = (on, found)),
+            GroupsInput::Surveyed(name, on, found) => self.edit(name, |group| group.surveyed = (on, found)),
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Arm(crashes) => {
-                self.core.armed = crashes;
+                self.core.armed_crashes = crashes;
                 Touched::All
             }
             GroupsInput::Times(times) => {
@@ -244,15 +246,15 @@ impl Engine {
     }
 
     fn take_departure(&mut self, name: MasterName, address: &HostPort) -> Touched {
-        if let Some(failover_leader) = self.reconciler.get(&name) {
-            failover_leader.forget_repairs(Some(address));
+        if let Some(reconciler) = self.reconciler.get(&name) {
+            reconciler.forget_repairs(Some(address));
         }
-        self.tell(name, |observations| observations.forget_instance(address))
+        self.edit(name, |observations| observations.forget_instance(address))
     }
 
     fn take_drained(&mut self, name: MasterName, failover_epoch: u64) -> Touched {
-        if let Some(failover_leader) = self.reconciler.get(&name) {
-            failover_leader.take_drained(failover_epoch);
+        if let Some(reconciler) = self.reconciler.get(&name) {
+            reconciler.on_drained(failover_epoch);
         }
         Touched::One(name)
     }
@@ -264,7 +266,10 @@ impl Engine {
         effects: &mut Vec<GroupsEffect>,
     ) -> Touched {
         let name = requested.master.clone();
-        if self.reconciler.ask(&self.core, number, requested, effects) {
+        if self
+            .reconciler
+            .request_failover(&self.core, number, requested, effects)
+        {
             Touched::One(name)
         } else {
             Touched::None
@@ -304,14 +309,14 @@ impl Engine {
                 .is_some_and(|g| g.address == facts.address)
         };
         if observations.timeline.awaits_write(now) && is_master() {
-            observations.timeline.look_for_write(&facts, wall);
+            observations.timeline.check_first_write(&facts, wall);
         }
         self.core
             .unreachable
             .note(observations.instances.get(&facts.address), &facts);
         match observations.take_facts(facts)
-            || observations.is_attended()
-            || !self.reconciler.is_at_rest(&name)
+            || observations.is_probed_fast()
+            || !self.reconciler.is_idle(&name)
         {
             true => Touched::One(name),
             // The group is idle and unchanged, so it can wait for its scheduled evaluation.
@@ -338,9 +343,9 @@ impl Engine {
                 .is_some_and(|g| g.address == *address)
         };
         if observations.timeline.awaits_write(now) && is_master() {
-            observations.timeline.look_for_write(facts, wall);
+            observations.timeline.check_first_write(facts, wall);
         }
-        (observations.is_attended() || !self.reconciler.is_at_rest(&name)).then_some(name)
+        (observations.is_probed_fast() || !self.reconciler.is_idle(&name)).then_some(name)
     }
 
     fn take_state(
@@ -359,7 +364,7 @@ impl Engine {
             {
                 observations
                     .timeline
-                    .follow(group, observations.instances.get(&group.address), (now, wall));
+                    .update(group, observations.instances.get(&group.address), (now, wall));
             }
         }
         // Readers must see that the opinions about a former master were dropped.
@@ -373,36 +378,40 @@ impl Engine {
         for observations in self.core.groups.values_mut() {
             observations.proposing = Proposing::default();
         }
-        for failover_leader in self.reconciler.all() {
-            *failover_leader.proposing() = Proposing::default();
+        for reconciler in self.reconciler.all() {
+            *reconciler.proposing() = Proposing::default();
         }
         Touched::All
     }
 
-    fn tell(&mut self, name: MasterName, change: impl FnOnce(&mut GroupObservations)) -> Touched {
+    fn edit(&mut self, name: MasterName, change: impl FnOnce(&mut GroupObservations)) -> Touched {
         self.core.groups.get_mut(&name).map(Box::as_mut).map(change);
         Touched::One(name)
     }
 
     fn answered(&mut self, name: &MasterName, proposer: Proposer, answer: Option<u64>, now: MonoTime) {
         let mut others = self.core.groups.iter().filter(|(other, _)| *other != name);
-        let opens = proposer == Proposer::Judge;
+        let opens = proposer == Proposer::Decide;
         if opens
             && answer.is_none()
-            && !others.any(|(_, observations)| observations.proposing.busy(now).is_some())
+            && !others.any(|(_, observations)| observations.proposing.busy_until(now).is_some())
         {
             // No proposed epoch is in flight any more, so the next proposal need not leave a gap.
             self.core.proposed_epoch = self.core.state.current_epoch;
         }
         if let Some(observations) = self.core.groups.get_mut(name) {
             let slot = match proposer {
-                Proposer::Judge => &mut observations.proposing,
+                Proposer::Decide => &mut observations.proposing,
                 Proposer::Reconciler => self.reconciler.group(name).proposing(),
             };
             *slot = Proposing::answered(answer, self.core.state.last_applied, now);
         }
         if let Some(index) = answer.filter(|index| *index > self.core.state.last_applied) {
-            self.core.awaited.entry(index).or_default().push(name.clone());
+            self.core
+                .awaiting_apply
+                .entry(index)
+                .or_default()
+                .push(name.clone());
         }
     }
 
@@ -416,21 +425,21 @@ impl Engine {
         effects: &mut Vec<GroupsEffect>,
     ) {
         let Some(group) = self.core.state.groups.get(name).cloned() else {
-            self.core.probe_levels.keep(|other| other != name);
+            self.core.probe_levels.retain(|other| other != name);
             return self.core.schedule.forget(name);
         };
-        self.core.judge(&group, now, wall, changed, effects);
+        self.core.evaluate(&group, now, wall, changed, effects);
         let wake = self
             .reconciler
             .evaluate(&mut self.core, name, (now, wall), effects);
-        let leads = self.core.leads();
+        let leads = self.core.is_raft_leader();
         if let Some(observations) = self.core.groups.get(name) {
             let forgotten = next_to_forget(&group, observations, now);
             let next = observations
-                .next_look(leads, self.reconciler.is_at_rest(name), now)
+                .next_evaluation(leads, self.reconciler.is_idle(name), now)
                 .into_iter()
                 .chain(forgotten);
-            self.core.schedule.evaluated_at(name, next.chain(wake).min(), now);
+            self.core.schedule.reschedule(name, next.chain(wake).min(), now);
         }
     }
 }
@@ -444,7 +453,7 @@ impl GroupObservations {
     /// Stores a monitor's facts. Returns whether they changed significantly.
     fn take_facts(&mut self, facts: Arc<InstanceFacts>) -> bool {
         let before = self.instances.insert(Arc::clone(&facts));
-        let repeats = before.is_some_and(|before| facts.repeats(&before));
+        let repeats = before.is_some_and(|before| facts.is_same_as(&before));
         if !repeats {
             self.evaluation.invalidate();
         }

@@ -15,12 +15,12 @@ use sentinel_proto::types::{MasterName, NodeId};
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::digests::hashed;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
-use crate::decide::quorum::show;
+use crate::decide::quorum::mark_changed;
 use crate::observe::odown::OPINION_REFRESH_MS;
 use crate::time::MonoTime;
 
 /// Up to this many groups, resending the opinions takes one small frame every other second, which is cheaper than digests.
-const FEW: usize = 4;
+const FEW_GROUPS: usize = 4;
 
 impl GroupsCore {
     /// Adds the opinions that must be resent to the outgoing ones in `sent`.
@@ -32,7 +32,7 @@ impl GroupsCore {
     ) {
         self.refresh.due = now.plus(OPINION_REFRESH_MS);
         self.refresh.is_odd_turn = !self.refresh.is_odd_turn;
-        let is_echoed = self.groups.len() > FEW && self.say_digest(now, effects);
+        let is_echoed = self.groups.len() > FEW_GROUPS && self.send_digest(now, effects);
         // A peer that has just stopped matching may have missed a refresh already. Otherwise every second refresh suffices.
         let is_urgent = std::mem::replace(&mut self.refresh.was_echoed, is_echoed);
         let is_repeated = |name: &MasterName, observations: &GroupObservations| {
@@ -53,11 +53,11 @@ impl GroupsCore {
             age(&mut opinion, now.ms_since(*formed));
             sent.push(opinion);
         }
-        show(sent, effects);
+        mark_changed(sent, effects);
     }
 
     /// Sends the digest. Returns whether every connected peer has this node's current opinions.
-    fn say_digest(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
+    fn send_digest(&mut self, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let own = self.hash_of(self.me);
         let all = self.connected.clone().into_iter().chain([self.me]);
         effects.push(GroupsEffect::Digest(
@@ -86,14 +86,14 @@ impl GroupsCore {
             .groups
             .values_mut()
             .filter_map(|observations| observations.opinions.get_mut(&from));
-        for (opinion, at) in opinions.filter(|(opinion, _)| opinion.is_calm()) {
+        for (opinion, at) in opinions.filter(|(opinion, _)| opinion.is_healthy()) {
             age(opinion, now.ms_since(std::mem::replace(at, now)));
         }
         effects.push(GroupsEffect::Confirmed(from, now));
     }
 
     fn hash_of(&mut self, node: NodeId) -> u64 {
-        let anew = || {
+        let compute = || {
             let mut hasher = DefaultHasher::new();
             for (opinion, _) in self
                 .groups
@@ -104,8 +104,8 @@ impl GroupsCore {
             }
             hasher.finish()
         };
-        let hash = *self.refresh.hashes.entry(node).or_insert_with(anew);
-        debug_assert_eq!(hash, anew(), "an opinion has changed unnoticed");
+        let hash = *self.refresh.hashes.entry(node).or_insert_with(compute);
+        debug_assert_eq!(hash, compute(), "an opinion has changed unnoticed");
         hash
     }
 }

@@ -45,7 +45,7 @@ impl Pair {
             loses_digests: false,
         };
         for node in 0..2 {
-            pair.tell(node, GroupsInput::Peers([NODES[1 - node]].into()));
+            pair.send(node, GroupsInput::Peers([NODES[1 - node]].into()));
             names().for_each(|name| pair.see(node, name, EvidenceClass::Alive));
         }
         pair.pass(3);
@@ -57,20 +57,20 @@ impl Pair {
         let mut facts = InstanceFacts::new(at(7), self.now);
         facts.class = class;
         facts.sdown_since = (class == EvidenceClass::Refused).then_some(self.now);
-        self.tell(node, GroupsInput::Instance(name, Arc::new(facts)));
+        self.send(node, GroupsInput::Instance(name, Arc::new(facts)));
     }
 
-    fn tell(&mut self, node: usize, input: GroupsInput) {
+    fn send(&mut self, node: usize, input: GroupsInput) {
         let mut effects = Vec::new();
         self.cores[node].step(self.now, WallTime(self.now.0), input, &mut effects);
         for effect in effects {
             match effect {
                 GroupsEffect::Broadcast(opinions) if !self.loses_opinions => {
                     self.opinions_sent += opinions.len();
-                    self.tell(1 - node, GroupsInput::Opinions(NODES[node], opinions));
+                    self.send(1 - node, GroupsInput::Opinions(NODES[node], opinions));
                 }
                 GroupsEffect::Digest(digest) if !self.loses_digests => {
-                    self.tell(1 - node, GroupsInput::Digest(NODES[node], digest));
+                    self.send(1 - node, GroupsInput::Digest(NODES[node], digest));
                 }
                 _ => {}
             }
@@ -82,7 +82,7 @@ impl Pair {
         let mut fewest = usize::MAX;
         for _ in 0..seconds * 10 {
             self.now = self.now.plus(100);
-            (0..2).for_each(|node| self.tell(node, GroupsInput::Timer));
+            (0..2).for_each(|node| self.send(node, GroupsInput::Timer));
             fewest = fewest.min(self.heard().count());
         }
         fewest
@@ -161,6 +161,6 @@ fn startup_with_hundreds_of_masters_is_throttled_until_nine_in_ten_are_enabled()
         let conditions = conditions(&state, false);
         assert!(conditions.has_many_groups);
         assert_eq!(conditions.is_throttled, is_throttled, "{enabled}");
-        assert_eq!(conditions.says_hellos_everywhere(), !is_throttled);
+        assert_eq!(conditions.sends_hellos_everywhere(), !is_throttled);
     }
 }

@@ -11,7 +11,7 @@ use super::knowledge::Knowledge;
 use super::output::Output;
 use super::peers::{Peer, Peers};
 use super::types::{Effect, RaftFacts};
-use super::{HEARD_MS, REPLACE_MS};
+use super::{HELLO_TTL_MS, REPLACE_MS};
 use crate::commit::Group;
 use crate::time::MonoTime;
 
@@ -37,7 +37,7 @@ pub(super) struct Refusals {
     by_cluster: BTreeMap<u64, MonoTime>,
     /// The clusters not to dissolve for, unless they share a server: this node has tried that, or has refused one of their members
     /// for monitoring other data. Their own refusal may never arrive, as when they distrust this node.
-    pub(super) judged: BTreeSet<u64>,
+    pub(super) ruled_out: BTreeSet<u64>,
     pub(super) given: BTreeMap<PublicKey, Refusal>,
 }
 
@@ -65,13 +65,14 @@ impl Refusals {
     }
 
     /// Adds to `ruled_out` the clusters of peers refused for monitoring other data, and the cluster that this one dissolved for.
-    pub(super) fn judge_clusters(&mut self, raft: &RaftFacts, peers: &Peers) {
+    pub(super) fn rule_out_clusters(&mut self, raft: &RaftFacts, peers: &Peers) {
         let refused = (self.given.iter())
-            .filter(|(_, refusal)| matches!(refusal.why, JoinRefusal::OtherData { .. }))
+            .filter(|(_, refusal)| matches!(refusal.why, JoinRefusal::UnrelatedMaster { .. }))
             .filter_map(|(key, _)| Some(peers.get(key)?.statement.cluster_id));
-        self.judged.extend(refused.chain(raft.state.membership.dissolved));
-        while self.judged.len() > MAX_REFUSALS {
-            self.judged.pop_first();
+        self.ruled_out
+            .extend(refused.chain(raft.state.membership.dissolved));
+        while self.ruled_out.len() > MAX_REFUSALS {
+            self.ruled_out.pop_first();
         }
     }
 
@@ -83,7 +84,7 @@ impl Refusals {
 
     pub(super) fn expire(&mut self, now: MonoTime) {
         self.given
-            .retain(|_, refusal| now.ms_since(refusal.at) < HEARD_MS);
+            .retain(|_, refusal| now.ms_since(refusal.at) < HELLO_TTL_MS);
     }
 }
 
@@ -107,10 +108,10 @@ pub(super) fn answer(known: &mut Knowledge, key: PublicKey, cluster_id: u64, out
     else {
         return;
     };
-    let (answer, address) = (judge(known, key, peer, out.now), peer.address.clone());
+    let (answer, address) = (decide(known, key, peer, out.now), peer.address.clone());
     let given = &mut known.refusals.given;
     match &answer {
-        JoinAnswer::No(why)
+        JoinAnswer::Refused(why)
             if !is_transient(why) && (given.len() < MAX_REFUSALS || given.contains_key(&key)) =>
         {
             if is_worth_logging(why, given.get(&key)) {
@@ -125,32 +126,32 @@ pub(super) fn answer(known: &mut Knowledge, key: PublicKey, cluster_id: u64, out
                 },
             );
         }
-        JoinAnswer::No(_) => {}
-        JoinAnswer::Yes { .. } | JoinAnswer::See { .. } => drop(given.remove(&key)),
+        JoinAnswer::Refused(_) => {}
+        JoinAnswer::Accepted { .. } | JoinAnswer::Redirect { .. } => drop(given.remove(&key)),
     }
     out.push(Effect::AnswerJoin(key, cluster_id, answer));
 }
 
-fn judge(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinAnswer {
+fn decide(known: &Knowledge, key: PublicKey, peer: &Peer, now: MonoTime) -> JoinAnswer {
     if let Some(why) = objection(known, key, peer, now) {
-        return JoinAnswer::No(why);
+        return JoinAnswer::Refused(why);
     }
     // A node that has just left a cluster may ask before its new statement arrives.
     let statement = &peer.statement;
     if ![0, known.raft.cluster_id].contains(&statement.cluster_id)
         && unrelated_master(known, statement).is_some()
     {
-        return JoinAnswer::No(JoinRefusal::Dissolving);
+        return JoinAnswer::Refused(JoinRefusal::Dissolving);
     }
     match known.raft_leader() {
-        _ if known.raft.leads => JoinAnswer::Yes {
+        _ if known.raft.leads => JoinAnswer::Accepted {
             rank: known.raft.rank,
         },
-        Some((address, key)) => JoinAnswer::See {
+        Some((address, key)) => JoinAnswer::Redirect {
             address,
             key: key.fingerprint(),
         },
-        None => JoinAnswer::No(JoinRefusal::NoRaftLeader),
+        None => JoinAnswer::Refused(JoinRefusal::NoRaftLeader),
     }
 }
 
@@ -169,7 +170,7 @@ pub(super) fn objection(
         let precedes = !is_recorded || raft.config.has(**node) || member.key < key;
         member.myid == statement.myid && member.key != key && precedes && answers()
     });
-    if raft.state.membership.removed.contains(&key) {
+    if raft.state.membership.banned_keys.contains(&key) {
         Some(JoinRefusal::Removed)
     } else if !known.is_trusted(key, peer, now) {
         Some(JoinRefusal::Untrusted)
@@ -188,9 +189,9 @@ pub(super) fn objection(
 
 /// Finds a master name under which the peer monitors different servers.
 fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefusal> {
-    statement.names.iter().find_map(|(name, theirs)| {
+    statement.masters.iter().find_map(|(name, theirs)| {
         let ours = known.raft.state.groups.get(name)?;
-        (!shares_servers(known, ours, theirs)).then(|| JoinRefusal::OtherData {
+        (!shares_servers(known, ours, theirs)).then(|| JoinRefusal::UnrelatedMaster {
             name: name.clone(),
             theirs: theirs.address.clone(),
             ours: ours.address.clone(),
@@ -199,7 +200,7 @@ fn unrelated_master(known: &Knowledge, statement: &Statement) -> Option<JoinRefu
 }
 
 fn shares_servers(known: &Knowledge, ours: &Group, theirs: &MasterStatement) -> bool {
-    let is_our_master = |replica: &HostPort| known.names.same(replica, &ours.address) == Some(true);
+    let is_our_master = |replica: &HostPort| known.hostnames.same(replica, &ours.address) == Some(true);
     known.has_server(ours, &theirs.address)
         || theirs.replicas.iter().any(is_our_master) && known.has_server(ours, &ours.address)
 }
@@ -210,7 +211,7 @@ fn shares_servers(known: &Knowledge, ours: &Group, theirs: &MasterStatement) -> 
 /// configuration is at least as new, because a lagging voter must accept a Raft leader that was added later. A node without a
 /// log knows no members, so it accepts every trusted peer.
 #[must_use]
-pub fn may_speak_raft(
+pub fn raft_sender_id(
     own: &RaftFacts,
     key: PublicKey,
     statement: &Statement,
@@ -220,7 +221,7 @@ pub fn may_speak_raft(
     if own.cluster_id == 0
         || statement.cluster_id != own.cluster_id
         || node == own.raft_id
-        || own.state.membership.removed.contains(&key)
+        || own.state.membership.banned_keys.contains(&key)
     {
         return None;
     }
@@ -228,7 +229,7 @@ pub fn may_speak_raft(
         Some(member) => (member.key == key).then_some(node),
         None => {
             let is_current = statement
-                .group
+                .cluster
                 .as_ref()
                 .is_some_and(|cluster| cluster.config_index >= own.config.index);
             (is_trusted && (is_current || !own.has_log)).then_some(node)

@@ -84,14 +84,14 @@ impl Announcer {
         now: MonoTime,
     ) -> Option<Effect> {
         let name = &hello.master_name;
-        let is_stranger = match known.raft.cluster_id {
+        let is_outsider = match known.raft.cluster_id {
             0 => known.peers.find(hello.key).is_none(),
             cluster_id => cluster_id != hello.cluster_id,
         };
         if !known.monitors(name) {
             return None;
         }
-        if is_stranger {
+        if is_outsider {
             return self.publish(known, name, true, now);
         }
         // `EnableFailover` needs several members to receive their own hellos at once, so in long rounds they publish together.
@@ -118,13 +118,13 @@ impl Announcer {
     ) {
         let turn = self.turn.clone();
         let passed_ms = turn.as_ref().map_or(TICK_MS, |(_, at)| now.ms_since(*at));
-        let names = u64::try_from(monitored.len()).unwrap_or(u64::MAX);
+        let master_count = u64::try_from(monitored.len()).unwrap_or(u64::MAX);
         // Ticks are further apart once failover is enabled for all masters.
         let longest_ms = match known.raft.state.membership.enabled.len() >= monitored.len() {
             true => HELLO_WHEN_ENABLED_MS / 2,
             false => HELLO_MS,
         };
-        let share = names
+        let share = master_count
             .saturating_mul(passed_ms.min(longest_ms))
             .checked_div(round_ms(known));
         let limit =
@@ -148,21 +148,22 @@ impl Announcer {
         &mut self,
         known: &Knowledge,
         name: &MasterName,
-        answers: bool,
+        may_reply: bool,
         now: MonoTime,
     ) -> Option<Effect> {
         let is_older = |at: Option<&MonoTime>, ms| at.is_none_or(|at| now.ms_since(*at) >= ms);
         let is_due = interval_ms(known, name, now).is_some_and(|ms| is_older(self.sent_at.get(name), ms));
-        let is_answer = answers && is_older(self.answered_at.get(name).map(|(_, last)| last), HELLO_MS);
-        let mut is_unheard = known.raft.cluster_id == 0 && now.ms_since(known.started) >= STARTUP_MS;
+        let is_answer = may_reply && is_older(self.answered_at.get(name).map(|(_, last)| last), HELLO_MS);
+        let mut is_discovery_stalled =
+            known.raft.cluster_id == 0 && now.ms_since(known.started) >= STARTUP_MS;
         if is_answer {
-            let run = self
+            let series = self
                 .answered_at
                 .get(name)
                 .filter(|(_, last)| now.ms_since(*last) < STARTUP_MS);
-            let since = run.map_or(now, |(since, _)| *since);
+            let since = series.map_or(now, |(since, _)| *since);
             self.answered_at.insert(name.clone(), (since, now));
-            is_unheard |= now.ms_since(since) >= STARTUP_MS;
+            is_discovery_stalled |= now.ms_since(since) >= STARTUP_MS;
         }
         if is_due {
             self.sent_at.insert(name.clone(), now);
@@ -175,17 +176,17 @@ impl Announcer {
                 .groups
                 .get(name)
                 .is_none_or(|group| group.plan.is_none()),
-            everywhere: is_answer || is_discovering(known, name, now),
+            on_all_replicas: is_answer || is_discovering(known, name, now),
             // Sentinels that do not find each other may know different replicas.
-            on_master: is_unheard,
+            on_master: is_discovery_stalled,
         })
     }
 }
 
 /// The time in which every master gets one hello during discovery.
 pub(super) fn round_ms(known: &Knowledge) -> u64 {
-    let names = known.raft.state.groups.len().max(known.local.monitors.len());
-    u64::try_from(names)
+    let master_count = known.raft.state.groups.len().max(known.local.monitors.len());
+    u64::try_from(master_count)
         .unwrap_or(u64::MAX)
         .saturating_mul(MS_PER_MASTER)
         .max(HELLO_MS)
@@ -203,9 +204,9 @@ fn interval_ms(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<u6
     if now.ms_since(known.started) >= STARTUP_MS || known.hellos.echoed_at(name).is_some() {
         return Some(round_ms(known));
     }
-    let names = u64::try_from(known.raft.state.groups.len()).unwrap_or(u64::MAX);
+    let master_count = u64::try_from(known.raft.state.groups.len()).unwrap_or(u64::MAX);
     Some(
-        names
+        master_count
             .saturating_mul(MS_PER_MASTER)
             .clamp(STARTUP_HELLO_MS, HELLO_MS),
     )

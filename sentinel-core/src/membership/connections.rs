@@ -38,7 +38,7 @@ impl Connections {
         if self.statement.as_deref() != Some(&statement) {
             let statement = Arc::new(statement);
             self.statement = Some(Arc::clone(&statement));
-            effects.push(Effect::Say(statement));
+            effects.push(Effect::SendStatement(statement));
         }
         self.close_untrusted(known, now, effects);
     }
@@ -54,13 +54,13 @@ impl Connections {
         let overdue: BTreeSet<PublicKey> = overdue.map(|(key, _)| key).collect();
         for key in overdue.difference(&self.closing) {
             let mut why = JoinRefusal::Untrusted;
-            if known.raft.state.membership.removed.contains(key) {
+            if known.raft.state.membership.banned_keys.contains(key) {
                 // It may still consider itself a member.
                 why = JoinRefusal::Removed;
                 effects.push(Effect::AnswerJoin(
                     *key,
                     known.raft.cluster_id,
-                    JoinAnswer::No(why.clone()),
+                    JoinAnswer::Refused(why.clone()),
                 ));
             }
             effects.push(Effect::Close(*key, why.to_string()));
@@ -81,7 +81,7 @@ fn targets(known: &Knowledge, request: &JoinRequest, now: MonoTime) -> BTreeSet<
     let leaders = known
         .peers
         .statements()
-        .filter_map(|statement| statement.group.as_ref()?.raft_leader.as_ref());
+        .filter_map(|statement| statement.cluster.as_ref()?.raft_leader.as_ref());
     // Trusted peers are dialled back, because only the dialling side proves that it has the password.
     let trusted = known.trusted(now).map(|(_, peer)| &peer.address);
     let all = heard

@@ -12,7 +12,7 @@ use super::connections::Connections;
 use super::hellos::Sender;
 use super::knowledge::Knowledge;
 use super::output::{Output, Pending, Reasons};
-use super::pace::{self, Pace, Rest};
+use super::pace::{self, Pace, TickDelay};
 use super::phase::{Phase, Transition};
 use super::reasons::Reason;
 use super::recovery::{self, RecoverRefusal};
@@ -34,7 +34,7 @@ pub struct MembershipCore {
     connections: Connections,
     pending: Pending,
     /// An operator's request that the phase has not seen yet.
-    operator: Option<Request>,
+    operator_request: Option<Request>,
     pub(super) reasons: Reasons,
     pace: Pace,
 }
@@ -50,7 +50,7 @@ impl MembershipCore {
             supporter: Supporter::default(),
             connections: Connections::default(),
             pending: Pending::default(),
-            operator: None,
+            operator_request: None,
             reasons: Reasons::new(),
             pace: Pace::new(),
         }
@@ -64,7 +64,7 @@ impl MembershipCore {
         }
         let statement = self.statement(now);
         // While another process uses our key, this node neither publishes nor decides.
-        if self.known.copy_at.is_none() {
+        if self.known.key_conflict.is_none() {
             self.announcer.tick(&self.known, now, effects);
             self.decide(&statement, now, effects);
         }
@@ -85,7 +85,7 @@ impl MembershipCore {
         };
         let transition = self
             .phase
-            .step(&mut self.known, statement, &mut self.operator, out);
+            .step(&mut self.known, statement, &mut self.operator_request, out);
         self.begin(transition, now, effects);
     }
 
@@ -110,7 +110,7 @@ impl MembershipCore {
                 known.refusals.reconnected(&met.address);
                 known.peers.connect(*met, now);
             }
-            Input::Stated(key, new) => {
+            Input::Statement(key, new) => {
                 let is_urgent = known
                     .peers
                     .get(&key)
@@ -119,23 +119,23 @@ impl MembershipCore {
                 return is_urgent;
             }
             Input::Offered(key, offer) => known.peers.record_offer(&key, Some(offer), now),
-            Input::Taken(key, part) => {
+            Input::OfferAcked(key, part) => {
                 if let Phase::Unjoined(unjoined) = &mut self.phase {
-                    unjoined.offering.taken(key, part);
+                    unjoined.offering.acknowledge(key, part);
                 }
             }
             Input::Proposed(Topic::Merged(key, part), true) => {
                 self.pending.proposals.remove(&Topic::Merged(key, part));
                 known.peers.record_offer(&key, None, now);
-                effects.push(Effect::Take(key, part));
+                effects.push(Effect::AckOffer(key, part));
             }
             Input::Proposed(topic, is_applied) => return self.record_proposal(&topic, is_applied),
-            Input::Changed(is_committed) => {
+            Input::ConfigChanged(is_committed) => {
                 self.pending.change = None;
                 return is_committed;
             }
-            Input::Operator(request) => self.operator = Some(request),
-            Input::HeardOnForeign(name, hello) => {
+            Input::Operator(request) => self.operator_request = Some(request),
+            Input::ForeignHello(name, hello) => {
                 if hello.master_name == name {
                     self.record_hello(&hello, false, now);
                 }
@@ -158,23 +158,23 @@ impl MembershipCore {
             effects,
         };
         match input {
-            Input::Hellos if known.raft.leads && known.copy_at.is_none() => {
+            Input::HelloTick if known.raft.leads && known.key_conflict.is_none() => {
                 self.announcer.tick(known, now, effects)
             }
             Input::Address(address) => known.address = address,
-            Input::Hostnames(names) => known.set_names(names),
-            Input::Masters(masters) => known.masters = masters,
+            Input::Hostnames(names) => known.set_hostnames(names),
+            Input::Masters(masters) => known.reported_masters = masters,
             Input::Foreign(servers) => known.foreign = servers,
             Input::Roles(roles) => known.roles = roles,
             Input::Replicates(name, replica, master) if !is_leaving => {
                 follow::replica(known, name, replica, master, out)
             }
-            Input::Lost(key) => {
+            Input::Disconnected(key) => {
                 known.peers.disconnect(&key);
                 self.connections.closed(&key);
             }
             Input::Dialled(address, result) => known.peers.record_dial(address, result),
-            Input::Heard(name, hello) if hello.master_name == name => {
+            Input::Hello(name, hello) if hello.master_name == name => {
                 effects.extend(self.record_hello(&hello, true, now))
             }
             Input::RedisSentinel(name, hello) if known.monitors(&name) => {
@@ -186,36 +186,36 @@ impl MembershipCore {
             Input::Published(name, result) => known.hellos.record_publish(name, result, now),
             Input::Supported(key, support) => known.peers.record_support(&key, support, now),
             Input::AskedJoin(key, cluster_id) => admission::answer(known, key, cluster_id, out),
-            Input::JoinAnswer(key, cluster_id, answer) if !is_leaving && known.copy_at.is_none() => {
+            Input::JoinAnswer(key, cluster_id, answer) if !is_leaving && known.key_conflict.is_none() => {
                 let request = self.phase.request();
-                let transition = request.take_answer(known, (key, cluster_id), answer, out);
+                let transition = request.handle_answer(known, (key, cluster_id), answer, out);
                 self.begin(transition, now, effects);
             }
-            Input::ExchangeFailed(why) => {
+            Input::StoreFailed(why) => {
                 known.store_error = Some((why, now));
                 self.phase = take(&mut self.phase).stay();
             }
-            Input::Copied(address) => known.copy_at = Some((address, now)),
+            Input::DuplicateKey(address) => known.key_conflict = Some((address, now)),
             Input::Measured(measured) => {
                 effects.extend(explain::new_trouble(known, &measured).map(Effect::Log));
                 known.measured = measured;
             }
             // Ignored in this state.
-            Input::Hellos
+            Input::HelloTick
             | Input::Replicates(..)
-            | Input::Heard(..)
+            | Input::Hello(..)
             | Input::RedisSentinel(..)
             | Input::JoinAnswer(..) => {}
             // Handled by `record`.
             Input::Tick
             | Input::Raft(_)
-            | Input::HeardOnForeign(..)
+            | Input::ForeignHello(..)
             | Input::PeerConnected(_)
-            | Input::Stated(..)
+            | Input::Statement(..)
             | Input::Offered(..)
-            | Input::Taken(..)
+            | Input::OfferAcked(..)
             | Input::Proposed(..)
-            | Input::Changed(_)
+            | Input::ConfigChanged(_)
             | Input::Operator(_) => {}
         }
     }
@@ -255,7 +255,7 @@ impl MembershipCore {
             known.hellos.record_echo(&hello.master_name, now);
             return None;
         }
-        known.peers.hear(hello.key, now);
+        known.peers.record_contact(hello.key, now);
         let sender = Sender {
             address: hello.address.clone(),
             cluster_id: hello.cluster_id,
@@ -269,7 +269,7 @@ impl MembershipCore {
     }
 
     /// To be called after each tick, with its duration. Ticks use at most a hundredth of the CPU, and far less in a quiet cluster.
-    pub fn rest(&mut self, took_ms: u64) -> Rest {
+    pub fn next_tick_delay(&mut self, took_ms: u64) -> TickDelay {
         let raft = &self.known.raft;
         let has_timers = raft.raft_leader.is_none()
             || !raft.config.learners.is_empty()
@@ -277,7 +277,7 @@ impl MembershipCore {
             || raft.state.recovery.unstored_sync.is_some()
             || self.known.peers.has_offer()
             || !self.reasons.is_empty();
-        self.pace.rest(raft, has_timers, took_ms)
+        self.pace.next_tick_delay(raft, has_timers, took_ms)
     }
 
     /// Disables a rule, for mutation tests.
@@ -316,7 +316,7 @@ impl MembershipCore {
     /// This node's current statement: the description of itself that it sends to peers.
     #[must_use]
     pub fn statement(&self, now: MonoTime) -> Statement {
-        statement::of(&self.known, now)
+        statement::build(&self.known, now)
     }
 
     /// Whether a merge needs [`Input::Roles`].
@@ -336,18 +336,18 @@ impl MembershipCore {
 
     /// [`super::raft_sender_id`] for a connected key.
     #[must_use]
-    pub fn may_speak_raft(&self, key: PublicKey, now: MonoTime) -> Option<NodeId> {
+    pub fn raft_sender_id(&self, key: PublicKey, now: MonoTime) -> Option<NodeId> {
         let statement = &self.known.peers.get(&key)?.statement;
         let is_trusted = self.raft().state.members.contains_key(&statement.raft_id) || self.trusts(key, now);
-        admission::may_speak_raft(self.raft(), key, statement, is_trusted)
+        admission::raft_sender_id(self.raft(), key, statement, is_trusted)
     }
 
     /// The connected keys that may send Raft messages, with their Raft IDs.
-    pub fn speakers(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, NodeId)> {
+    pub fn raft_senders(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, NodeId)> {
         self.known
             .peers
             .iter()
-            .filter_map(move |(key, _)| Some((key, self.may_speak_raft(key, now)?)))
+            .filter_map(move |(key, _)| Some((key, self.raft_sender_id(key, now)?)))
     }
 
     /// Why failover is not enabled for a master, or for all of them under `None`.
@@ -371,7 +371,7 @@ impl MembershipCore {
 
     /// The trusted sentinels of each master that are not members yet. `SENTINEL SENTINELS` lists them too.
     #[must_use]
-    pub fn met(&self, now: MonoTime) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
+    pub fn newcomers(&self, now: MonoTime) -> BTreeMap<MasterName, Vec<(SentinelId, HostPort)>> {
         snapshot::newcomers(&self.known, now)
     }
 
@@ -405,13 +405,13 @@ impl MembershipCore {
 
     /// Whether [`Input::HelloTick`] can replace the next tick.
     #[must_use]
-    pub fn is_resting(&self) -> bool {
-        self.pace.is_resting()
+    pub fn is_idle(&self) -> bool {
+        self.pace.is_idle()
     }
 
     /// How long further inputs should wait, so that a burst of hellos is read at once.
     #[must_use]
-    pub fn rest_after_input_ms(&self) -> Option<u64> {
-        self.pace.rest_after_input_ms()
+    pub fn input_delay_ms(&self) -> Option<u64> {
+        self.pace.input_delay_ms()
     }
 }

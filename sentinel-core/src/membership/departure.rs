@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{LeftBecause, Statement};
+use sentinel_proto::peer::{LeaveReason, Statement};
 use sentinel_proto::types::NodeId;
 
 use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::phase::Transition;
 use super::presence::Gone;
-use super::succession::fellow_has_leader;
-use super::{GONE_MS, MAX_STEP_GAP_MS, PATIENCE_MS};
+use super::succession::member_knows_leader;
+use super::{GONE_MS, MAX_STEP_GAP_MS, OUTSIDER_WAIT_MS};
 use crate::time::MonoTime;
 
 /// A half-formed cluster is left when a connected majority elects nobody for this long.
@@ -42,40 +42,40 @@ impl Stalemate {
 }
 
 /// Leaves if the cluster has ended, or this node has been removed or has lost log entries.
-pub(super) fn on_notice(known: &Knowledge, now: MonoTime) -> Option<Transition> {
+pub(super) fn if_ended_or_removed(known: &Knowledge, now: MonoTime) -> Option<Transition> {
     let raft = &known.raft;
     // R16: a node whose log was rolled back may have forgotten a vote.
-    if raft.is_reverted || raft.state.membership.removed.contains(&known.local.key) {
-        return Some(Transition::Leave(LeftBecause::Removed));
+    if raft.is_reverted || raft.state.membership.banned_keys.contains(&known.local.key) {
+        return Some(Transition::Leave(LeaveReason::Removed));
     }
     // Knowing the password must not be enough to end a working cluster.
     let believes_anybody = !raft.has_log || known.leaderless_ms(now) >= GONE_MS;
     let believed = known
         .trusted(now)
         .filter(|(key, _)| believes_anybody || raft.state.members.values().any(|member| member.key == *key));
-    let news = believed.filter_map(|(_, peer)| {
+    let reasons = believed.filter_map(|(_, peer)| {
         let statement = &peer.statement;
         let has_left = |why| {
             statement
-                .left
+                .former_memberships
                 .iter()
                 .any(|left| left.cluster_id == raft.cluster_id && left.why == why)
         };
         // An automatic successor has a larger rank, and R19 decides between the two.
         let is_successor = succeeds(statement, raft.cluster_id)
-            && (statement.rank <= raft.rank || !raft.has_log && !fellow_has_leader(known, now));
-        if is_successor || has_left(LeftBecause::Rebuilt) {
-            return Some(LeftBecause::SuccessorSeen);
+            && (statement.rank <= raft.rank || !raft.has_log && !member_knows_leader(known, now));
+        if is_successor || has_left(LeaveReason::Rebuilt) {
+            return Some(LeaveReason::SuccessorSeen);
         }
-        (has_left(LeftBecause::Dissolved) && raft.state.membership.dissolved.is_none())
-            .then_some(LeftBecause::Dissolved)
+        (has_left(LeaveReason::Dissolved) && raft.state.membership.dissolved.is_none())
+            .then_some(LeaveReason::Dissolved)
     });
-    news.last().map(Transition::Leave)
+    reasons.last().map(Transition::Leave)
 }
 
 fn succeeds(statement: &Statement, cluster_id: u64) -> bool {
     statement
-        .group
+        .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.predecessors.contains(&cluster_id))
 }
@@ -102,13 +102,14 @@ pub(super) fn if_partner_is_gone(known: &Knowledge, now: MonoTime) -> Option<Tra
     }
     let address = &raft.state.members.get(&partner)?.address;
     // A living partner must not be able to reach the same conclusion, as it could if the two had swapped addresses.
-    let is_certain =
-        |gone: &Gone| *gone != Gone::Replaced || (!known.is_own(address) && known.would_hear(partner, now));
+    let is_certain = |gone: &Gone| {
+        *gone != Gone::Replaced || (!known.is_own_address(address) && known.would_hear(partner, now))
+    };
     let gone = known.gone(partner, now).filter(is_certain)?;
     let never_acted = raft.dissolve_in_log && !raft.enable_in_log
-        || gone == Gone::Left(LeftBecause::HalfFormed) && raft.state.membership.enabled.is_empty();
+        || gone == Gone::Left(LeaveReason::HalfFormed) && raft.state.membership.enabled.is_empty();
     Some(match never_acted {
-        true => Transition::Leave(LeftBecause::HalfFormed),
+        true => Transition::Leave(LeaveReason::HalfFormed),
         false => Transition::Rebuild(address.clone()),
     })
 }
@@ -120,36 +121,36 @@ pub(super) fn if_half_formed(
     now: MonoTime,
 ) -> Option<Transition> {
     let (raft, is_stalemate) = (&known.raft, stalemate.has_lasted(known, now));
-    let may_be_slow = raft.config.is_majority(&known.connected_members()) || fellow_has_leader(known, now);
-    let patience_ms = if may_be_slow { GONE_MS } else { PATIENCE_MS };
-    if known.leaderless_ms(now) < patience_ms || known.mutants.has(Mutant::NeverLeave) {
+    let may_be_slow = raft.config.is_majority(&known.connected_members()) || member_knows_leader(known, now);
+    let timeout_ms = if may_be_slow { GONE_MS } else { OUTSIDER_WAIT_MS };
+    if known.leaderless_ms(now) < timeout_ms || known.mutants.has(Mutant::NeverLeave) {
         return None;
     }
-    let fellows = || {
+    let members = || {
         known
             .peers
             .statements()
             .filter(|statement| statement.cluster_id == raft.cluster_id)
     };
-    let has_enabled = |statement: &Statement| statement.names.values().any(|about| about.enabled);
+    let has_enabled = |statement: &Statement| statement.masters.values().any(|about| about.enabled);
     let has_enable_in_log = |statement: &Statement| {
         statement
-            .group
+            .cluster
             .as_ref()
             .is_some_and(|cluster| cluster.enable_in_log)
     };
-    let is_enabled = !raft.state.membership.enabled.is_empty() || fellows().any(has_enabled);
+    let is_enabled = !raft.state.membership.enabled.is_empty() || members().any(has_enabled);
     let may_be_enabled = raft.enable_in_log
-        || fellows().any(|statement| has_enable_in_log(statement) || has_enabled(statement));
+        || members().any(|statement| has_enable_in_log(statement) || has_enabled(statement));
     let leaves = !may_be_enabled
-        && (is_stalemate || never_had_three(known) || survivors_are_no_majority(known, now))
+        && (is_stalemate || never_had_three_voters(known) || survivors_are_no_majority(known, now))
         || !is_enabled && is_abandoned(known, now)
         || known.mutants.has(Mutant::LeaveAny);
-    leaves.then_some(Transition::Leave(LeftBecause::HalfFormed))
+    leaves.then_some(Transition::Leave(LeaveReason::HalfFormed))
 }
 
 /// Whether every configuration has at most two voters, counting this node.
-fn never_had_three(known: &Knowledge) -> bool {
+fn never_had_three_voters(known: &Knowledge) -> bool {
     known.voter_history().all(|mut voters| {
         voters.insert(known.raft.raft_id);
         voters.len() <= 2
@@ -159,7 +160,7 @@ fn never_had_three(known: &Knowledge) -> bool {
 /// Whether so many voters have left under R7 that no majority remains. None of them had an `EnableFailover`, so none was committed.
 fn is_abandoned(known: &Knowledge, now: MonoTime) -> bool {
     let voters = known.raft.config.voters();
-    let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeftBecause::HalfFormed));
+    let remains = |node: &NodeId| known.gone(*node, now) != Some(Gone::Left(LeaveReason::HalfFormed));
     !voters.is_empty()
         && !known
             .raft
@@ -181,9 +182,9 @@ fn survivors_are_no_majority(known: &Knowledge, now: MonoTime) -> bool {
             .and_then(|member| known.peers.get(&member.key));
         peer.map(|peer| &peer.statement).is_some_and(|statement| {
             let is_newer = statement
-                .group
+                .cluster
                 .as_ref()
-                .is_some_and(|cluster| cluster.last > raft.last);
+                .is_some_and(|cluster| cluster.last_log_id > raft.last_entry);
             statement.cluster_id == raft.cluster_id && statement.raft_id == *node && !is_newer
         })
     };

@@ -11,17 +11,17 @@ use crate::time::MonoTime;
 
 impl Knowledge {
     /// The addresses that one configured address resolves to. The name of a headless Kubernetes service has several.
-    pub(super) fn resolved(&self, line: &HostPort) -> Vec<HostPort> {
+    pub(super) fn resolved(&self, configured: &HostPort) -> Vec<HostPort> {
         let ips = self
-            .names
-            .ips(&line.host)
-            .filter(|ips| line.ip().is_none() && ips.len() > 1);
+            .hostnames
+            .ips(&configured.host)
+            .filter(|ips| configured.ip().is_none() && ips.len() > 1);
         match ips {
             Some(ips) => ips
                 .iter()
-                .map(|ip| HostPort::new(ip.to_string(), line.port))
+                .map(|ip| HostPort::new(ip.to_string(), configured.port))
                 .collect(),
-            None => vec![line.clone()],
+            None => vec![configured.clone()],
         }
     }
 
@@ -34,7 +34,7 @@ impl Knowledge {
         // Every master expects the same few sentinels.
         let distinct: BTreeSet<&HostPort> = expected.iter().map(|expected| &expected.address).collect();
         let resolved = distinct.into_iter().flat_map(|address| self.resolved(address));
-        self.listed.iter().cloned().chain(resolved)
+        self.configured_peers.iter().cloned().chain(resolved)
     }
 
     /// Our key and those of all sentinels in the file; `None` if the file names none, or one is not connected.
@@ -45,7 +45,7 @@ impl Knowledge {
                 Some(Dialled::Key(key)) if self.peers.contains(key) => {
                     keys.insert(key.fingerprint());
                 }
-                _ if self.is_own(&address) => {}
+                _ if self.is_own_address(&address) => {}
                 _ => return None,
             }
         }
@@ -54,7 +54,7 @@ impl Knowledge {
 
     /// Whether all expected sentinels are connected, trusted and in no other cluster, and expect the same set. The startup waits are
     /// then skipped (R13 in docs/dev/MEMBERSHIP.md).
-    pub(super) fn is_complete(&self, now: MonoTime) -> bool {
+    pub(super) fn all_expected_connected(&self, now: MonoTime) -> bool {
         let Some(expected) = self.expected_keys() else {
             return false;
         };
@@ -62,7 +62,7 @@ impl Knowledge {
         expected.iter().filter(|hash| **hash != own).all(|hash| {
             self.peers.find(*hash).is_some_and(|(key, peer)| {
                 [0, self.raft.cluster_id].contains(&peer.statement.cluster_id)
-                    && peer.statement.expects.as_ref() == Some(&expected)
+                    && peer.statement.expected_keys.as_ref() == Some(&expected)
                     && self.is_trusted(key, peer, now)
             })
         })
@@ -73,8 +73,8 @@ impl Knowledge {
         let members = || self.raft.state.members.values();
         let answers_as_member = |address: &HostPort| matches!(self.peers.dialled(address), Some(Dialled::Key(key)) if members().any(|member| member.key == *key));
         expected.myid.as_ref() == Some(&self.local.myid)
-            || self.is_own(&expected.address)
-            || members().any(|member| expected.is_met_by(&member.myid, &member.address))
+            || self.is_own_address(&expected.address)
+            || members().any(|member| expected.matches(&member.myid, &member.address))
             || self.resolved(&expected.address).iter().any(answers_as_member)
     }
 }

@@ -24,11 +24,11 @@ pub(super) fn unjoined(known: &Knowledge, out: &mut Output<'_>) {
     if let Some(reason) = local_fault(known).or_else(|| why_unjoined(known, now)) {
         out.reasons.insert(None, reason);
     }
-    let patience_ms = round_ms(known).saturating_mul(NO_SERVER_ROUNDS);
+    let timeout_ms = round_ms(known).saturating_mul(NO_SERVER_ROUNDS);
     for name in known.monitored() {
-        let is_deaf = !known.hellos.echoed_within(&name, patience_ms, now)
-            && now.ms_since(known.started) >= patience_ms;
-        if let Some(reason) = hello_refused(known, &name).or(is_deaf.then_some(Reason::NoServer)) {
+        let lacks_echo =
+            !known.hellos.echoed_within(&name, timeout_ms, now) && now.ms_since(known.started) >= timeout_ms;
+        if let Some(reason) = hello_refused(known, &name).or(lacks_echo.then_some(Reason::NoServer)) {
             out.reasons.insert(Some(name), reason);
         }
     }
@@ -59,7 +59,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
             .next()
             .filter(|_| out.reasons.get(&key) == Some(&Reason::UnjoinedNode));
         if let Some(Refusal { peer, why, .. }) = refused.cloned() {
-            out.reasons.insert(key, Reason::Refusing { whom: peer, why });
+            out.reasons.insert(key, Reason::Refusing { peer, why });
         } else if let Some(reason) = hello_refused(known, name).filter(|_| !known.hears_itself(name, now)) {
             out.reasons.insert(key, reason);
         } else if let Some((address, _)) = known.raft_leader() {
@@ -77,8 +77,8 @@ pub(super) fn new_trouble(known: &Knowledge, measured: &Measurements) -> Option<
 }
 
 fn local_fault(known: &Knowledge) -> Option<Reason> {
-    let copied = known.copy_at.clone().map(|(at, _)| Reason::Copied(at));
-    copied.or_else(|| known.store_error.clone().map(|(why, _)| Reason::Exchange(why)))
+    let copied = known.key_conflict.clone().map(|(at, _)| Reason::DuplicateKey(at));
+    copied.or_else(|| known.store_error.clone().map(|(why, _)| Reason::StoreFailed(why)))
 }
 
 fn hello_refused(known: &Knowledge, name: &MasterName) -> Option<Reason> {
@@ -117,7 +117,7 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
             });
         }
         let why = match known.peers.dialled(&sender.address) {
-            Some(Dialled::Nobody(why)) => why.clone(),
+            Some(Dialled::Failed(why)) => why.clone(),
             _ if known.peers.find(*key).is_some() => "a request is pending".to_owned(),
             _ => "connecting".to_owned(),
         };
@@ -144,7 +144,7 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
         .senders()
         .filter(|(_, key, _)| known.peers.find(**key).is_none());
     let mut unreached = heard.filter_map(|(_, _, sender)| match known.peers.dialled(&sender.address)? {
-        Dialled::Nobody(why) => Some(Reason::NotReached(sender.address.clone(), why.clone())),
+        Dialled::Failed(why) => Some(Reason::NotReached(sender.address.clone(), why.clone())),
         Dialled::Myself | Dialled::Key(_) => None,
     });
     if let Some(reason) = unreached.next() {
@@ -152,7 +152,7 @@ fn why_unjoined(known: &Knowledge, now: MonoTime) -> Option<Reason> {
     }
     let missing: BTreeSet<HostPort> = known
         .expected_addresses()
-        .filter(|address| !known.is_own(address))
+        .filter(|address| !known.is_own_address(address))
         .collect();
     if !missing.is_empty() {
         return Some(Reason::WaitsForExpected(missing.into_iter().collect()));
@@ -181,7 +181,7 @@ fn why_cluster_is_idle(known: &Knowledge, now: MonoTime) -> Option<Reason> {
 
 /// There is no Raft leader, or it reports that no majority confirms it.
 fn is_leaderless(known: &Knowledge, now: MonoTime) -> bool {
-    known.leaderless_ms(now) >= NO_LEADER_MS / 4 || known.has_idle_leader()
+    known.leaderless_ms(now) >= NO_LEADER_MS / 4 || known.has_stale_leader()
 }
 
 /// The trouble, if it has stopped this sentinel or a connected majority.

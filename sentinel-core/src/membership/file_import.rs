@@ -1,7 +1,7 @@
 //! Keeps this member's record in the log up to date, and imports its configuration file once per cluster (R12 in
 //! docs/dev/MEMBERSHIP.md).
 
-use sentinel_proto::peer::LeftBecause;
+use sentinel_proto::peer::LeaveReason;
 
 use super::knowledge::Knowledge;
 use super::mutants::Mutant;
@@ -40,7 +40,7 @@ impl FileImport {
         self.checked_at = Some(out.now);
         let member = Box::new(known.member());
         if raft.state.members.get(&node) != Some(&member) {
-            out.propose(Topic::Own, vec![Command::Admit { node, member }]);
+            out.propose(Topic::OwnRecord, vec![Command::Admit { node, member }]);
         }
         let is_imported = match known.mutants.has(Mutant::LinesOnce) {
             true => known.local.imported_by != 0,
@@ -54,7 +54,7 @@ impl FileImport {
                 .cloned()
                 .collect();
             if !sentinels.is_empty() {
-                out.propose(Topic::File, vec![Command::PeerConnected { sentinels }]);
+                out.propose(Topic::File, vec![Command::ExpectedArrived { sentinels }]);
             }
         } else if !out.is_proposing(&Topic::File) {
             self.import(known, out);
@@ -83,7 +83,7 @@ fn warn_of_ignored_masters(known: &Knowledge, out: &mut Output<'_>) {
         let Some(group) = known.raft.state.groups.get(&own.name) else {
             continue;
         };
-        if known.names.same(&group.address, &own.address) != Some(true)
+        if known.hostnames.same(&group.address, &own.address) != Some(true)
             && own.config_epoch > group.config_epoch
         {
             out.log(format!(
@@ -131,11 +131,12 @@ fn commands(known: &Knowledge, out: &mut Output<'_>) -> Vec<Command> {
 fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
     let (state, current_epoch) = (&known.raft.state, known.local.settings.current_epoch);
     let departure = known.local.settings.provenance.departure.as_ref();
-    let is_unread = departure
-        .is_some_and(|left| left.own.contains(&own.name) && left.cluster_id != known.local.imported_by);
+    let needs_import = departure.is_some_and(|left| {
+        left.file_masters.contains(&own.name) && left.cluster_id != known.local.imported_by
+    });
     match state.groups.get(&own.name) {
         // The merge has left out the masters that either cluster removed.
-        _ if state.has_merged(&known.local.settings) && !is_unread => None,
+        _ if state.has_merged(&known.local.settings) && !needs_import => None,
         Some(group)
             if !is_change(
                 state,
@@ -145,7 +146,7 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
                 current_epoch,
             ) =>
         {
-            claim(known, group, own)
+            correct_address(known, group, own)
         }
         _ => Some(Command::Import {
             master: own.name.clone(),
@@ -160,14 +161,14 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
 }
 
 /// If two files name different masters in the same config epoch, the one whose server reports the master role wins.
-fn claim(known: &Knowledge, group: &Group, own: &Group) -> Option<Command> {
-    let masters = known.masters.get(&group.name)?;
+fn correct_address(known: &Knowledge, group: &Group, own: &Group) -> Option<Command> {
+    let masters = known.reported_masters.get(&group.name)?;
     let wins = !known.is_enabled(&group.name)
         && group.config_epoch == own.config_epoch
-        && known.names.same(&group.address, &own.address) == Some(false)
+        && known.hostnames.same(&group.address, &own.address) == Some(false)
         && masters.contains(&own.address)
         && !masters.contains(&group.address);
-    wins.then(|| Command::Claim {
+    wins.then(|| Command::CorrectAddress {
         master: group.name.clone(),
         address: own.address.clone(),
         expected: group.address.clone(),
@@ -181,13 +182,13 @@ fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option
         .raft
         .left
         .iter()
-        .all(|left| matches!(left.why, LeftBecause::Dissolved | LeftBecause::HalfFormed));
+        .all(|left| matches!(left.why, LeaveReason::Dissolved | LeaveReason::HalfFormed));
     let group = known.raft.state.groups.get(&own.name).filter(|_| is_first)?;
     // No cluster has quorum 0, so two MONITOR commands that differ in it are a conflict.
     let defaults = GroupOptions::with_quorum(0);
     let base = known.local.file_options.get(&own.name).unwrap_or(&defaults);
     let mut changes = Vec::new();
-    for (option, [base, ours, theirs]) in three_ways([base, &own.options, &group.options]) {
+    for (option, [base, ours, theirs]) in option_versions([base, &own.options, &group.options]) {
         if ours != base && theirs == base || is_lower_quorum(known, own, group, &ours) {
             changes.push(ours);
         } else if ours != base && ours != theirs {
@@ -221,10 +222,10 @@ fn is_lower_quorum(known: &Knowledge, own: &Group, group: &Group, option: &Optio
 }
 
 /// Each option by name, with its value in three versions.
-fn three_ways(versions: [&GroupOptions; 3]) -> Vec<(&'static str, [OptionChange; 3])> {
+fn option_versions(versions: [&GroupOptions; 3]) -> Vec<(&'static str, [OptionChange; 3])> {
     let mut all: Vec<_> = OPTIONS
         .iter()
-        .map(|row| (row.name, versions.map(|options| row.of(options))))
+        .map(|row| (row.name, versions.map(|options| row.value_in(options))))
         .collect();
     let renamed = |old: &String| {
         versions.map(|options| {

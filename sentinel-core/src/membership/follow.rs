@@ -37,7 +37,7 @@ pub(super) fn replica(
     }
     out.propose(
         topic,
-        vec![Command::Claim {
+        vec![Command::CorrectAddress {
             master,
             address,
             expected,
@@ -56,10 +56,10 @@ pub(super) fn redis_sentinel(known: &Knowledge, name: &MasterName, hello: &Hello
     let Some(group) = raft.state.groups.get(name).filter(|_| decides) else {
         return;
     };
-    let moves = effect_of(&raft.state, group, &hello.master, hello.config_epoch) == ImportEffect::Moves;
+    let moves = effect_of(&raft.state, group, &hello.master, hello.config_epoch) == ImportEffect::Replaces;
     let is_master = |server: &HostPort| {
         known
-            .masters
+            .reported_masters
             .get(name)
             .is_some_and(|masters| masters.contains(server))
     };

@@ -9,7 +9,7 @@ use sentinel_proto::hello::Hello;
 use sentinel_proto::types::{HostPort, KeyHash, MasterName, SentinelId};
 
 use super::types::Published;
-use super::{ECHO_GAP_MS, HEARD_MS, RECENT_MS};
+use super::{ECHO_GAP_MS, HELLO_TTL_MS, RECENT_MS};
 use crate::time::MonoTime;
 
 /// The maximum number of senders that are remembered per master.
@@ -77,7 +77,7 @@ impl Hellos {
     }
 
     pub(super) fn expire(&mut self, now: MonoTime) {
-        let is_fresh = |at: MonoTime| now.ms_since(at) < HEARD_MS;
+        let is_fresh = |at: MonoTime| now.ms_since(at) < HELLO_TTL_MS;
         self.senders.retain(|_, senders| {
             senders.retain(|_, sender| is_fresh(sender.at));
             !senders.is_empty()
@@ -101,7 +101,7 @@ impl Hellos {
 
     pub(super) fn has_heard(&self, key: KeyHash, name: &MasterName, now: MonoTime) -> bool {
         let sender = self.senders.get(name).and_then(|senders| senders.get(&key));
-        sender.is_some_and(|sender| now.ms_since(sender.at) < HEARD_MS)
+        sender.is_some_and(|sender| now.ms_since(sender.at) < HELLO_TTL_MS)
     }
 
     /// The Redis Sentinels that monitor a master.

@@ -3,7 +3,7 @@
 use sentinel_proto::peer::{JoinAnswer, JoinRefusal, Statement};
 use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
-use super::HEARD_MS;
+use super::HELLO_TTL_MS;
 use super::admission::{Refusal, is_worth_logging};
 use super::knowledge::Knowledge;
 use super::output::Output;
@@ -74,7 +74,7 @@ impl JoinRequest {
         }
     }
 
-    pub(super) fn take_answer(
+    pub(super) fn handle_answer(
         &mut self,
         known: &mut Knowledge,
         (key, cluster_id): (PublicKey, u64),
@@ -88,7 +88,7 @@ impl JoinRequest {
             .filter(|peer| known.is_trusted(key, peer, now))?;
         let peer = sender.address.clone();
         // An operator removed this node while it was unreachable.
-        if answer == JoinAnswer::No(JoinRefusal::Removed)
+        if answer == JoinAnswer::Refused(JoinRefusal::Removed)
             && cluster_id == raft.cluster_id
             && raft.raft_leader.is_none()
         {
@@ -104,12 +104,12 @@ impl JoinRequest {
             return None;
         }
         match answer {
-            JoinAnswer::Yes { rank } => {
+            JoinAnswer::Accepted { rank } => {
                 known.refusals.admitted_to(cluster_id);
                 self.admitted_by = Some((peer, now));
                 return is_unjoined.then_some(Transition::Enter { cluster_id, rank });
             }
-            JoinAnswer::See { address, key } => {
+            JoinAnswer::Redirect { address, key } => {
                 known.peers.refer_to(key, now);
                 self.referral = Some(Referral {
                     cluster_id,
@@ -119,7 +119,7 @@ impl JoinRequest {
                 });
                 self.asked_at = None;
             }
-            JoinAnswer::No(why) => {
+            JoinAnswer::Refused(why) => {
                 if is_worth_logging(&why, known.refusals.received.as_ref()) {
                     out.log(format!(
                         "the sentinel at {peer} refuses to let this one join: {why}"
@@ -138,11 +138,11 @@ impl JoinRequest {
         let referred = self
             .referral
             .iter()
-            .filter(move |referral| now.ms_since(referral.at) < HEARD_MS);
+            .filter(move |referral| now.ms_since(referral.at) < HELLO_TTL_MS);
         let admitted = self
             .admitted_by
             .iter()
-            .filter(move |(_, at)| now.ms_since(*at) < HEARD_MS || !has_log);
+            .filter(move |(_, at)| now.ms_since(*at) < HELLO_TTL_MS || !has_log);
         referred
             .map(|referral| &referral.address)
             .chain(admitted.map(|(address, _)| address))
@@ -155,18 +155,18 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
     let members = known.trusted(now).filter(|(key, peer)| {
         let is_dissolved = peer
             .statement
-            .group
+            .cluster
             .as_ref()
             .is_some_and(|cluster| cluster.dissolved);
         peer.statement.cluster_id != 0 && !is_dissolved && known.is_related(*key, peer)
     });
     let members = members.map(|(key, peer)| (key, &*peer.statement));
     members.min_by_key(|(_, statement)| {
-        let is_enabled = statement.names.values().any(|about| about.enabled);
-        let is_vain =
+        let is_enabled = statement.masters.values().any(|about| about.enabled);
+        let would_refuse =
             known.refusals.is_refused_by(statement.cluster_id, now) && !manages_our_servers(known, statement);
         (
-            is_vain,
+            would_refuse,
             !is_enabled,
             statement.rank,
             statement.cluster_id,
@@ -177,10 +177,14 @@ pub(super) fn best_cluster(known: &Knowledge, now: MonoTime) -> Option<(PublicKe
 
 /// Whether a peer's cluster has enabled failover for servers that this node monitors.
 pub(super) fn manages_our_servers(known: &Knowledge, statement: &Statement) -> bool {
-    let mut names = statement.names.iter();
-    names.any(|(name, about)| about.enabled && known.monitors(name) && known.shares_servers(name, statement))
+    let mut masters = statement.masters.iter();
+    masters
+        .any(|(name, about)| about.enabled && known.monitors(name) && known.shares_servers(name, statement))
 }
 
 fn leads(statement: &Statement) -> bool {
-    statement.group.as_ref().is_some_and(|cluster| cluster.leads)
+    statement
+        .cluster
+        .as_ref()
+        .is_some_and(|cluster| cluster.is_leader)
 }

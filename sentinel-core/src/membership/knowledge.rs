@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::peer::{
-    ATTRIBUTION_SINCE, DURABILITY_SINCE, NOWHERE_SINCE, POSITIONS_SINCE, PROTECTION_SINCE, RECOVERY_SINCE,
+    ATTRIBUTION_SINCE, DURABILITY_SINCE, PARKING_ADDRESS_SINCE, POSITIONS_SINCE, PROTECTION_SINCE,
+    RECOVERY_SINCE,
 };
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
@@ -15,7 +16,7 @@ use super::mutants::Mutants;
 use super::peers::Peers;
 use super::recovery::Roles;
 use super::types::{Dialled, Local, RaftFacts};
-use super::{ECHO_GAP_MS, HEARD_MS};
+use super::{ECHO_GAP_MS, HELLO_TTL_MS};
 use crate::commit::{Member, State};
 use crate::model::history::Lineage;
 use crate::model::hostnames::Hostnames;
@@ -30,7 +31,7 @@ const LOG_VERSIONS: [u32; 8] = [
     sentinel_proto::peer::RESET_KEEPS_SINCE,
     sentinel_proto::peer::STRAYS_SINCE,
     RECOVERY_SINCE,
-    NOWHERE_SINCE,
+    PARKING_ADDRESS_SINCE,
     DURABILITY_SINCE,
     PROTECTION_SINCE,
     POSITIONS_SINCE,
@@ -48,11 +49,11 @@ pub(super) struct Knowledge {
     leader_seen_at: MonoTime,
     /// Since when the current configuration has been in use, with its index.
     config_since: (u64, MonoTime),
-    pub(super) names: Arc<Hostnames>,
+    pub(super) hostnames: Arc<Hostnames>,
     /// The addresses of the `sentinel peer` lines.
-    pub(super) listed: BTreeSet<HostPort>,
+    pub(super) configured_peers: BTreeSet<HostPort>,
     /// The servers that report the master role.
-    pub(super) masters: BTreeMap<MasterName, Vec<HostPort>>,
+    pub(super) reported_masters: BTreeMap<MasterName, Vec<HostPort>>,
     /// The servers at a group's addresses that belong to another deployment.
     pub(super) foreign: BTreeSet<(MasterName, HostPort)>,
     /// The roles of the reachable servers. They are known only during a merge.
@@ -62,7 +63,7 @@ pub(super) struct Knowledge {
     pub(super) refusals: Refusals,
     pub(super) measured: Arc<Measurements>,
     /// The address of another process with our key, and when it was last seen. This node does nothing meanwhile.
-    pub(super) copy_at: Option<(HostPort, MonoTime)>,
+    pub(super) key_conflict: Option<(HostPort, MonoTime)>,
     /// Why the store could not change its cluster, and when.
     pub(super) store_error: Option<(String, MonoTime)>,
     pub(super) mutants: Mutants,
@@ -75,22 +76,22 @@ impl Knowledge {
             _ => without_lineages(&local.settings),
         };
         Self {
-            listed: local.peers.iter().cloned().collect(),
+            configured_peers: local.peers.iter().cloned().collect(),
             local,
             started: now,
             address,
             raft,
             leader_seen_at: now,
             config_since: (0, now),
-            names: Arc::default(),
-            masters: BTreeMap::new(),
+            hostnames: Arc::default(),
+            reported_masters: BTreeMap::new(),
             foreign: BTreeSet::new(),
             roles: BTreeMap::new(),
             peers: Peers::default(),
             hellos: Hellos::default(),
             refusals: Refusals::default(),
             measured: Arc::default(),
-            copy_at: None,
+            key_conflict: None,
             store_error: None,
             mutants: Mutants::default(),
         }
@@ -118,9 +119,9 @@ impl Knowledge {
         has_moved
     }
 
-    pub(super) fn set_names(&mut self, names: Arc<Hostnames>) {
-        self.names = names;
-        self.listed = self
+    pub(super) fn set_hostnames(&mut self, hostnames: Arc<Hostnames>) {
+        self.hostnames = hostnames;
+        self.configured_peers = self
             .local
             .peers
             .iter()
@@ -132,10 +133,12 @@ impl Knowledge {
         self.hellos.expire(now);
         self.peers.expire(now);
         self.refusals.expire(now);
-        self.refusals.judge_clusters(&self.raft, &self.peers);
+        self.refusals.rule_out_clusters(&self.raft, &self.peers);
         self.remember_heard(now);
-        self.copy_at.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);
-        self.store_error.take_if(|(_, at)| now.ms_since(*at) >= HEARD_MS);
+        self.key_conflict
+            .take_if(|(_, at)| now.ms_since(*at) >= HELLO_TTL_MS);
+        self.store_error
+            .take_if(|(_, at)| now.ms_since(*at) >= HELLO_TTL_MS);
         if !self.peers.has_offer() {
             self.roles.clear();
         }
@@ -152,7 +155,7 @@ impl Knowledge {
         }
     }
 
-    pub(super) fn is_own(&self, address: &HostPort) -> bool {
+    pub(super) fn is_own_address(&self, address: &HostPort) -> bool {
         *address == self.address || self.peers.dialled(address) == Some(&Dialled::Myself)
     }
 
@@ -200,20 +203,20 @@ impl Knowledge {
 
     /// Whether the Raft leader reports that it no longer leads, or has left for another cluster. Heartbeats cannot show this, because
     /// a leader that has lost its majority still sends them from time to time.
-    pub(super) fn has_idle_leader(&self) -> bool {
+    pub(super) fn has_stale_leader(&self) -> bool {
         let raft_leader = self.raft_leader().and_then(|(_, key)| self.peers.get(&key));
         raft_leader.is_some_and(|peer| {
             peer.statement.cluster_id != self.raft.cluster_id
                 || peer
                     .statement
-                    .group
+                    .cluster
                     .as_ref()
-                    .is_some_and(|cluster| !cluster.leads)
+                    .is_some_and(|cluster| !cluster.is_leader)
         })
     }
 
     pub(super) fn has_working_leader(&self) -> bool {
-        self.raft.raft_leader.is_some() && !self.has_idle_leader()
+        self.raft.raft_leader.is_some() && !self.has_stale_leader()
     }
 
     pub(super) fn config_age_ms(&self, now: MonoTime) -> u64 {
@@ -238,7 +241,7 @@ impl Knowledge {
     }
 
     /// The newest log version that all trusted peers understand. Unjoined ones count, because they may be about to join.
-    pub(super) fn understood_by_all(&self, now: MonoTime) -> u32 {
+    pub(super) fn common_log_version(&self, now: MonoTime) -> u32 {
         let is_understood = |version: &u32| {
             self.trusted(now)
                 .all(|(_, peer)| peer.statement.version >= *version)

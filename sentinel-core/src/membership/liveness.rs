@@ -8,7 +8,7 @@ use crate::time::MonoTime;
 
 /// One peer's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Life {
+pub struct PeerLiveness {
     /// Last sign of life; starts when the peer became known.
     pub last_ok: MonoTime,
     /// When the peer became subjectively down.
@@ -18,7 +18,7 @@ pub struct Life {
 /// The liveness of all known peers.
 #[derive(Debug, Default)]
 pub struct Liveness {
-    lives: BTreeMap<NodeId, Life>,
+    peers: BTreeMap<NodeId, PeerLiveness>,
     last_step: Option<MonoTime>,
     /// When this process last resumed from a stall. Earlier silence is no evidence.
     awake_since: MonoTime,
@@ -36,26 +36,26 @@ impl Liveness {
         if self.last_step.replace(now).is_some_and(stalled) {
             self.awake_since = now;
         }
-        self.lives.retain(|node, _| heard.contains_key(node));
+        self.peers.retain(|node, _| heard.contains_key(node));
         let mut changes = Vec::new();
         for (node, heard) in heard {
-            let life = self.lives.entry(*node).or_insert(Life {
+            let peer = self.peers.entry(*node).or_insert(PeerLiveness {
                 last_ok: now,
                 sdown_since: None,
             });
-            life.last_ok = life.last_ok.max(heard.unwrap_or(life.last_ok));
-            let silent_since = match life.sdown_since {
-                Some(_) => life.last_ok,
-                None => life.last_ok.max(self.awake_since),
+            peer.last_ok = peer.last_ok.max(heard.unwrap_or(peer.last_ok));
+            let silent_since = match peer.sdown_since {
+                Some(_) => peer.last_ok,
+                None => peer.last_ok.max(self.awake_since),
             };
             let down = now.ms_since(silent_since) >= sdown_after_ms;
-            match (down, life.sdown_since) {
+            match (down, peer.sdown_since) {
                 (true, None) => {
-                    life.sdown_since = Some(now);
+                    peer.sdown_since = Some(now);
                     changes.push((*node, true));
                 }
                 (false, Some(_)) => {
-                    life.sdown_since = None;
+                    peer.sdown_since = None;
                     changes.push((*node, false));
                 }
                 _ => {}
@@ -66,8 +66,8 @@ impl Liveness {
 
     /// One peer's liveness.
     #[must_use]
-    pub fn get(&self, node: NodeId) -> Option<Life> {
-        self.lives.get(&node).copied()
+    pub fn get(&self, node: NodeId) -> Option<PeerLiveness> {
+        self.peers.get(&node).copied()
     }
 }
 

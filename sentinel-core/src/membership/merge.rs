@@ -23,23 +23,23 @@ use crate::commit::{Attribution, BY_OPERATOR, Group, OptionChange, State};
 use crate::model::history::{Lineage, Protection};
 
 /// One master as both clusters know it. `theirs` is the state offered by a sentinel that has left the other cluster.
-pub(super) struct Sides<'a> {
+pub(super) struct MasterMerge<'a> {
     pub(super) ours: &'a State,
     pub(super) theirs: &'a State,
-    pub(super) other: &'a Group,
+    pub(super) their_group: &'a Group,
     /// The departed sentinel sees its master in the master role, and has been directing clients to it.
     pub(super) is_serving: bool,
     pub(super) mutants: Mutants,
 }
 
-impl Sides<'_> {
-    fn own(&self) -> Option<&Group> {
-        self.ours.groups.get(&self.other.name).map(|group| &**group)
+impl MasterMerge<'_> {
+    fn our_group(&self) -> Option<&Group> {
+        self.ours.groups.get(&self.their_group.name).map(|group| &**group)
     }
 
     /// Whether the other cluster has changed a setting since the two diverged.
     fn they_changed(&self, setting: &Setting) -> bool {
-        self.other
+        self.their_group
             .stamps
             .get(setting)
             .is_some_and(|stamp| !self.ours.has_seen(*stamp))
@@ -47,7 +47,7 @@ impl Sides<'_> {
 
     /// Removing a master and monitoring it again counts as changing all its settings.
     fn we_changed(&self, setting: &Setting) -> bool {
-        let stamps = [setting, &Setting::Monitor].map(|setting| self.own()?.stamps.get(setting));
+        let stamps = [setting, &Setting::Monitor].map(|setting| self.our_group()?.stamps.get(setting));
         let is_unseen = |stamp| !self.theirs.has_seen(stamp);
         stamps.into_iter().flatten().copied().any(is_unseen)
     }
@@ -58,32 +58,34 @@ impl Sides<'_> {
 
     fn is_paused_there(&self) -> bool {
         let departure = self.theirs.provenance.departure.as_ref();
-        departure.is_some_and(|departure| departure.paused.contains(&self.other.name))
+        departure.is_some_and(|departure| departure.paused.contains(&self.their_group.name))
     }
 
     /// The other cluster's values of the options that differ.
     fn differing_options(&self, own: &Group) -> Vec<OptionChange> {
-        let (ours, theirs) = (&own.options, &self.other.options);
+        let (ours, theirs) = (&own.options, &self.their_group.options);
         let renamed = ours
             .rename_commands
             .keys()
             .filter(|old| !theirs.rename_commands.contains_key(*old));
         let renamed = renamed.chain(theirs.rename_commands.keys());
-        let renamed = renamed.map(|old| OptionChange::RenameCommand(old.clone(), old.clone()).as_in(theirs));
-        let all = OPTIONS.iter().map(|row| row.of(theirs)).chain(renamed);
-        all.filter(|change| change.as_in(ours) != *change).collect()
+        let renamed =
+            renamed.map(|old| OptionChange::RenameCommand(old.clone(), old.clone()).value_in(theirs));
+        let all = OPTIONS.iter().map(|row| row.value_in(theirs)).chain(renamed);
+        all.filter(|change| change.value_in(ours) != *change).collect()
     }
 
     /// Whether the address is in question, so that the servers must be asked.
     pub(super) fn is_disputed(&self) -> bool {
-        self.own()
-            .is_some_and(|own| own.address != self.other.address && shares_servers(own, self.other))
+        self.our_group().is_some_and(|own| {
+            own.address != self.their_group.address && shares_servers(own, self.their_group)
+        })
     }
 
     fn unchanged(&self, by: &Attribution) -> MergedMaster {
         MergedMaster {
             by: by.clone(),
-            master: self.other.name.clone(),
+            master: self.their_group.name.clone(),
             adopted: None,
             above_epoch: None,
             options: Vec::new(),
@@ -95,7 +97,7 @@ impl Sides<'_> {
 
     /// Protects the master of a sentinel that arrives after the merge. The sentinels that merged may have been unable to reach it.
     pub(super) fn late_protection(&self, by: &Attribution) -> Option<MergedMaster> {
-        let (own, rival) = (self.own()?, &self.other.address);
+        let (own, rival) = (self.our_group()?, &self.their_group.address);
         let is_exposed = own.replicas.contains_key(rival) && !own.lineage.protected.contains_key(rival);
         (self.is_serving && is_exposed && !self.mutants.has(Mutant::MergeUnprotected)).then(|| MergedMaster {
             protected: BTreeMap::from([(rival.clone(), Protection::ManualWrites)]),
@@ -105,11 +107,11 @@ impl Sides<'_> {
 
     /// What is still to be taken over; `None` once that has been applied.
     pub(super) fn changes(&self, roles: &Roles, by: &Attribution) -> Option<MergedMaster> {
-        let (other, stamp) = (self.other, |setting: Setting| {
-            Some((setting.clone(), *self.other.stamps.get(&setting)?))
+        let (other, stamp) = (self.their_group, |setting: Setting| {
+            Some((setting.clone(), *self.their_group.stamps.get(&setting)?))
         });
         let mut merged = self.unchanged(by);
-        let Some(own) = self.own() else {
+        let Some(own) = self.our_group() else {
             return self.they_changed(&Setting::Monitor).then(|| MergedMaster {
                 adopted: Some(self.adopted(None)),
                 above_epoch: Some(other.config_epoch),
@@ -135,7 +137,7 @@ impl Sides<'_> {
             merged.is_paused = Some(!is_paused_here);
             merged.stamps.extend(stamp(Setting::Pause));
         }
-        let is_adopted = own.address != other.address && self.prevails(own, roles);
+        let is_adopted = own.address != other.address && self.theirs_wins(own, roles);
         if is_adopted {
             merged.adopted = Some(self.adopted(Some(own)));
             merged.stamps.extend(stamp(Setting::Address));
@@ -151,27 +153,30 @@ impl Sides<'_> {
     }
 
     /// Whether the other cluster's master replaces ours.
-    fn prevails(&self, own: &Group, roles: &Roles) -> bool {
-        let other = self.other;
+    fn theirs_wins(&self, own: &Group, roles: &Roles) -> bool {
+        let other = self.their_group;
         if !shares_servers(own, other) {
             return self.only_they_changed(&Setting::Address);
         }
         let departure = self.theirs.provenance.departure.as_ref();
         // `durability sync` counts only if it was enabled after the recovery, which invalidated any earlier ledger.
-        let has_ledger = departure.is_some_and(|departure| departure.ledgers.contains(&other.name))
+        let has_ledger = departure.is_some_and(|departure| departure.sync_masters.contains(&other.name))
             && self.they_changed(&Setting::of(&OptionChange::Durability(true)));
         if has_ledger != own.ledger.is_some() {
             return has_ledger;
         }
-        let is_shown = |group: &Group| real_master(group, roles) == Some(&group.address);
-        match (is_shown(own), is_shown(other)) {
+        let is_confirmed = |group: &Group| real_master(group, roles) == Some(&group.address);
+        match (is_confirmed(own), is_confirmed(other)) {
             (false, false) => other.config_epoch > own.config_epoch,
             (is_ours, _) => !is_ours,
         }
     }
 
     fn adopted(&self, own: Option<&Group>) -> Adopted {
-        let (other, own) = (self.other, own.filter(|own| shares_servers(own, self.other)));
+        let (other, own) = (
+            self.their_group,
+            own.filter(|own| shares_servers(own, self.their_group)),
+        );
         let mut replicas: Vec<HostPort> = other.replicas.keys().cloned().collect();
         replicas.extend(
             own.into_iter()
@@ -196,20 +201,21 @@ impl Sides<'_> {
     fn to_protect(&self, own: &Group, is_adopted: bool, roles: &Roles) -> BTreeMap<HostPort, Protection> {
         let (chosen, rival, is_unknown) = match is_adopted {
             true => (
-                &self.other.address,
+                &self.their_group.address,
                 &own.address,
                 self.we_changed(&Setting::Address),
             ),
             false => (
                 &own.address,
-                &self.other.address,
+                &self.their_group.address,
                 self.they_changed(&Setting::Address) || self.is_serving,
             ),
         };
-        let seen = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);
-        let has_served = (seen(self.other) > seen(own)) != is_adopted && seen(self.other) != seen(own);
+        let recorded_at = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);
+        let has_served = (recorded_at(self.their_group) > recorded_at(own)) != is_adopted
+            && recorded_at(self.their_group) != recorded_at(own);
         let may_have_writes = roles.get(rival).map_or(is_unknown || has_served, Option::is_none);
-        let mut protected = self.other.lineage.protected.clone();
+        let mut protected = self.their_group.lineage.protected.clone();
         // This cluster may have released a server that the other has not seen since.
         protected.retain(|server, _| {
             roles
@@ -229,8 +235,8 @@ impl Sides<'_> {
 
     /// What the other cluster had that is not taken over, once [`Self::changes`] has been applied.
     pub(super) fn lost(&self) -> Vec<String> {
-        let (other, name) = (self.other, &self.other.name);
-        let Some(own) = self.own() else {
+        let (other, name) = (self.their_group, &self.their_group.name);
+        let Some(own) = self.our_group() else {
             let is_changed = other.stamps.keys().any(|setting| self.they_changed(setting));
             let text = format!("lost in a merge: the changes to {name}, because this cluster has removed it");
             return Vec::from_iter(is_changed.then_some(text));

@@ -56,10 +56,10 @@ mod trust;
 mod types;
 
 pub use self::core::MembershipCore;
-pub use admission::may_speak_raft;
+pub use admission::raft_sender_id;
 pub use mutants::Mutant;
 pub use offer::Offer;
-pub use pace::{Rest, rest_after_status_ms};
+pub use pace::{TickDelay, status_delay_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use snapshot::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
@@ -75,7 +75,7 @@ pub const HELLO_MS: u64 = 1_000;
 /// The Raft leader's hello interval once failover is enabled.
 pub const HELLO_WHEN_ENABLED_MS: u64 = 5_000;
 /// A hello keeps its sender known, trusted and dialled for this long.
-pub const HEARD_MS: u64 = 10_000;
+pub const HELLO_TTL_MS: u64 = 10_000;
 /// A hello this recent shows that its sender is active now.
 const RECENT_MS: u64 = 1_500;
 /// The longest gap between a node's own hellos that still counts as receiving them.
@@ -83,7 +83,7 @@ const ECHO_GAP_MS: u64 = 2_500;
 /// The silence after which a member counts as gone, and the leaderless time after which a cluster that never enabled failover is left.
 pub const GONE_MS: u64 = 30_000;
 /// A sentinel that cannot take part delays the bootstrap, and the first `EnableFailover`, for about this long.
-const PATIENCE_MS: u64 = 8_000;
+const OUTSIDER_WAIT_MS: u64 = 8_000;
 /// The longest that either side waits for a merge.
 const MERGE_MS: u64 = 30_000;
 /// A node that was not scheduled for this long restarts its waits, because it may have missed something.

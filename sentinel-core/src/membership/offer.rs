@@ -60,7 +60,11 @@ impl Offering {
         };
         let raft_leader = known.trusted(now).find(|(_, peer)| {
             peer.statement.cluster_id == target.cluster_id
-                && peer.statement.group.as_ref().is_some_and(|cluster| cluster.leads)
+                && peer
+                    .statement
+                    .cluster
+                    .as_ref()
+                    .is_some_and(|cluster| cluster.is_leader)
         });
         let is_led = raft_leader.is_some() || super::succession::has_leader(target);
         let since = *self.since.insert(self.since.filter(|_| is_led).unwrap_or(now));
@@ -84,7 +88,7 @@ impl Offering {
         false
     }
 
-    pub(super) fn taken(&mut self, by: PublicKey, part: u32) {
+    pub(super) fn acknowledge(&mut self, by: PublicKey, part: u32) {
         if part == self.part && self.sent.take_if(|(to, _)| *to == by).is_some() {
             (self.part, self.since) = (part.saturating_add(1), None);
         }

@@ -29,12 +29,12 @@ fn divided(known: &Knowledge, name: &MasterName, now: MonoTime) -> Option<Findin
     let (_, outsider) = outsiders.find(|(key, peer)| {
         // If both clusters have enabled failover for this master, one suspends it instead (R8 in docs/dev/MEMBERSHIP.md).
         peer.statement
-            .names
+            .masters
             .get(name)
             .is_some_and(|about| about.monitored && about.enabled != known.is_enabled(name))
             && peer
                 .statement
-                .group
+                .cluster
                 .as_ref()
                 .is_some_and(|cluster| cluster.enable_in_log)
             && known.is_trusted(*key, peer, now)

@@ -9,21 +9,21 @@ use crate::commit::{Group, State};
 use crate::observe::infrastructure::Infrastructure;
 
 /// The next step waits for this many times the duration of the last one ...
-const REST_FACTOR: u64 = 20;
+const DELAY_FACTOR: u64 = 20;
 /// ... but no longer than this, because a busy machine also makes steps slow.
-const LONGEST_REST_MS: u64 = 1_000;
+const MAX_DELAY_MS: u64 = 1_000;
 /// The limit while a master waits for `EnableFailover`, whose timers need regular steps.
-const LONGEST_FORMING_REST_MS: u64 = MAX_STEP_GAP_MS / 2;
+const MAX_FORMING_DELAY_MS: u64 = MAX_STEP_GAP_MS / 2;
 /// The limit while nothing happens, and ticks only publish hellos.
-const LONGEST_QUIET_REST_MS: u64 = HELLO_WHEN_ENABLED_MS / 2;
+const MAX_QUIET_DELAY_MS: u64 = HELLO_WHEN_ENABLED_MS / 2;
 /// This many quiet ticks in a row only publish hellos.
-const SPARE_TICKS: u8 = 3;
+const IDLE_TICKS: u8 = 3;
 /// Hellos about many masters arrive in bursts of about this length.
 const BURST_MS: u64 = 10;
 
 /// The milliseconds from the end of one tick to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rest {
+pub struct TickDelay {
     /// The delay if [`super::MembershipCore::has_input`] is true.
     pub busy_ms: u64,
     /// The delay otherwise, which is at least `busy_ms`.
@@ -32,30 +32,30 @@ pub struct Rest {
 
 /// How long the next change of Raft's status waits, if the last one took `took_ms` to process.
 #[must_use]
-pub fn rest_after_status_ms(took_ms: u64) -> u64 {
-    took_ms.saturating_mul(REST_FACTOR).min(LONGEST_REST_MS)
+pub fn status_delay_ms(took_ms: u64) -> u64 {
+    took_ms.saturating_mul(DELAY_FACTOR).min(MAX_DELAY_MS)
 }
 
 #[derive(Debug)]
 pub(super) struct Pace {
     pub(super) has_input: bool,
-    spare_ticks: u8,
+    idle_ticks: u8,
 }
 
 impl Pace {
     pub(super) fn new() -> Self {
         Self {
             has_input: true,
-            spare_ticks: 0,
+            idle_ticks: 0,
         }
     }
 
-    pub(super) fn is_resting(&self) -> bool {
-        !self.has_input && self.spare_ticks > 0
+    pub(super) fn is_idle(&self) -> bool {
+        !self.has_input && self.idle_ticks > 0
     }
 
-    pub(super) fn rest_after_input_ms(&self) -> Option<u64> {
-        self.is_resting().then_some(BURST_MS)
+    pub(super) fn input_delay_ms(&self) -> Option<u64> {
+        self.is_idle().then_some(BURST_MS)
     }
 
     /// Notes whether an input, which `known` does not reflect yet, needs a full tick.
@@ -65,44 +65,44 @@ impl Pace {
             Input::Measured(measured) => {
                 Infrastructure::of(measured).stalled != Infrastructure::of(&known.measured).stalled
             }
-            Input::Heard(_, hello) => hello.cluster_id != known.raft.cluster_id,
+            Input::Hello(_, hello) => hello.cluster_id != known.raft.cluster_id,
             Input::Foreign(servers) => *servers != known.foreign,
-            Input::Tick | Input::Hellos | Input::Masters(_) | Input::Roles(_) | Input::HeardOnForeign(..) => {
-                false
-            }
+            Input::Tick
+            | Input::HelloTick
+            | Input::Masters(_)
+            | Input::Roles(_)
+            | Input::ForeignHello(..) => false,
             Input::Published(_, result) => *result != Published::Sent,
             _ => true,
         };
     }
 
     /// `has_timers` says that time alone may trigger a decision.
-    pub(super) fn rest(&mut self, raft: &RaftFacts, has_timers: bool, took_ms: u64) -> Rest {
+    pub(super) fn next_tick_delay(&mut self, raft: &RaftFacts, has_timers: bool, took_ms: u64) -> TickDelay {
         let is_enabled = raft.state.membership.enabled.len() >= raft.state.groups.len();
-        let names = u64::try_from(raft.state.groups.len()).unwrap_or(u64::MAX);
+        let masters = u64::try_from(raft.state.groups.len()).unwrap_or(u64::MAX);
         // The delay grows with the number of masters: 0.5 ms each while forming, 2 ms once failover is enabled, and 5 ms if quiet.
-        let (by_names_ms, longest_ms) = match is_enabled {
-            true => (names.saturating_mul(2), LONGEST_REST_MS),
-            false => (names / 2, LONGEST_FORMING_REST_MS),
+        let (scaled_ms, longest_ms) = match is_enabled {
+            true => (masters.saturating_mul(2), MAX_DELAY_MS),
+            false => (masters / 2, MAX_FORMING_DELAY_MS),
         };
-        let busy_ms = rest_after_status_ms(took_ms)
-            .max(by_names_ms)
-            .clamp(TICK_MS, longest_ms);
+        let busy_ms = status_delay_ms(took_ms).max(scaled_ms).clamp(TICK_MS, longest_ms);
         let quiet_ms = match !std::mem::take(&mut self.has_input) && is_enabled && !has_timers {
-            true => names.saturating_mul(5).min(LONGEST_QUIET_REST_MS).max(busy_ms),
+            true => masters.saturating_mul(5).min(MAX_QUIET_DELAY_MS).max(busy_ms),
             false => busy_ms,
         };
-        self.spare_ticks = match quiet_ms > busy_ms {
-            true => self.spare_ticks.checked_sub(1).unwrap_or(SPARE_TICKS),
+        self.idle_ticks = match quiet_ms > busy_ms {
+            true => self.idle_ticks.checked_sub(1).unwrap_or(IDLE_TICKS),
             false => 0,
         };
-        Rest { busy_ms, quiet_ms }
+        TickDelay { busy_ms, quiet_ms }
     }
 }
 
 /// The part of Raft's status that concerns the members, or the number of masters.
 fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
     let (state, membership) = (&raft.state, &raft.state.membership);
-    let names = (
+    let masters = (
         state.groups.len(),
         membership.enabled.len(),
         &membership.suspended,
@@ -114,7 +114,7 @@ fn outline(raft: &RaftFacts) -> impl PartialEq + '_ {
         raft.is_reverted,
         &raft.config,
         &state.members,
-        names,
+        masters,
     )
 }
 
@@ -136,7 +136,7 @@ fn concerns_members(new: &State, old: &State) -> bool {
         (
             &state.membership,
             &state.members,
-            state.understood,
+            state.log_version,
             state.groups.len(),
         )
     }
@@ -161,17 +161,18 @@ pub(super) fn is_urgent_statement(new: &Statement, old: &Statement) -> bool {
         raft_id,
         cluster_id,
         rank,
-        left,
+        former_memberships,
         monitors_all,
-        names,
-        group,
-        expects,
-        lines_applied,
-        vouches,
+        masters,
+        cluster,
+        expected_keys,
+        config_applied,
+        vouched_keys,
     } = new;
     (version, myid, raft_id, cluster_id) != (&old.version, &old.myid, &old.raft_id, &old.cluster_id)
-        || (rank, left, group) != (&old.rank, &old.left, &old.group)
-        || (monitors_all, expects, lines_applied) != (&old.monitors_all, &old.expects, &old.lines_applied)
-        || !names.keys().eq(old.names.keys())
-        || !vouches.keys().eq(old.vouches.keys())
+        || (rank, former_memberships, cluster) != (&old.rank, &old.former_memberships, &old.cluster)
+        || (monitors_all, expected_keys, config_applied)
+            != (&old.monitors_all, &old.expected_keys, &old.config_applied)
+        || !masters.keys().eq(old.masters.keys())
+        || !vouched_keys.keys().eq(old.vouched_keys.keys())
 }

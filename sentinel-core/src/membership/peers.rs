@@ -9,7 +9,7 @@ use sentinel_proto::types::{HostPort, KeyHash, PublicKey};
 
 use super::offer::{Offer, REPEAT_MS};
 use super::types::{Dialled, PeerConnected};
-use super::{GONE_MS, HEARD_MS};
+use super::{GONE_MS, HELLO_TTL_MS};
 use crate::time::MonoTime;
 
 /// The maximum number of keys, and of addresses, that are remembered.
@@ -19,10 +19,10 @@ const MAX_REMEMBERED: usize = 1024;
 #[derive(Debug, Clone)]
 pub(super) struct Peer {
     /// A random number that identifies its process.
-    boot: u64,
+    boot_id: u64,
     pub(super) address: HostPort,
     /// It presented the password or a client certificate.
-    pub(super) secret: bool,
+    pub(super) has_credentials: bool,
     /// Since when it has been connected with its current Raft ID and cluster.
     pub(super) since: MonoTime,
     pub(super) statement: Arc<Statement>,
@@ -30,12 +30,12 @@ pub(super) struct Peer {
     pub(super) support: Option<(Support, MonoTime)>,
     /// Its hello was received while it was connected.
     pub(super) was_heard: bool,
-    pub(super) offer: Option<Received>,
+    pub(super) offer: Option<ReceivedOffer>,
 }
 
 /// State that a peer has offered from its former cluster, and that is not merged yet.
 #[derive(Debug, Clone)]
-pub(super) struct Received {
+pub(super) struct ReceivedOffer {
     pub(super) offer: Offer,
     pub(super) since: MonoTime,
     repeated_at: MonoTime,
@@ -73,27 +73,27 @@ impl Peers {
         self.iter().find(|(key, _)| key.fingerprint() == hash)
     }
 
-    pub(super) fn connect(&mut self, met: PeerConnected, now: MonoTime) {
-        self.hear(met.key.fingerprint(), now);
-        match self.connected.get_mut(&met.key) {
+    pub(super) fn connect(&mut self, connection: PeerConnected, now: MonoTime) {
+        self.record_contact(connection.key.fingerprint(), now);
+        match self.connected.get_mut(&connection.key) {
             // A further connection to the same process.
-            Some(known) if known.boot == met.boot => {
-                known.address = met.address;
-                known.secret |= met.secret;
-                self.update(met.key, met.statement, now);
+            Some(known) if known.boot_id == connection.boot_id => {
+                known.address = connection.address;
+                known.has_credentials |= connection.has_credentials;
+                self.update(connection.key, connection.statement, now);
             }
             _ => {
                 let peer = Peer {
-                    boot: met.boot,
-                    address: met.address,
-                    secret: met.secret,
+                    boot_id: connection.boot_id,
+                    address: connection.address,
+                    has_credentials: connection.has_credentials,
                     since: now,
-                    statement: met.statement,
+                    statement: connection.statement,
                     support: None,
                     was_heard: false,
                     offer: None,
                 };
-                self.connected.insert(met.key, peer);
+                self.connected.insert(connection.key, peer);
             }
         }
     }
@@ -114,7 +114,7 @@ impl Peers {
     pub(super) fn record_offer(&mut self, key: &PublicKey, offer: Option<Offer>, now: MonoTime) {
         if let Some(peer) = self.connected.get_mut(key) {
             let before = peer.offer.take();
-            peer.offer = offer.map(|offer| Received {
+            peer.offer = offer.map(|offer| ReceivedOffer {
                 since: before
                     .filter(|before| before.offer.part == offer.part)
                     .map_or(now, |before| before.since),
@@ -133,7 +133,7 @@ impl Peers {
     }
 
     pub(super) fn update(&mut self, key: PublicKey, statement: Arc<Statement>, now: MonoTime) {
-        self.hear(key.fingerprint(), now);
+        self.record_contact(key.fingerprint(), now);
         if let Some(peer) = self.connected.get_mut(&key) {
             if (peer.statement.raft_id, peer.statement.cluster_id)
                 != (statement.raft_id, statement.cluster_id)
@@ -144,7 +144,7 @@ impl Peers {
         }
     }
 
-    pub(super) fn hear(&mut self, key: KeyHash, now: MonoTime) {
+    pub(super) fn record_contact(&mut self, key: KeyHash, now: MonoTime) {
         if self.heard_at.len() < MAX_REMEMBERED || self.heard_at.contains_key(&key) {
             self.heard_at.insert(key, now);
         }
@@ -173,17 +173,19 @@ impl Peers {
     pub(super) fn was_referred_to(&self, key: KeyHash, now: MonoTime) -> bool {
         self.referred_at
             .get(&key)
-            .is_some_and(|at| now.ms_since(*at) < HEARD_MS)
+            .is_some_and(|at| now.ms_since(*at) < HELLO_TTL_MS)
     }
 
     pub(super) fn expire(&mut self, now: MonoTime) {
-        self.referred_at.retain(|_, at| now.ms_since(*at) < HEARD_MS);
+        self.referred_at.retain(|_, at| now.ms_since(*at) < HELLO_TTL_MS);
         self.heard_at.retain(|_, at| now.ms_since(*at) < 10 * GONE_MS);
         for peer in self.connected.values_mut() {
             peer.offer
                 .take_if(|received| now.ms_since(received.repeated_at) >= 3 * REPEAT_MS);
         }
         let connected: Vec<KeyHash> = self.connected.keys().map(PublicKey::fingerprint).collect();
-        connected.into_iter().for_each(|key| self.hear(key, now));
+        connected
+            .into_iter()
+            .for_each(|key| self.record_contact(key, now));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::LeftBecause;
+use sentinel_proto::peer::LeaveReason;
 use sentinel_proto::types::{NodeId, PublicKey};
 
 use super::knowledge::Knowledge;
@@ -13,13 +13,13 @@ use crate::commit::Member;
 use crate::time::MonoTime;
 
 /// Only `remove` goes below this many voters.
-pub(super) const FEWEST_VOTERS: usize = 3;
+pub(super) const MIN_VOTERS: usize = 3;
 
 /// The evidence that a member will never return under its Raft ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Gone {
     /// It says that it has left.
-    Left(LeftBecause),
+    Left(LeaveReason),
     /// Another key answers at its address, and its own has been silent for [`GONE_MS`].
     Replaced,
 }
@@ -47,7 +47,7 @@ impl Absences {
         let voters = &config.new;
         let absent = self.0.iter().filter(|(node, _)| voters.contains(node));
         let (node, _) = absent.min_by_key(|(_, since)| **since)?;
-        (voters.len() > FEWEST_VOTERS && voters.len() % 2 == 0).then_some(*node)
+        (voters.len() > MIN_VOTERS && voters.len() % 2 == 0).then_some(*node)
     }
 }
 
@@ -56,7 +56,7 @@ impl Knowledge {
     pub(super) fn connected_members(&self) -> BTreeSet<NodeId> {
         let raft = &self.raft;
         let statements = self.peers.statements();
-        let fellows = statements.filter(|statement| {
+        let members = statements.filter(|statement| {
             statement.cluster_id == raft.cluster_id && raft.config.has(statement.raft_id)
         });
         // A Raft ID counts only if the key that the log records for it is connected.
@@ -66,7 +66,7 @@ impl Knowledge {
                 .get(node)
                 .is_none_or(|member| self.peers.contains(&member.key))
         };
-        fellows
+        members
             .map(|statement| statement.raft_id)
             .filter(is_proven)
             .chain([raft.raft_id])
@@ -82,7 +82,12 @@ impl Knowledge {
     pub(super) fn gone(&self, node: NodeId, now: MonoTime) -> Option<Gone> {
         let member = self.raft.state.members.get(&node)?;
         let peer = self.peers.get(&member.key);
-        let left = peer.and_then(|peer| peer.statement.left.iter().find(|left| left.raft_id == node));
+        let left = peer.and_then(|peer| {
+            peer.statement
+                .former_memberships
+                .iter()
+                .find(|left| left.raft_id == node)
+        });
         if let Some(left) = left.filter(|_| !self.mutants.has(Mutant::LeftUnread)) {
             return Some(Gone::Left(left.why));
         }
@@ -122,13 +127,13 @@ impl Knowledge {
             && match self.peers.dialled(&member.address) {
                 Some(Dialled::Key(key)) => *key != member.key && self.peers.contains(key),
                 Some(Dialled::Myself) => true,
-                Some(Dialled::Nobody(_)) | None => member.address == self.address,
+                Some(Dialled::Failed(_)) | None => member.address == self.address,
             }
     }
 
     /// Every set of voters in the log, applied or not.
     pub(super) fn voter_history(&self) -> impl Iterator<Item = BTreeSet<NodeId>> {
-        let applied = self.raft.state.membership.voters.iter();
+        let applied = self.raft.state.membership.voter_history.iter();
         applied
             .chain(&self.raft.unapplied_voters)
             .cloned()
@@ -162,9 +167,9 @@ impl Knowledge {
             .members
             .get(&node)
             .and_then(|member| self.peers.get(&member.key));
-        let cluster = peer.and_then(|peer| peer.statement.group.as_ref());
+        let cluster = peer.and_then(|peer| peer.statement.cluster.as_ref());
         // A statement has the log position `(0, 0)` while its sender has a working Raft leader.
-        cluster.is_none_or(|cluster| cluster.last == (0, 0))
+        cluster.is_none_or(|cluster| cluster.last_log_id == (0, 0))
             && raft
                 .matched
                 .get(&node)

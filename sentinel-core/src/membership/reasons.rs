@@ -14,9 +14,9 @@ use crate::observe::infrastructure::Trouble;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
     /// The process at this address has this node's key.
-    Copied(HostPort),
+    DuplicateKey(HostPort),
     /// The store could not change its cluster.
-    Exchange(String),
+    StoreFailed(String),
     /// This node may not join.
     Refused {
         /// The sentinel that refused.
@@ -27,7 +27,7 @@ pub enum Reason {
     /// Another sentinel of the same master may not join.
     Refusing {
         /// That sentinel.
-        whom: HostPort,
+        peer: HostPort,
         /// The reason.
         why: JoinRefusal,
     },
@@ -60,16 +60,16 @@ pub enum Reason {
     /// No server returns this node's hellos.
     NoServer,
     /// Fewer sentinels than the ODOWN quorum monitor the master.
-    TooFewWatchers {
+    TooFewSentinels {
         /// The connected members that receive their own hellos.
         have: usize,
         /// The ODOWN quorum.
         odown_quorum: u32,
     },
     /// Too many members do not receive their own hellos.
-    NotHeard {
+    HellosNotEchoed {
         /// Their addresses.
-        deaf: Vec<HostPort>,
+        without_echo: Vec<HostPort>,
         /// The number of the other members.
         have: usize,
         /// The ODOWN quorum.
@@ -99,7 +99,7 @@ pub enum Reason {
         cluster_id: Option<u64>,
     },
     /// The files of these members are not imported yet.
-    LinesUnread(Vec<HostPort>),
+    FilesNotImported(Vec<HostPort>),
     /// Two servers report the master role, and sentinels with newer files may still join.
     Rival {
         /// The server that is not this cluster's master.
@@ -110,7 +110,7 @@ pub enum Reason {
     /// A sentinel that monitors the master has not joined.
     UnjoinedNode,
     /// Membership has not been stable for long enough.
-    Quiet,
+    AwaitingStability,
     /// Another cluster manages the master, or an operator has paused it.
     Suspended {
         /// That cluster's ID.
@@ -134,11 +134,11 @@ fn list(addresses: &[HostPort]) -> String {
 }
 
 impl Reason {
-    fn whose_files_are_missing(&self) -> String {
+    fn describe_missing_files(&self) -> String {
         match self {
-            Self::LinesUnread(who) => format!(
+            Self::FilesNotImported(sentinels) => format!(
                 "importing the configuration files of {}, which may name another master or more sentinels",
-                list(who)
+                list(sentinels)
             ),
             Self::Rival { rival, expected } => format!(
                 "{rival} also reports that it is a master. Waiting up to a minute for sentinels that may have newer configuration: {}. Start them, or correct the servers with REPLICAOF",
@@ -148,7 +148,7 @@ impl Reason {
         }
     }
 
-    fn who_is_missing(&self) -> String {
+    fn describe_missing_sentinels(&self) -> String {
         let Self::NoMajorityOfSentinels {
             connected,
             unreachable,
@@ -182,13 +182,13 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Copied(at) => write!(
+            Self::DuplicateKey(at) => write!(
                 f,
                 "another process at {at} has this sentinel's key: its data directory is a copy. Stop one of the two and remove its data directory"
             ),
-            Self::Exchange(why) => write!(f, "the data directory cannot be written: {why}. Free or repair the disk of 'dir'"),
+            Self::StoreFailed(why) => write!(f, "the data directory cannot be written: {why}. Free or repair the disk of 'dir'"),
             Self::Refused { by, why } => write!(f, "the sentinel at {by} refuses to let this one join: {why}"),
-            Self::Refusing { whom, why } => write!(f, "the sentinel at {whom} may not join: {why}"),
+            Self::Refusing { peer, why } => write!(f, "the sentinel at {peer} may not join: {why}"),
             Self::ClusterNotReached { at, cluster_id, why } => write!(
                 f,
                 "a sentinel cluster ({cluster_id:016x}) announces itself at {at} but is unreachable: {why}. Open the ports between the sentinels, and give them all the same requirepass (or sentinel-pass)"
@@ -198,10 +198,10 @@ impl fmt::Display for Reason {
                 "the sentinel at {at} is running, but cannot be reached: {why}. All sentinels need their own myid, the same requirepass, and open ports"
             ),
             Self::WaitsForBootstrapper(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
-            Self::WaitsForExpected(who) => write!(
+            Self::WaitsForExpected(sentinels) => write!(
                 f,
                 "waiting for the sentinels that the file names: {}. Start them, forget known-sentinel lines with SENTINEL RESET, or bootstrap without them with SENTINEL RAFT FOUND",
-                list(who)
+                list(sentinels)
             ),
             Self::Alone { odown_quorum } => write!(
                 f,
@@ -216,26 +216,26 @@ impl fmt::Display for Reason {
             Self::NoServer => f.write_str(
                 "this sentinel does not receive its own hello messages, so it cannot discover others: it reaches no server, or may not subscribe. Correct the 'sentinel monitor' line. If the servers wait for boot-role, start the master once without it, or set requirepass and list all sentinels in 'sentinel peer' lines",
             ),
-            Self::TooFewWatchers { have, odown_quorum } => write!(
+            Self::TooFewSentinels { have, odown_quorum } => write!(
                 f,
                 "{have} sentinel(s) watch it, but the quorum is {odown_quorum}: start the others, or lower it with SENTINEL SET <name> quorum"
             ),
-            Self::NotHeard { deaf, have, odown_quorum } => write!(
+            Self::HellosNotEchoed { without_echo, have, odown_quorum } => write!(
                 f,
                 "only {have} of the required {odown_quorum} sentinels receive their own hello messages; these do not: {}. They need a connection to a server, and permission to PUBLISH and SUBSCRIBE on __sentinel__:hello",
-                list(deaf)
+                list(without_echo)
             ),
             Self::TooFewVoters { voters, odown_quorum } => {
                 write!(f, "{voters} voter(s), the quorum is {odown_quorum}: new members are joining")
             }
-            Self::NoMajorityOfSentinels { .. } => f.write_str(&self.who_is_missing()),
+            Self::NoMajorityOfSentinels { .. } => f.write_str(&self.describe_missing_sentinels()),
             Self::OtherCluster { cluster_id: Some(cluster_id) } => write!(f, "another sentinel cluster ({cluster_id:016x}) monitors it; the two will merge"),
             Self::OtherCluster { cluster_id: None } => f.write_str(
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
-            Self::LinesUnread(_) | Self::Rival { .. } => f.write_str(&self.whose_files_are_missing()),
+            Self::FilesNotImported(_) | Self::Rival { .. } => f.write_str(&self.describe_missing_files()),
             Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
-            Self::Quiet => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
+            Self::AwaitingStability => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
             Self::Suspended { other: BY_OPERATOR } => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
             Self::Suspended { other: FOR_MERGE } => DisabledReason::Merging.fmt(f),
             Self::Suspended { other } => write!(

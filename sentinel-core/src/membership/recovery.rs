@@ -49,7 +49,7 @@ pub enum RecoverRefusal {
 /// Whether an operator may run `recover` on this sentinel.
 pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefusal> {
     let raft = &known.raft;
-    let mut fellows = known
+    let mut members = known
         .trusted(now)
         .map(|(_, peer)| peer)
         .filter(|peer| peer.statement.cluster_id == raft.cluster_id);
@@ -60,9 +60,11 @@ pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefus
     } else if now.ms_since(known.started) < CONNECT_MS {
         Err(RecoverRefusal::TooEarly)
     } else {
-        fellows.try_for_each(|peer| match &peer.statement.group {
+        members.try_for_each(|peer| match &peer.statement.cluster {
             Some(cluster) if cluster.raft_leader.is_some() => Err(RecoverRefusal::HasMajority),
-            Some(cluster) if cluster.last > raft.last => Err(RecoverRefusal::Behind(peer.address.clone())),
+            Some(cluster) if cluster.last_log_id > raft.last_entry => {
+                Err(RecoverRefusal::Behind(peer.address.clone()))
+            }
             _ => Ok(()),
         })
     }
@@ -109,7 +111,7 @@ pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
 }
 
 /// Corrects a survivor's state, which may have missed failovers. A master that the servers do not confirm is paused.
-pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallTime) {
+pub fn prepare_manual(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallTime) {
     state.current_epoch = state.current_epoch.saturating_add(EPOCH_JUMP);
     state.recovery.recovered_at = None;
     let membership = Arc::make_mut(&mut state.membership);
@@ -146,7 +148,12 @@ pub fn correct(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at: WallT
 
 /// Prepares a survivor's state for an automatic recovery. Nothing is paused, and the recorded masters and histories stay, unless a
 /// master was replaced by a server that continues its history. The data safety rules decide everything else.
-pub fn resume(state: &mut State, roles: &BTreeMap<MasterName, Roles>, reports: &Reports, at: WallTime) {
+pub fn prepare_automatic(
+    state: &mut State,
+    roles: &BTreeMap<MasterName, Roles>,
+    reports: &Reports,
+    at: WallTime,
+) {
     state.current_epoch = state.current_epoch.saturating_add(EPOCH_JUMP);
     state.recovery.recovered_at = Some(at);
     // The audit entry needs an index of its own.
@@ -163,9 +170,9 @@ pub fn resume(state: &mut State, roles: &BTreeMap<MasterName, Roles>, reports: &
         let old = std::mem::replace(&mut group.address, master.clone());
         (group.plan, group.config_epoch) = (None, state.current_epoch);
         let lineage = Arc::make_mut(&mut group.lineage);
-        lineage.line.enter(branch);
+        lineage.chain.insert(branch);
         lineage.depose(&old);
-        lineage.may_be_master(&master);
+        lineage.mark_possible_master(&master);
         lineage.protected.remove(&master);
         group.replicas.remove(&master);
         group.replicas.insert(old, KnownReplica { since: at });
@@ -184,7 +191,7 @@ pub fn resume(state: &mut State, roles: &BTreeMap<MasterName, Roles>, reports: &
                 at,
             },
             master: None,
-            what: format!(
+            summary: format!(
                 "automatic recovery of the cluster from the sentinel at {}",
                 survivor.address
             ),
@@ -203,7 +210,7 @@ fn successor(group: &Group, roles: &Roles, reports: &Reports) -> Option<(HostPor
         reports.get(&(group.name.clone(), master.clone()))?,
         &group.lineage,
     );
-    let fork = Position::before(report).filter(|fork| lineage.line.knows(&fork.id))?;
+    let fork = Position::before(report).filter(|fork| lineage.chain.knows(&fork.id))?;
     let was_promoted = lineage
         .servers
         .get(master)
@@ -214,7 +221,7 @@ fn successor(group: &Group, roles: &Roles, reports: &Reports) -> Option<(HostPor
         .get(&group.address)
         .and_then(|record| record.position.as_ref());
     let has_everything = recorded
-        .and_then(|position| lineage.line.excess(position, &fork, false))
+        .and_then(|position| lineage.chain.excess(position, &fork, false))
         .is_some_and(|excess| excess.bytes == 0);
     let branch = Branch::forked(report.replid.as_ref()?, &fork);
     (was_promoted || has_everything).then(|| (master.clone(), branch))
@@ -245,7 +252,7 @@ mod tests {
         let roles = servers
             .iter()
             .map(|&(port, master)| (at(port), (master > 0).then(|| at(master))));
-        correct(&mut state, &[(name.clone(), roles.collect())].into(), WallTime(1));
+        prepare_manual(&mut state, &[(name.clone(), roles.collect())].into(), WallTime(1));
         let group = state.groups.get(&name).unwrap();
         assert!(group.has_server(&at(1)) && group.config_epoch >= EPOCH_JUMP);
         state

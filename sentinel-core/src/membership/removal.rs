@@ -6,7 +6,7 @@ use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{HostPort, NodeId, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
-use super::presence::FEWEST_VOTERS;
+use super::presence::MIN_VOTERS;
 use crate::time::MonoTime;
 
 /// Why a sentinel is not removed; the text names the remedy.
@@ -162,7 +162,7 @@ pub(super) fn forgotten_by_reset(known: &Knowledge) -> BTreeSet<NodeId> {
     let voters = config
         .new
         .difference(&connected)
-        .take(config.new.len().saturating_sub(FEWEST_VOTERS));
+        .take(config.new.len().saturating_sub(MIN_VOTERS));
     config
         .learners
         .difference(&connected)
@@ -182,7 +182,7 @@ pub(super) fn is_needed_for_change(known: &Knowledge, has_surplus_voter: bool, n
     others.remove(&raft.raft_id);
     has_majority
         && !config.is_majority(&others)
-        && config.new.len() >= FEWEST_VOTERS
+        && config.new.len() >= MIN_VOTERS
         && (config.old.is_some()
             || has_surplus_voter
             || known.trusted(now).any(|(_, peer)| is_newcomer(&peer.statement)))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use sentinel_proto::peer::LOG_VERSION;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 
-use super::HEARD_MS;
+use super::HELLO_TTL_MS;
 use super::knowledge::Knowledge;
 use super::output::Reasons;
 use crate::observe::infrastructure::Measured;
@@ -92,13 +92,13 @@ pub struct ClusterSnapshot {
     /// The members, then the expected and the unjoined sentinels.
     pub members: Vec<MemberSnapshot>,
     /// The masters.
-    pub names: Vec<MasterSnapshot>,
+    pub masters: Vec<MasterSnapshot>,
     /// How many more voters may fail.
     pub failures_tolerated: u64,
     /// A sentinel connected or joined within the last few seconds.
     pub is_forming: bool,
     /// This voter should finish a pending membership change before it stops.
-    pub is_needed: bool,
+    pub is_needed_for_change: bool,
     /// Warnings about the way in which masters share sentinels. Each is about one master.
     pub warnings: Vec<crate::observe::preflight::Finding>,
     /// Why failover is not enabled for any master.
@@ -118,7 +118,7 @@ impl ClusterSnapshot {
 pub(super) fn cluster(
     known: &Knowledge,
     reasons: &Reasons,
-    is_needed: bool,
+    is_needed_for_change: bool,
     now: MonoTime,
 ) -> ClusterSnapshot {
     let raft = &known.raft;
@@ -134,23 +134,23 @@ pub(super) fn cluster(
     members.extend(expected(known));
     members.extend(known.unjoined_peers(now).map(|(_, peer)| MemberSnapshot {
         myid: Some(peer.statement.myid.clone()),
-        monitors: Arc::new(peer.statement.names.keys().cloned().collect()),
+        monitors: Arc::new(peer.statement.masters.keys().cloned().collect()),
         healthy: true,
         last_contact_ms: Some(0),
         stable_ms: Some(now.ms_since(peer.since)),
         version: Some(peer.statement.version),
-        ..unseen(&peer.address, Role::Unjoined)
+        ..address_only(&peer.address, Role::Unjoined)
     }));
     let reason = reasons.get(&None).map(ToString::to_string);
     ClusterSnapshot {
         cluster_id: raft.cluster_id,
         members,
-        names: masters(known, reasons, reason.as_deref()),
+        masters: masters(known, reasons, reason.as_deref()),
         failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
         is_forming: known
             .trusted(now)
-            .any(|(_, peer)| now.ms_since(peer.since) < HEARD_MS),
-        is_needed,
+            .any(|(_, peer)| now.ms_since(peer.since) < HELLO_TTL_MS),
+        is_needed_for_change,
         warnings: super::overlap::findings(known, now),
         reason,
     }
@@ -187,7 +187,7 @@ pub(super) fn newcomers(
             && !is_member(&statement.myid)
             && known.is_trusted(key, peer, now)
         {
-            for (name, _) in statement.names.iter().filter(|(_, about)| about.monitored) {
+            for (name, _) in statement.masters.iter().filter(|(_, about)| about.monitored) {
                 newcomers
                     .entry(name.clone())
                     .or_default()
@@ -212,7 +212,7 @@ fn monitored_by(known: &Knowledge, node: NodeId) -> Arc<BTreeSet<MasterName>> {
 }
 
 /// A sentinel of which only the address is known.
-fn unseen(address: &HostPort, role: Role) -> MemberSnapshot {
+fn address_only(address: &HostPort, role: Role) -> MemberSnapshot {
     MemberSnapshot {
         node: None,
         myid: None,
@@ -238,12 +238,12 @@ fn this_node(known: &Knowledge, role: Role, monitors: Arc<BTreeSet<MasterName>>)
         is_self: true,
         leads: raft.leads,
         monitors,
-        healthy: known.copy_at.is_none() && known.store_error.is_none() && !measured.is_stalled(),
+        healthy: known.key_conflict.is_none() && known.store_error.is_none() && !measured.is_stalled(),
         measured,
         last_contact_ms: Some(0),
-        last_index: Some(raft.last.1),
+        last_index: Some(raft.last_entry.1),
         version: Some(LOG_VERSION),
-        ..unseen(&known.address, role)
+        ..address_only(&known.address, role)
     }
 }
 
@@ -264,23 +264,23 @@ fn member(
     }
     let (member, measured) = (raft.state.members.get(&node)?, known.measured_of(node));
     let peer = known.peers.get(&member.key);
-    let fellow =
+    let connected =
         peer.filter(|peer| (peer.statement.cluster_id, peer.statement.raft_id) == (raft.cluster_id, node));
     Some(MemberSnapshot {
         node: Some(node),
         myid: Some(member.myid.clone()),
         leads: raft.raft_leader == Some(node),
         monitors,
-        healthy: fellow.is_some() && !measured.is_stalled(),
+        healthy: connected.is_some() && !measured.is_stalled(),
         measured,
         last_contact_ms: known
             .peers
             .heard_at(member.key.fingerprint(), now)
             .map(|at| now.ms_since(at)),
         last_index: raft.matched.get(&node).copied(),
-        stable_ms: fellow.map(|peer| now.ms_since(peer.since)),
+        stable_ms: connected.map(|peer| now.ms_since(peer.since)),
         version: peer.map(|peer| peer.statement.version),
-        ..unseen(&member.address, role)
+        ..address_only(&member.address, role)
     })
 }
 
@@ -304,7 +304,7 @@ fn expected(known: &Knowledge) -> Vec<MemberSnapshot> {
             None => rows.push(MemberSnapshot {
                 myid: expected.myid.clone(),
                 monitors: Arc::new(BTreeSet::from([expected.master.clone()])),
-                ..unseen(&expected.address, Role::Expected)
+                ..address_only(&expected.address, Role::Expected)
             }),
         }
     }

@@ -10,7 +10,7 @@ use super::knowledge::Knowledge;
 use super::succession::{has_leader, is_branch};
 use crate::time::MonoTime;
 
-pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
+pub(super) fn build(known: &Knowledge, now: MonoTime) -> Statement {
     let raft = &known.raft;
     Statement {
         version: LOG_VERSION,
@@ -18,13 +18,13 @@ pub(super) fn of(known: &Knowledge, now: MonoTime) -> Statement {
         raft_id: raft.raft_id,
         cluster_id: raft.cluster_id,
         rank: raft.rank,
-        left: raft.left.clone(),
+        former_memberships: raft.left.clone(),
         monitors_all: !known.local.peers.is_empty(),
-        names: masters(known, now),
-        group: (raft.cluster_id != 0 && raft.has_log).then(|| cluster(known, now)),
-        expects: known.expected_keys(),
-        lines_applied: known.is_file_imported(),
-        vouches: vouches(known, now),
+        masters: masters(known, now),
+        cluster: (raft.cluster_id != 0 && raft.has_log).then(|| cluster(known, now)),
+        expected_keys: known.expected_keys(),
+        config_applied: known.is_file_imported(),
+        vouched_keys: vouches(known, now),
     }
 }
 
@@ -32,7 +32,7 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
     let (raft, hellos) = (&known.raft, &known.hellos);
     let of_unjoined: BTreeSet<&MasterName> = known
         .unjoined_peers(now)
-        .flat_map(|(_, peer)| peer.statement.names.keys())
+        .flat_map(|(_, peer)| peer.statement.masters.keys())
         .collect();
     let not_imported = known
         .local
@@ -57,14 +57,14 @@ fn masters(known: &Knowledge, now: MonoTime) -> BTreeMap<MasterName, MasterState
                     _ => BTreeSet::new(),
                 },
                 is_master: known
-                    .masters
+                    .reported_masters
                     .get(name)
                     .is_some_and(|masters| masters.contains(&group.address)),
-                hears_itself: !enabled && known.hears_itself(name, now),
-                hears_cluster: others().any(|(_, sender)| sender.is_enabled),
-                hears_anybody: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
-                meets_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
-                redis_sentinel: hellos.redis_sentinels(name),
+                hears_own_hellos: !enabled && known.hears_itself(name, now),
+                hears_other_cluster: others().any(|(_, sender)| sender.is_enabled),
+                hears_other_sentinels: !enabled && hellos.hears_anybody(name, RECENT_MS, now),
+                knows_unjoined: of_unjoined.contains(name) || others().any(|(_, sender)| !sender.is_enabled),
+                redis_sentinels: hellos.redis_sentinels(name),
             };
             (name.clone(), about)
         })
@@ -75,25 +75,25 @@ fn cluster(known: &Knowledge, now: MonoTime) -> ClusterStatement {
     let raft = &known.raft;
     let raft_leader = match raft.leads {
         true => Some((known.address.clone(), known.local.key)),
-        false => known.raft_leader().filter(|_| !known.has_idle_leader()),
+        false => known.raft_leader().filter(|_| !known.has_stale_leader()),
     };
     // The log's position changes with every entry, and matters only without a Raft leader.
-    let (term, last) = match known.has_working_leader() {
+    let (term, last_log_id) = match known.has_working_leader() {
         true => (0, (0, 0)),
-        false => (raft.term, raft.last),
+        false => (raft.term, raft.last_entry),
     };
     ClusterStatement {
         term,
-        last,
+        last_log_id,
         config_index: raft.config.index,
         members: raft.config.members(),
-        leads: raft.leads,
+        is_leader: raft.leads,
         raft_leader_key: raft_leader.as_ref().map(|(_, key)| key.fingerprint()),
         raft_leader: raft_leader.map(|(address, _)| address),
         enable_in_log: raft.enable_in_log,
         dissolved: raft.dissolve_in_log,
         predecessors: raft.state.membership.predecessors.clone(),
-        met: other_clusters(known, now),
+        known_clusters: other_clusters(known, now),
     }
 }
 
@@ -104,7 +104,7 @@ fn cluster(known: &Knowledge, now: MonoTime) -> ClusterStatement {
 fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
     let members = known.trusted(now).filter(|(key, peer)| {
         let statement = &peer.statement;
-        let is_alive = statement.group.as_ref().is_some_and(|cluster| {
+        let is_alive = statement.cluster.as_ref().is_some_and(|cluster| {
             !cluster.dissolved
                 && (has_leader(statement) || cluster.enable_in_log && !is_branch(known, statement))
         });
@@ -119,8 +119,8 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
         // A master is suspended only for a cluster that really manages it (R8 in docs/dev/MEMBERSHIP.md).
         let conflicts =
             |name: &MasterName| has_leader(statement) && (is_branch || known.shares_servers(name, statement));
-        let names = statement
-            .names
+        let masters = statement
+            .masters
             .iter()
             .filter(|(name, _)| !known.is_enabled(name) || conflicts(name));
         KnownCluster {
@@ -128,7 +128,9 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
                 && !known.refusals.is_refused_by(statement.cluster_id, now),
             rank: statement.rank,
             cluster_id: statement.cluster_id,
-            names: names.map(|(name, about)| (name.clone(), about.enabled)).collect(),
+            masters: masters
+                .map(|(name, about)| (name.clone(), about.enabled))
+                .collect(),
         }
     });
     clusters.collect::<BTreeSet<_>>().into_iter().collect()
@@ -139,7 +141,7 @@ fn other_clusters(known: &Knowledge, now: MonoTime) -> Vec<KnownCluster> {
 fn vouches(known: &Knowledge, now: MonoTime) -> BTreeMap<KeyHash, BTreeSet<MasterName>> {
     let mut vouches: BTreeMap<KeyHash, BTreeSet<MasterName>> = BTreeMap::new();
     let mut peers = known.peers.iter().peekable();
-    if known.raft.cluster_id == 0 || peers.peek().is_some() && peers.all(|(_, peer)| peer.secret) {
+    if known.raft.cluster_id == 0 || peers.peek().is_some() && peers.all(|(_, peer)| peer.has_credentials) {
         return vouches;
     }
     for (name, key, _) in known.hellos.senders() {

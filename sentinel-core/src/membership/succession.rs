@@ -11,7 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use sentinel_proto::peer::{LeftBecause, MasterStatement, RECOVERY_SINCE, Statement, Support};
+use sentinel_proto::peer::{LeaveReason, MasterStatement, RECOVERY_SINCE, Statement, Support};
 use sentinel_proto::types::{HostPort, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
@@ -24,9 +24,9 @@ use crate::commit::{BY_OPERATOR, is_cluster};
 use crate::time::MonoTime;
 
 /// All conditions must hold for this long.
-const HOLD_MS: u64 = 10_000;
+const STABLE_MS: u64 = 10_000;
 /// A supporter repeats its message this often ...
-const BACK_MS: u64 = 1_000;
+const SUPPORT_INTERVAL_MS: u64 = 1_000;
 /// ... and each counts for this long. A survivor that is not scheduled for as long starts its wait again.
 const SUPPORT_LASTS_MS: u64 = 3_500;
 
@@ -43,7 +43,7 @@ impl Supporter {
         let is_due = self.last.is_none_or(|(previous, at)| {
             now.ms_since(at)
                 >= if previous == key {
-                    BACK_MS
+                    SUPPORT_INTERVAL_MS
                 } else {
                     SUPPORT_LASTS_MS
                 }
@@ -53,8 +53,8 @@ impl Supporter {
         }
         self.last = Some((key, now));
         // The survivor may miss a hello that this node receives, so the objection lasts until the next one.
-        let objects = objects(known, HELLO_WHEN_ENABLED_MS + HELLO_MS, now);
-        Some(Effect::Back(key, Support { cluster_id, objects }))
+        let is_veto = vetoes_recovery(known, HELLO_WHEN_ENABLED_MS + HELLO_MS, now);
+        Some(Effect::SendSupport(key, Support { cluster_id, is_veto }))
     }
 }
 
@@ -71,7 +71,7 @@ impl ConditionTimer {
             .since
             .filter(|_| now.ms_since(self.checked_at) < SUPPORT_LASTS_MS);
         (self.since, self.checked_at) = (holds.then(|| unbroken.unwrap_or(now)), now);
-        self.since.is_some_and(|since| now.ms_since(since) >= HOLD_MS)
+        self.since.is_some_and(|since| now.ms_since(since) >= STABLE_MS)
     }
 }
 
@@ -88,14 +88,14 @@ impl Succession {
         let is_stranded =
             self.stranded.has_lasted(has_lost_majority, now) || known.mutants.has(Mutant::SuccessorDisplaces);
         if yields(known, is_stranded, now) {
-            Some(Transition::Leave(LeftBecause::SuccessorSeen))
+            Some(Transition::Leave(LeaveReason::SuccessorSeen))
         } else if self
             .supported
             .has_lasted(has_lost_majority && may_recover(known, now), now)
         {
             // If the store fails, the wait starts again.
             self.supported = ConditionTimer::default();
-            Some(Transition::Succeed)
+            Some(Transition::AutoRecover)
         } else {
             None
         }
@@ -105,11 +105,11 @@ impl Succession {
 fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
     !known.has_working_leader()
         && !known.raft.config.is_majority(&known.connected_members())
-        && !fellow_has_leader(known, now)
+        && !member_knows_leader(known, now)
 }
 
 /// Whether a connected member of this node's cluster knows a Raft leader.
-pub(super) fn fellow_has_leader(known: &Knowledge, now: MonoTime) -> bool {
+pub(super) fn member_knows_leader(known: &Knowledge, now: MonoTime) -> bool {
     known
         .trusted(now)
         .any(|(_, peer)| peer.statement.cluster_id == known.raft.cluster_id && has_leader(&peer.statement))
@@ -117,7 +117,7 @@ pub(super) fn fellow_has_leader(known: &Knowledge, now: MonoTime) -> bool {
 
 pub(super) fn has_leader(statement: &Statement) -> bool {
     statement
-        .group
+        .cluster
         .as_ref()
         .is_some_and(|cluster| cluster.raft_leader.is_some())
 }
@@ -129,8 +129,8 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
         return None;
     }
     let is_rival = |statement: &Statement| {
-        let mut names = statement.names.iter();
-        names.any(|(name, about)| about.enabled && known.monitors(name))
+        let mut masters = statement.masters.iter();
+        masters.any(|(name, about)| about.enabled && known.monitors(name))
     };
     let members = || {
         known
@@ -147,20 +147,20 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
     let peers = members().filter_map(|(key, peer)| {
         let statement = &peer.statement;
         let cluster = statement
-            .group
+            .cluster
             .as_ref()
             .filter(|cluster| cluster.enable_in_log && cluster.raft_leader.is_none())?;
         [0, statement.cluster_id].contains(&raft.cluster_id).then_some((
             statement.rank,
             statement.cluster_id,
-            cluster.last,
+            cluster.last_log_id,
             Reverse(key),
         ))
     });
     let own = (raft.has_log && raft.enable_in_log).then_some((
         raft.rank,
         raft.cluster_id,
-        raft.last,
+        raft.last_entry,
         Reverse(known.local.key),
     ));
     peers
@@ -170,7 +170,7 @@ fn survivor(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, u64)> {
 }
 
 /// Whether this node forbids a recovery: it is turned off, `durability sync` is in use, or a cluster may run elsewhere.
-fn objects(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
+fn vetoes_recovery(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bool {
     let raft = &known.raft;
     let has_sync = raft.has_unapplied_sync || raft.state.has_sync() || known.local.has_sync;
     let hears_unreachable_member = known.hellos.senders().any(|(_, key, sender)| {
@@ -186,23 +186,24 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
     let raft = &known.raft;
     // Silence is evidence only if this node or a supporter receives its own hellos. The supporters may know newer replicas.
     let receives_hellos = || {
-        let backers = || {
+        let supporters = || {
             known
                 .trusted(now)
                 .filter(|(_, peer)| support(known, peer, now).is_some())
         };
         known.monitored().iter().any(|name| {
-            let hears = |about: &MasterStatement| about.hears_itself && known.hellos.refusal(name).is_none();
+            let hears =
+                |about: &MasterStatement| about.hears_own_hellos && known.hellos.refusal(name).is_none();
             known.hellos.echoed_within(name, SUPPORT_LASTS_MS, now)
-                || backers().any(|(_, peer)| peer.statement.names.get(name).is_some_and(hears))
+                || supporters().any(|(_, peer)| peer.statement.masters.get(name).is_some_and(hears))
         })
     };
     survivor(known, now).is_some_and(|(key, _)| key == known.local.key)
-        && raft.state.understood >= RECOVERY_SINCE
-        && !objects(known, RECENT_MS, now)
+        && raft.state.log_version >= RECOVERY_SINCE
+        && !vetoes_recovery(known, RECENT_MS, now)
         && !known
             .trusted(now)
-            .any(|(_, peer)| support(known, peer, now).is_some_and(|support| support.objects))
+            .any(|(_, peer)| support(known, peer, now).is_some_and(|support| support.is_veto))
         && receives_hellos()
         && is_supported_by_majority(known, now)
 }
@@ -221,7 +222,7 @@ struct Seat<'a> {
 }
 
 fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
-    let is_backer = |key: PublicKey| {
+    let is_supporter = |key: PublicKey| {
         let is_admissible = |peer: &Peer| {
             [0, known.raft.cluster_id].contains(&peer.statement.cluster_id)
                 && admission::objection(known, key, peer, now).is_none()
@@ -238,11 +239,11 @@ fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
         .flat_map(|name| known.hellos.redis_sentinels(name))
         .collect();
     let seats = seats(known, &redis_sentinels, now);
-    let backers = seats
+    let supporters = seats
         .iter()
-        .filter(|seat| seat.holder.is_some_and(is_backer))
+        .filter(|seat| seat.holder.is_some_and(is_supporter))
         .count();
-    backers.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
+    supporters.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
 }
 
 /// The seats of the committed members.
@@ -327,7 +328,7 @@ fn seats<'a>(
 /// Whether a peer's cluster and ours descend from the same one, through at least one automatic recovery.
 pub(super) fn is_branch(known: &Knowledge, statement: &Statement) -> bool {
     let (raft, ours) = (&known.raft, &known.raft.state.membership.predecessors);
-    let is_related = statement.group.as_ref().is_some_and(|cluster| {
+    let is_related = statement.cluster.as_ref().is_some_and(|cluster| {
         let theirs = &cluster.predecessors;
         ours.contains(&statement.cluster_id)
             || theirs
@@ -366,11 +367,14 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
     };
     // What is left of a cluster can neither act nor recover beside another one on the same servers.
     let is_neighbour = |other: &Statement| {
-        let is_enabled = other.group.as_ref().is_some_and(|cluster| cluster.enable_in_log);
+        let is_enabled = other
+            .cluster
+            .as_ref()
+            .is_some_and(|cluster| cluster.enable_in_log);
         other.cluster_id != raft.cluster_id
             && is_enabled
-            && other.names.keys().any(|name| known.shares_servers(name, other))
-            && !objects(known, RECENT_MS, now)
+            && other.masters.keys().any(|name| known.shares_servers(name, other))
+            && !vetoes_recovery(known, RECENT_MS, now)
     };
     let mut branches = known.trusted(now).filter(|(_, peer)| {
         is_branch(known, &peer.statement) || is_stranded && is_neighbour(&peer.statement)

@@ -51,13 +51,13 @@ struct Node {
 }
 
 impl Node {
-    fn of(raft: RaftFacts, enough: bool) -> Self {
+    fn of(raft: RaftFacts, has_quorum_one: bool) -> Self {
         let own = Local {
             file_options: Arc::default(),
             key: key(5),
             myid: id(5),
             monitors: BTreeSet::from([name()]).into(),
-            enough: enough.then(name).into_iter().collect(),
+            quorum_one_masters: has_quorum_one.then(name).into_iter().collect(),
             peers: Vec::new(),
             alone: false,
             auto_recover: true,
@@ -72,17 +72,17 @@ impl Node {
             now,
             effects: Vec::new(),
         };
-        node.tell(Input::Tick);
+        node.step(Input::Tick);
         node
     }
 
-    fn unjoined(odown_quorum: u32, enough: bool) -> Self {
+    fn unjoined(odown_quorum: u32, has_quorum_one: bool) -> Self {
         let raft = RaftFacts {
             raft_id: NodeId(5),
             state: Arc::new(settings(odown_quorum)),
             ..RaftFacts::default()
         };
-        Self::of(raft, enough)
+        Self::of(raft, has_quorum_one)
     }
 
     /// The Raft leader of a cluster whose voters are node 5 and `others`.
@@ -101,7 +101,7 @@ impl Node {
             rank: 50,
             has_log: true,
             term: 1,
-            last: (1, 9),
+            last_entry: (1, 9),
             committed: 9,
             config: Config {
                 new: voters,
@@ -117,33 +117,33 @@ impl Node {
         Self::of(raft, false)
     }
 
-    fn tell(&mut self, input: Input) {
+    fn step(&mut self, input: Input) {
         self.core.step(self.now, input, &mut self.effects);
     }
 
     /// Advances time, while this node receives its own hellos and those of `senders`.
-    fn wait(&mut self, ms: u64, speakers: &[u8]) {
+    fn wait(&mut self, ms: u64, senders: &[u8]) {
         for _ in 0..ms / TICK_MS {
             self.now = self.now.plus(TICK_MS);
-            for n in speakers.iter().chain(&[5]) {
-                self.tell(Input::Heard(
+            for n in senders.iter().chain(&[5]) {
+                self.step(Input::Hello(
                     name(),
                     hello(*n, if *n == 5 { self.core.raft().cluster_id } else { 0 }),
                 ));
             }
-            self.tell(Input::Tick);
+            self.step(Input::Tick);
         }
     }
 
-    fn meet(&mut self, n: u8, secret: bool, statement: Statement) {
+    fn connect(&mut self, n: u8, has_credentials: bool, statement: Statement) {
         let met = PeerConnected {
             key: key(n),
-            boot: 1,
+            boot_id: 1,
             address: at(26_380 + u16::from(n)),
-            secret,
+            has_credentials,
             statement: Arc::new(statement),
         };
-        self.tell(Input::PeerConnected(Box::new(met)));
+        self.step(Input::PeerConnected(Box::new(met)));
     }
 
     fn bootstraps(&self) -> Option<BootstrapCause> {
@@ -155,7 +155,7 @@ impl Node {
 
     fn answer_to(&mut self, n: u8) -> JoinAnswer {
         self.effects.clear();
-        self.tell(Input::AskedJoin(key(n), self.core.raft().cluster_id));
+        self.step(Input::AskedJoin(key(n), self.core.raft().cluster_id));
         let mut answers = self.effects.iter().filter_map(|effect| match effect {
             Effect::AnswerJoin(to, _, answer) if *to == key(n) => Some(answer.clone()),
             _ => None,
@@ -169,7 +169,7 @@ fn member(n: u8) -> Member {
         key: key(n),
         monitors: BTreeSet::from([name()]).into(),
         monitors_all: false,
-        ..Member::unproven(id(n), at(26_380 + u16::from(n)))
+        ..Member::without_key(id(n), at(26_380 + u16::from(n)))
     }
 }
 
@@ -186,7 +186,7 @@ fn hello(n: u8, cluster_id: u64) -> ClusterHello {
     }
 }
 
-fn about(master: HostPort) -> MasterStatement {
+fn master_statement(master: HostPort) -> MasterStatement {
     MasterStatement {
         monitored: true,
         enabled: false,
@@ -194,28 +194,28 @@ fn about(master: HostPort) -> MasterStatement {
         config_epoch: 0,
         replicas: BTreeSet::new(),
         is_master: true,
-        hears_itself: true,
-        hears_cluster: false,
-        hears_anybody: false,
-        meets_unjoined: false,
-        redis_sentinel: BTreeMap::new(),
+        hears_own_hellos: true,
+        hears_other_cluster: false,
+        hears_other_sentinels: false,
+        knows_unjoined: false,
+        redis_sentinels: BTreeMap::new(),
     }
 }
 
 /// The statement of node `n` as a member of this cluster, or as unjoined if `cluster_id` is 0.
-fn said(n: u8, cluster_id: u64) -> Statement {
-    let group = (cluster_id != 0).then(|| ClusterStatement {
+fn statement_of(n: u8, cluster_id: u64) -> Statement {
+    let cluster = (cluster_id != 0).then(|| ClusterStatement {
         term: 0,
-        last: (0, 0),
+        last_log_id: (0, 0),
         config_index: 9,
         members: BTreeSet::new(),
-        leads: false,
+        is_leader: false,
         raft_leader: None,
         raft_leader_key: None,
         enable_in_log: false,
         dissolved: false,
         predecessors: Vec::new(),
-        met: Vec::new(),
+        known_clusters: Vec::new(),
     });
     Statement {
         version: LOG_VERSION,
@@ -223,26 +223,26 @@ fn said(n: u8, cluster_id: u64) -> Statement {
         raft_id: NodeId(u64::from(n)),
         cluster_id,
         rank: cluster_id,
-        left: Vec::new(),
+        former_memberships: Vec::new(),
         monitors_all: false,
-        names: BTreeMap::<MasterName, _>::from([(name(), about(at(6379)))]),
-        group,
-        expects: None,
-        lines_applied: true,
-        vouches: BTreeMap::new(),
+        masters: BTreeMap::<MasterName, _>::from([(name(), master_statement(at(6379)))]),
+        cluster,
+        expected_keys: None,
+        config_applied: true,
+        vouched_keys: BTreeMap::new(),
     }
 }
 
 #[test]
 fn the_unjoined_node_with_the_smallest_id_bootstraps_after_a_second() {
     let mut node = Node::unjoined(2, false);
-    node.meet(7, true, said(7, 0));
+    node.connect(7, true, statement_of(7, 0));
     node.wait(800, &[]);
     assert_eq!(node.bootstraps(), None);
     node.wait(600, &[]);
     assert_eq!(node.bootstraps(), Some(BootstrapCause::Meeting));
     let mut node = Node::unjoined(2, false);
-    node.meet(3, true, said(3, 0));
+    node.connect(3, true, statement_of(3, 0));
     node.wait(5_000, &[]);
     assert_eq!(node.bootstraps(), None, "number 3 goes first");
 }
@@ -250,7 +250,7 @@ fn the_unjoined_node_with_the_smallest_id_bootstraps_after_a_second() {
 #[test]
 fn an_untrusted_peer_counts_for_bootstrap_only_after_its_hello() {
     let mut node = Node::unjoined(2, false);
-    node.meet(7, false, said(7, 0));
+    node.connect(7, false, statement_of(7, 0));
     node.wait(4_000, &[]);
     assert_eq!(node.bootstraps(), None);
     node.wait(2_000, &[7]);
@@ -260,8 +260,8 @@ fn an_untrusted_peer_counts_for_bootstrap_only_after_its_hello() {
 #[test]
 fn a_hello_from_an_existing_cluster_delays_bootstrap() {
     let mut node = Node::unjoined(2, false);
-    node.meet(7, true, said(7, 0));
-    node.tell(Input::Heard(name(), hello(9, 90)));
+    node.connect(7, true, statement_of(7, 0));
+    node.step(Input::Hello(name(), hello(9, 90)));
     node.wait(6_000, &[]);
     assert_eq!(node.bootstraps(), None);
     node.wait(8_000, &[]);
@@ -283,32 +283,35 @@ fn a_single_sentinel_bootstraps_only_with_quorum_one_in_its_file() {
     let mut node = Node::unjoined(1, false);
     node.wait(60_000, &[]);
     assert_eq!(node.bootstraps(), None);
-    node.tell(Input::Operator(Request::Bootstrap));
+    node.step(Input::Operator(Request::Bootstrap));
     assert_eq!(node.bootstraps(), Some(BootstrapCause::Operator));
 }
 
 #[test]
 fn a_refused_join_request_gets_a_reason() {
     let mut node = Node::leading(&[]);
-    node.meet(7, true, said(7, 0));
-    assert_eq!(node.answer_to(7), JoinAnswer::Yes { rank: 50 });
-    node.meet(8, false, said(8, 0));
-    assert_eq!(node.answer_to(8), JoinAnswer::No(JoinRefusal::Untrusted));
-    let mut other = said(9, 0);
-    other.names.insert(name(), about(at(7000)));
-    node.meet(9, true, other);
-    let refusal = JoinRefusal::OtherData {
+    node.connect(7, true, statement_of(7, 0));
+    assert_eq!(node.answer_to(7), JoinAnswer::Accepted { rank: 50 });
+    node.connect(8, false, statement_of(8, 0));
+    assert_eq!(node.answer_to(8), JoinAnswer::Refused(JoinRefusal::Untrusted));
+    let mut other = statement_of(9, 0);
+    other.masters.insert(name(), master_statement(at(7000)));
+    node.connect(9, true, other);
+    let refusal = JoinRefusal::UnrelatedMaster {
         name: name(),
         theirs: at(7000),
         ours: at(6379),
     };
-    assert_eq!(node.answer_to(9), JoinAnswer::No(refusal));
+    assert_eq!(node.answer_to(9), JoinAnswer::Refused(refusal));
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, said(3, 50));
-    let mut same = said(9, 0);
+    node.connect(3, true, statement_of(3, 50));
+    let mut same = statement_of(9, 0);
     same.myid = id(3);
-    node.meet(9, true, same);
-    assert_eq!(node.answer_to(9), JoinAnswer::No(JoinRefusal::SameId(at(26_383))));
+    node.connect(9, true, same);
+    assert_eq!(
+        node.answer_to(9),
+        JoinAnswer::Refused(JoinRefusal::SameId(at(26_383)))
+    );
 }
 
 #[test]
@@ -320,27 +323,27 @@ fn failover_is_enabled_once_a_stable_majority_receives_its_own_hellos() {
             .any(|e| matches!(e, Effect::Propose(t, _) if *t == topic))
     };
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     node.wait(2_400, &[]);
     assert!(!enables(&node), "three seconds of quiet");
     node.wait(1_400, &[]);
     assert!(enables(&node));
     // One of the two members does not receive its own hellos.
     let mut node = Node::leading(&[3]);
-    let mut deaf = said(3, 50);
-    deaf.names.get_mut(&name()).unwrap().hears_itself = false;
-    node.meet(3, true, deaf);
+    let mut deaf = statement_of(3, 50);
+    deaf.masters.get_mut(&name()).unwrap().hears_own_hellos = false;
+    node.connect(3, true, deaf);
     node.wait(10_000, &[]);
     assert!(!enables(&node));
     assert!(
         node.core
             .reasons()
-            .any(|(_, why)| matches!(why, Reason::NotHeard { .. }))
+            .any(|(_, why)| matches!(why, Reason::HellosNotEchoed { .. }))
     );
     // An unjoined node that monitors the master is waited for, but not forever.
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, said(3, 50));
-    node.meet(7, true, said(7, 0));
+    node.connect(3, true, statement_of(3, 50));
+    node.connect(7, true, statement_of(7, 0));
     node.wait(7_000, &[]);
     assert!(!enables(&node));
     node.wait(3_000, &[]);
@@ -361,7 +364,7 @@ fn a_removal_is_predicted_and_never_ends_the_majority() {
         missing: 1,
     };
     assert_eq!(node.core.removal(&id(4)), Err(ends));
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     assert_eq!(
         node.core.removal(&id(3)),
         Err(RemoveRefusal::Connected(at(26_383)))
@@ -373,7 +376,7 @@ fn a_removal_is_predicted_and_never_ends_the_majority() {
 #[test]
 fn a_newcomer_at_the_address_of_a_voter_replaces_it_in_one_change() {
     let mut node = Node::leading(&[3, 4]);
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     // Node 8 answers at node 4's address, is a learner and has the log.
     let mut raft = node.core.raft().clone();
     let mut state = State::clone(&raft.state);
@@ -385,9 +388,9 @@ fn a_newcomer_at_the_address_of_a_voter_replaces_it_in_one_change() {
     raft.state = Arc::new(state);
     raft.config.learners.insert(NodeId(8));
     raft.matched.insert(NodeId(8), 9);
-    node.tell(Input::Raft(Box::new(raft)));
-    node.meet(8, true, said(8, 50));
-    node.tell(Input::Dialled(at(26_384), Dialled::Key(key(8))));
+    node.step(Input::Raft(Box::new(raft)));
+    node.connect(8, true, statement_of(8, 50));
+    node.step(Input::Dialled(at(26_384), Dialled::Key(key(8))));
     let changes = |node: &Node| {
         let changes = node.effects.iter().filter_map(|effect| match effect {
             Effect::Change(change, _) => Some(change.clone()),
@@ -406,7 +409,7 @@ fn a_newcomer_at_the_address_of_a_voter_replaces_it_in_one_change() {
 fn a_learner_is_promoted_once_it_lacks_only_in_flight_entries() {
     let promotes = |matched: u64, committed: u64| {
         let mut node = Node::leading(&[3]);
-        node.meet(3, true, said(3, 50));
+        node.connect(3, true, statement_of(3, 50));
         let mut raft = node.core.raft().clone();
         let mut state = State::clone(&raft.state);
         state.members.insert(NodeId(8), member(8));
@@ -414,12 +417,13 @@ fn a_learner_is_promoted_once_it_lacks_only_in_flight_entries() {
         raft.config.learners.insert(NodeId(8));
         raft.matched.insert(NodeId(8), matched);
         raft.committed = committed;
-        node.tell(Input::Raft(Box::new(raft)));
-        node.meet(8, true, said(8, 50));
+        node.step(Input::Raft(Box::new(raft)));
+        node.connect(8, true, statement_of(8, 50));
         node.wait(1_200, &[]);
         let promotion = ConfigChange::Promote(NodeId(8), BTreeSet::new());
-        let is_it = |effect: &Effect| matches!(effect, Effect::Change(change, _) if *change == promotion);
-        node.effects.iter().any(is_it)
+        let is_promotion =
+            |effect: &Effect| matches!(effect, Effect::Change(change, _) if *change == promotion);
+        node.effects.iter().any(is_promotion)
     };
     assert!(promotes(60, 100));
     assert!(!promotes(30, 100), "it lacks too many");
@@ -430,19 +434,19 @@ fn a_learner_is_promoted_once_it_lacks_only_in_flight_entries() {
 #[test]
 fn a_lagging_voter_accepts_raft_messages_from_a_newer_member() {
     let node = Node::leading(&[3]);
-    let (raft, mut newer) = (node.core.raft(), said(6, 50));
-    assert_eq!(may_speak_raft(raft, key(6), &newer, true), Some(NodeId(6)));
-    assert_eq!(may_speak_raft(raft, key(6), &newer, false), None, "a stranger");
-    if let Some(group) = &mut newer.group {
+    let (raft, mut newer) = (node.core.raft(), statement_of(6, 50));
+    assert_eq!(raft_sender_id(raft, key(6), &newer, true), Some(NodeId(6)));
+    assert_eq!(raft_sender_id(raft, key(6), &newer, false), None, "a stranger");
+    if let Some(group) = &mut newer.cluster {
         group.config_index = raft.config.index - 1;
     }
     assert_eq!(
-        may_speak_raft(raft, key(6), &newer, true),
+        raft_sender_id(raft, key(6), &newer, true),
         None,
         "it is behind itself"
     );
     assert_eq!(
-        may_speak_raft(raft, key(6), &said(3, 50), true),
+        raft_sender_id(raft, key(6), &statement_of(3, 50), true),
         None,
         "in the name of another"
     );
@@ -452,12 +456,12 @@ fn a_lagging_voter_accepts_raft_messages_from_a_newer_member() {
 #[test]
 fn a_peer_that_claims_to_have_joined_must_still_pass_admission() {
     let mut node = Node::leading(&[6]);
-    node.meet(6, true, said(6, 50));
+    node.connect(6, true, statement_of(6, 50));
     let liar = Statement {
         raft_id: NodeId(77),
-        ..said(6, 50)
+        ..statement_of(6, 50)
     };
-    node.meet(7, true, liar);
+    node.connect(7, true, liar);
     node.wait(3_000, &[]);
     let taken = |node: &Node| {
         let effects = node.effects.iter();
@@ -466,7 +470,7 @@ fn a_peer_that_claims_to_have_joined_must_still_pass_admission() {
             .count()
     };
     assert_eq!(taken(&node), 0, "it has the id of a member that is there");
-    node.meet(8, true, said(8, 50));
+    node.connect(8, true, statement_of(8, 50));
     node.wait(400, &[]);
     assert_eq!(taken(&node), 1);
 }
@@ -474,14 +478,14 @@ fn a_peer_that_claims_to_have_joined_must_still_pass_admission() {
 #[test]
 fn a_removal_can_be_asked_of_any_member_while_there_is_a_raft_leader() {
     let mut node = Node::leading(&[6, 7]);
-    node.meet(6, true, said(6, 50));
+    node.connect(6, true, statement_of(6, 50));
     for raft_leader in [Some(NodeId(6)), None] {
         let raft = RaftFacts {
             leads: false,
             raft_leader,
             ..node.core.raft().clone()
         };
-        node.tell(Input::Raft(Box::new(raft)));
+        node.step(Input::Raft(Box::new(raft)));
         let judged = node.core.removal(&id(7));
         assert_eq!(
             judged.err(),
@@ -505,7 +509,7 @@ fn redis_sentinel(master: HostPort, config_epoch: u64) -> Input {
 /// Delivers a hello, and returns the master address that the node proposes in response.
 fn followed(node: &mut Node, hello: Input) -> Option<HostPort> {
     node.effects.clear();
-    node.tell(hello);
+    node.step(hello);
     node.effects.iter().find_map(|effect| match effect {
         Effect::Propose(Topic::Follow(_), commands) => match &commands[..] {
             [Command::Import { address, .. }] => Some(address.clone()),
@@ -529,13 +533,13 @@ fn redis_sentinel_failovers_are_adopted_until_failover_is_enabled() {
     );
     assert_eq!(followed(&mut node, redis_sentinel(at(6380), 3)), Some(at(6380)));
     let mut node = Node::unjoined(2, false);
-    node.tell(masters(&[6379]));
+    node.step(masters(&[6379]));
     assert_eq!(
         followed(&mut node, redis_sentinel(at(6380), 3)),
         None,
         "our master says that it is one, and nobody else does"
     );
-    node.tell(masters(&[6379, 6380]));
+    node.step(masters(&[6379, 6380]));
     assert_eq!(followed(&mut node, redis_sentinel(at(6380), 3)), Some(at(6380)));
 
     let mut node = Node::leading(&[]);
@@ -546,8 +550,8 @@ fn redis_sentinel_failovers_are_adopted_until_failover_is_enabled() {
         state: Arc::new(state),
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
-    node.tell(Input::Proposed(Topic::Follow(name()), true));
+    node.step(Input::Raft(Box::new(raft)));
+    node.step(Input::Proposed(Topic::Follow(name()), true));
     assert_eq!(followed(&mut node, redis_sentinel(at(6380), 4)), None, "it acts");
 }
 
@@ -567,7 +571,7 @@ fn an_ignored_file_with_a_higher_epoch_causes_one_warning() {
         state: Arc::new(state),
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
     node.wait(8_000, &[]);
     let warnings = node.effects.iter().filter_map(|effect| match effect {
         Effect::Log(text) => Some(text.as_str()),
@@ -585,22 +589,22 @@ fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
         // `recover` keeps the rank. An automatic recovery does not, and never ends a cluster that has a Raft leader.
         let mut statement = Statement {
             rank: 50,
-            ..said(n, 60)
+            ..statement_of(n, 60)
         };
-        if let Some(group) = &mut statement.group {
+        if let Some(group) = &mut statement.cluster {
             group.predecessors = vec![50];
         }
         statement
     };
     let leaves = |node: &Node| node.effects.iter().any(|e| matches!(e, Effect::Leave { .. }));
-    node.meet(8, true, successor(8));
+    node.connect(8, true, successor(8));
     node.wait(2_000, &[]);
     assert!(!leaves(&node));
-    node.meet(6, true, successor(6));
+    node.connect(6, true, successor(6));
     assert!(leaves(&node), "it was a member: it made the group anew");
 
     let mut node = Node::leading(&[6]);
-    node.meet(
+    node.connect(
         6,
         true,
         Statement {
@@ -618,8 +622,8 @@ fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
         raft_leader: None,
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
-    node.meet(8, true, successor(8));
+    node.step(Input::Raft(Box::new(raft)));
+    node.connect(8, true, successor(8));
     node.wait(GONE_MS - 400, &[]);
     assert!(!leaves(&node));
     node.wait(800, &[]);
@@ -629,17 +633,17 @@ fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
 #[test]
 fn a_removed_sentinel_reports_its_removal_while_it_has_no_leader() {
     let mut node = Node::leading(&[6, 7]);
-    node.meet(6, true, said(6, 50));
+    node.connect(6, true, statement_of(6, 50));
     let raft = RaftFacts {
         leads: false,
         raft_leader: None,
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
-    let removed = JoinAnswer::No(JoinRefusal::Removed);
-    node.tell(Input::JoinAnswer(key(6), 50, removed));
-    node.tell(Input::Lost(key(6)));
-    node.meet(6, true, said(6, 50));
+    node.step(Input::Raft(Box::new(raft)));
+    let removed = JoinAnswer::Refused(JoinRefusal::Removed);
+    node.step(Input::JoinAnswer(key(6), 50, removed));
+    node.step(Input::Disconnected(key(6)));
+    node.connect(6, true, statement_of(6, 50));
     node.wait(4_000, &[]);
     let reasons: Vec<String> = node.core.reasons().map(|(_, why)| why.to_string()).collect();
     assert!(reasons.iter().any(|why| why.contains("removed")), "{reasons:?}");
@@ -659,15 +663,18 @@ fn one_of_two_recorded_newcomers_with_the_same_id_joins() {
     }
     let mut node = Node::of(raft, false);
     for n in [6, 7] {
-        node.meet(
+        node.connect(
             n,
             true,
             Statement {
                 myid: id(6),
-                ..said(n, 50)
+                ..statement_of(n, 50)
             },
         );
     }
-    assert!(!matches!(node.answer_to(6), JoinAnswer::No(_)));
-    assert_eq!(node.answer_to(7), JoinAnswer::No(JoinRefusal::SameId(at(26_386))));
+    assert!(!matches!(node.answer_to(6), JoinAnswer::Refused(_)));
+    assert_eq!(
+        node.answer_to(7),
+        JoinAnswer::Refused(JoinRefusal::SameId(at(26_386)))
+    );
 }

@@ -14,8 +14,8 @@ use crate::time::MonoTime;
 impl Knowledge {
     /// A peer is trusted if it has the password, is known by its key, or a known peer vouches for it.
     pub(super) fn is_trusted(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
-        !self.raft.state.membership.removed.contains(&key)
-            && (peer.secret
+        !self.raft.state.membership.banned_keys.contains(&key)
+            && (peer.has_credentials
                 || peer.was_heard
                 || self.is_known(key, peer, now)
                 || self.is_vouched_for(key, peer, now))
@@ -44,8 +44,8 @@ impl Knowledge {
     }
 
     fn is_heard(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
-        let (hash, mut names) = (key.fingerprint(), peer.statement.names.iter());
-        names.any(|(name, about)| {
+        let (hash, mut masters) = (key.fingerprint(), peer.statement.masters.iter());
+        masters.any(|(name, about)| {
             about.monitored && self.hellos.has_heard(hash, name, now) && self.monitors(name)
         })
     }
@@ -62,42 +62,44 @@ impl Knowledge {
     fn is_listed_where_hellos_are_refused(&self, key: PublicKey, peer: &Peer) -> bool {
         let mut shared = peer
             .statement
-            .names
+            .masters
             .keys()
             .filter(|name| self.monitors(name))
             .peekable();
-        self.lists(key) && shared.peek().is_some() && shared.all(|name| self.hellos.refusal(name).is_some())
+        self.is_configured_peer(key)
+            && shared.peek().is_some()
+            && shared.all(|name| self.hellos.refusal(name).is_some())
     }
 
     fn is_vouched_for(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         let (hash, subject) = (key.fingerprint(), &peer.statement);
-        let covers = |names: &BTreeSet<MasterName>| {
-            names.is_empty() || names.iter().any(|name| subject.names.contains_key(name))
+        let covers = |masters: &BTreeSet<MasterName>| {
+            masters.is_empty() || masters.iter().any(|name| subject.masters.contains_key(name))
         };
         self.peers.iter().any(|(by, voucher)| {
             let cluster_id = voucher.statement.cluster_id;
             by != key
                 && cluster_id != 0
                 && (cluster_id == self.raft.cluster_id || cluster_id == subject.cluster_id)
-                && voucher.statement.vouches.get(&hash).is_some_and(covers)
+                && voucher.statement.vouched_keys.get(&hash).is_some_and(covers)
                 && self.is_known(by, voucher, now)
         })
     }
 
     /// Whether the key answered at one of our `sentinel peer` lines.
-    fn lists(&self, key: PublicKey) -> bool {
-        self.listed
+    fn is_configured_peer(&self, key: PublicKey) -> bool {
+        self.configured_peers
             .iter()
             .any(|address| self.peers.dialled(address) == Some(&Dialled::Key(key)))
     }
 
     /// Whether a peer shares a master with this node's cluster. If either side has none, `peer` lines decide.
     pub(super) fn is_related(&self, key: PublicKey, peer: &Peer) -> bool {
-        let names = &peer.statement.names;
-        names
+        let masters = &peer.statement.masters;
+        masters
             .keys()
             .any(|name| self.raft.state.groups.contains_key(name) || self.monitors(name))
-            || (names.is_empty() || self.monitored().is_empty()) && self.is_listed(key, peer)
+            || (masters.is_empty() || self.monitored().is_empty()) && self.is_related_by_peer_lines(key, peer)
     }
 
     /// Whether another cluster's master of this name has the same data as ours: that cluster publishes on our servers, or its
@@ -109,7 +111,7 @@ impl Knowledge {
             .groups
             .get(name)
             .or(self.local.settings.groups.get(name));
-        ours.zip(other.names.get(name)).is_some_and(|(ours, theirs)| {
+        ours.zip(other.masters.get(name)).is_some_and(|(ours, theirs)| {
             self.has_server(ours, &theirs.address) || self.hellos.hears_cluster(name, other.cluster_id)
         })
     }
@@ -117,7 +119,7 @@ impl Knowledge {
     /// Whether an address leads to a server of the group, and not to an unrelated one that has reused the address.
     pub(super) fn has_server(&self, group: &Group, address: &HostPort) -> bool {
         group.servers().any(|server| {
-            self.names.same(server, address) == Some(true)
+            self.hostnames.same(server, address) == Some(true)
                 && !self.foreign.contains(&(group.name.clone(), server.clone()))
         })
     }
@@ -129,21 +131,21 @@ impl Knowledge {
         let is_forming = self.raft.cluster_id != 0 && self.raft.state.membership.dissolved.is_none();
         let is_judged = self.raft.enable_in_log
             || self.refusals.is_refused_by(other.cluster_id, now)
-            || is_forming && self.refusals.judged.contains(&other.cluster_id);
+            || is_forming && self.refusals.ruled_out.contains(&other.cluster_id);
         ![0, self.raft.cluster_id].contains(&other.cluster_id)
             && is_judged
             && !super::succession::is_branch(self, other)
-            && !other.names.keys().any(|name| self.shares_servers(name, other))
+            && !other.masters.keys().any(|name| self.shares_servers(name, other))
     }
 
     /// Whether the peer would still be related if this node left its cluster.
     pub(super) fn is_related_by_file(&self, key: PublicKey, peer: &Peer) -> bool {
-        let (theirs, own) = (&peer.statement.names, &self.local.settings.groups);
+        let (theirs, own) = (&peer.statement.masters, &self.local.settings.groups);
         theirs.keys().any(|name| own.contains_key(name))
-            || (theirs.is_empty() || own.is_empty()) && self.is_listed(key, peer)
+            || (theirs.is_empty() || own.is_empty()) && self.is_related_by_peer_lines(key, peer)
     }
 
-    fn is_listed(&self, key: PublicKey, peer: &Peer) -> bool {
-        self.lists(key) || peer.statement.monitors_all && !self.local.peers.is_empty()
+    fn is_related_by_peer_lines(&self, key: PublicKey, peer: &Peer) -> bool {
+        self.is_configured_peer(key) || peer.statement.monitors_all && !self.local.peers.is_empty()
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use sentinel_proto::hello::{ClusterHello, Hello};
-use sentinel_proto::peer::{JoinAnswer, Left, LeftBecause, Statement, Support};
+use sentinel_proto::peer::{FormerMembership, JoinAnswer, LeaveReason, Statement, Support};
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
 use super::offer::Offer;
@@ -24,7 +24,7 @@ pub struct Local {
     /// The masters in the file.
     pub monitors: Arc<BTreeSet<MasterName>>,
     /// The masters with quorum 1 in the file.
-    pub enough: BTreeSet<MasterName>,
+    pub quorum_one_masters: BTreeSet<MasterName>,
     /// The `sentinel peer` lines, which may include this node.
     pub peers: Vec<HostPort>,
     /// `sentinel alone yes`.
@@ -100,7 +100,7 @@ pub struct RaftFacts {
     /// The cluster's rank. When two clusters meet, the smaller rank has precedence.
     pub rank: u64,
     /// The clusters that this node has left.
-    pub left: Vec<Left>,
+    pub left: Vec<FormerMembership>,
     /// An entry or a snapshot of the cluster has arrived.
     pub has_log: bool,
     /// The Raft leader found that this log lacks entries which it had acknowledged.
@@ -108,7 +108,7 @@ pub struct RaftFacts {
     /// The Raft term.
     pub term: u64,
     /// The term and index of the last entry.
-    pub last: (u64, u64),
+    pub last_entry: (u64, u64),
     /// The highest index that is known to be committed.
     pub committed: u64,
     /// The last configuration in the log.
@@ -135,7 +135,7 @@ pub struct RaftFacts {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Dialled {
     /// No sentinel was authenticated, for this reason.
-    Nobody(String),
+    Failed(String),
     /// The address is this node's own.
     Myself,
     /// The sentinel with this key answered.
@@ -148,11 +148,11 @@ pub struct PeerConnected {
     /// The peer's key.
     pub key: PublicKey,
     /// A random number that identifies the peer's process.
-    pub boot: u64,
+    pub boot_id: u64,
     /// The peer's announced address, or else the one that it connected from.
     pub address: HostPort,
     /// The peer presented the password or a client certificate.
-    pub secret: bool,
+    pub has_credentials: bool,
     /// The peer's statement.
     pub statement: Arc<Statement>,
 }
@@ -181,7 +181,7 @@ pub enum Input {
     /// Sent every [`super::TICK_MS`].
     Tick,
     /// Sent instead of a tick while [`super::MembershipCore::is_idle`].
-    Hellos,
+    HelloTick,
     /// Raft's status has changed.
     Raft(Box<RaftFacts>),
     /// This node's address has changed.
@@ -199,15 +199,15 @@ pub enum Input {
     /// A peer has connected.
     PeerConnected(Box<PeerConnected>),
     /// A peer has sent a new statement.
-    Stated(PublicKey, Arc<Statement>),
+    Statement(PublicKey, Arc<Statement>),
     /// The last connection to a peer has closed.
-    Lost(PublicKey),
+    Disconnected(PublicKey),
     /// An address was dialled.
     Dialled(HostPort, Dialled),
     /// A server of this group delivered a hello in this implementation's format, possibly this node's own.
-    Heard(MasterName, ClusterHello),
+    Hello(MasterName, ClusterHello),
     /// Like `Hello`, but from an unrelated server, so it does not show that the sender monitors the same data.
-    HeardOnForeign(MasterName, ClusterHello),
+    ForeignHello(MasterName, ClusterHello),
     /// A server of this group delivered a Redis Sentinel's hello.
     RedisSentinel(MasterName, Hello),
     /// A hello was published on a server of this group.
@@ -221,15 +221,15 @@ pub enum Input {
     /// A peer hands over part of the state of the cluster that it has left.
     Offered(PublicKey, Offer),
     /// A peer has merged the part with this number.
-    Taken(PublicKey, u32),
+    OfferAcked(PublicKey, u32),
     /// A proposal has ended, and was applied or not.
     Proposed(Topic, bool),
     /// A configuration change has ended, and was committed or not.
-    Changed(bool),
+    ConfigChanged(bool),
     /// The store could not change its cluster, for this reason.
-    ExchangeFailed(String),
+    StoreFailed(String),
     /// The process at this address has our key.
-    Copied(HostPort),
+    DuplicateKey(HostPort),
     /// The members' measured round-trip times and disk latencies.
     Measured(Arc<crate::observe::infrastructure::Measurements>),
     /// An operator's request.
@@ -246,7 +246,7 @@ pub enum Topic {
     /// Merging into another cluster.
     Dissolve,
     /// This node's member record.
-    Own,
+    OwnRecord,
     /// This node's configuration file.
     File,
     /// A newcomer's member record.
@@ -258,7 +258,7 @@ pub enum Topic {
     /// All voters have stored `durability sync`.
     SyncStored,
     /// Suspending masters for a merge, or resuming them.
-    Hold,
+    SuspendForMerge,
     /// Taking over another cluster's changes.
     Merge,
     /// Concluding this part of a peer's offer.
@@ -340,20 +340,20 @@ pub enum Effect {
         /// Use the master if no replica is reachable.
         master_as_fallback: bool,
         /// Use all replicas instead of one in turn.
-        everywhere: bool,
+        on_all_replicas: bool,
         /// Use the master as well, whose replicas may be unknown here.
         on_master: bool,
     },
     /// Tell the Redis Sentinels of a group about its new master.
     AnnounceSwitch(Hello),
     /// Support an automatic recovery by this peer, or object to it.
-    Back(PublicKey, Support),
+    SendSupport(PublicKey, Support),
     /// Hand part of this node's former state to a Raft leader.
     Offer(PublicKey, Offer),
     /// Tell a peer that the part with this number is merged.
-    Take(PublicKey, u32),
+    AckOffer(PublicKey, u32),
     /// Send this statement on all connections, including future ones.
-    Say(Arc<Statement>),
+    SendStatement(Arc<Statement>),
     /// Keep a connection to each of these addresses.
     Dial(BTreeSet<HostPort>),
     /// Close the connections to a peer, with a reason for its log.
@@ -381,7 +381,7 @@ pub enum Effect {
     /// Leave the cluster and take a new Raft ID.
     Leave {
         /// The cause.
-        why: LeftBecause,
+        why: LeaveReason,
         /// The addresses of the other members.
         others: Vec<HostPort>,
     },

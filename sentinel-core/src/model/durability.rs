@@ -50,7 +50,7 @@ impl Mode {
 
 /// How many old IDs and processes the ledger keeps. Forgetting an ID can block a failover, and forgetting a process can raise
 /// the alarm. Neither can lose a write.
-const REMEMBERED: usize = 32;
+const MAX_REMEMBERED: usize = 32;
 
 /// What the Raft log stores about a group under `durability sync`. The layout cannot change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -222,18 +222,18 @@ impl Ledger {
 
     /// A server's furthest position, as an index into `floor` and an offset under that ID. It may be below the floor.
     pub(crate) fn progress(&self, server: &Receipt) -> Option<(usize, u64)> {
-        self.places(server).max()
+        self.positions(server).max()
     }
 
     pub(crate) fn is_at_floor(&self, server: &Receipt) -> bool {
-        self.places(server)
+        self.positions(server)
             .any(|(index, offset)| offset >= self.floor[index].offset)
     }
 
-    fn places(&self, server: &Receipt) -> impl Iterator<Item = (usize, u64)> {
+    fn positions(&self, server: &Receipt) -> impl Iterator<Item = (usize, u64)> {
         std::iter::once(&server.position)
             .chain(&server.fork)
-            .filter_map(|place| Some((self.index_of(place)?, place.offset)))
+            .filter_map(|at| Some((self.index_of(at)?, at.offset)))
     }
 
     fn index_of(&self, position: &Position) -> Option<usize> {
@@ -362,7 +362,7 @@ impl Ledger {
         // Without a voucher, every running replica is parked and none becomes a stray.
         next.release_all(
             parked,
-            voucher.map_or(&HostPort::nowhere(), |(address, _)| address),
+            voucher.map_or(&HostPort::parking_address(), |(address, _)| address),
         );
         reached
             .into_iter()
@@ -402,7 +402,7 @@ impl Ledger {
         // An interrupted promotion gave it this ID, and the next one will erase the fork that explains it.
         if self.index_of(&parked.position).is_none() {
             self.floor
-                .drain(..self.floor.len().saturating_sub(REMEMBERED - 1));
+                .drain(..self.floor.len().saturating_sub(MAX_REMEMBERED - 1));
             self.floor.insert(0, parked.position.clone());
         }
         self.remember(parked.run_id.clone());
@@ -453,7 +453,7 @@ impl Ledger {
 
 fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     list.push(item);
-    list.drain(..list.len().saturating_sub(REMEMBERED));
+    list.drain(..list.len().saturating_sub(MAX_REMEMBERED));
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use crate::observe::odown::Opinions;
 
 /// Whether `me` counts the opinion of `node`, which must be a member that monitors the master. Before joining, only `me` counts.
 #[must_use]
-pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> bool {
+pub fn is_counted(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> bool {
     if state.is_unjoined() {
         // A node that has not joined monitors every master in its configuration.
         return node == me;
@@ -26,12 +26,12 @@ pub fn counts(state: &State, me: NodeId, node: NodeId, master: &MasterName) -> b
 /// Whether this node monitors a master.
 #[must_use]
 pub fn monitors_here(state: &State, me: NodeId, master: &MasterName) -> bool {
-    state.groups.contains_key(master) && counts(state, me, me, master)
+    state.groups.contains_key(master) && is_counted(state, me, me, master)
 }
 
 /// Whether two states may differ in which sentinels monitor which masters.
 #[must_use]
-pub fn watchers_differ(one: &State, other: &State) -> bool {
+pub fn monitoring_differs(one: &State, other: &State) -> bool {
     let key = |m: &Membership| (m.cluster_id, m.dissolved);
     let (of_one, of_other) = (&one.membership, &other.membership);
     let same = Arc::ptr_eq(of_one, of_other)
@@ -42,8 +42,8 @@ pub fn watchers_differ(one: &State, other: &State) -> bool {
 /// The masters affected by the membership differences between two states; `None` means all. At startup, failover is enabled for
 /// one master at a time, and each such change affects only that master.
 #[must_use]
-pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
-    if watchers_differ(one, other) {
+pub fn affected_masters(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
+    if monitoring_differs(one, other) {
         return None;
     }
     if Arc::ptr_eq(&one.membership, &other.membership) {
@@ -58,12 +58,12 @@ pub fn concerned(one: &State, other: &State) -> Option<BTreeSet<MasterName>> {
         enabled,
         suspended,
         predecessors,
-        removed,
-        voters,
+        banned_keys,
+        voter_history,
     } = &*one.membership;
     let of = &other.membership;
     let same = (expected, suspended, predecessors) == (&of.expected, &of.suspended, &of.predecessors)
-        && (removed, voters) == (&of.removed, &of.voters);
+        && (banned_keys, voter_history) == (&of.banned_keys, &of.voter_history);
     same.then(|| {
         enabled
             .difference(&of.enabled)
@@ -83,11 +83,11 @@ pub fn repairer(
     master: &MasterName,
 ) -> Option<NodeId> {
     let raft_leader = raft_leader?;
-    if counts(state, me, raft_leader, master) {
+    if is_counted(state, me, raft_leader, master) {
         return Some(raft_leader);
     }
     state
-        .watchers(master)
+        .monitoring_members(master)
         .find(|node| *node == me || connected.contains(node))
 }
 
@@ -99,14 +99,14 @@ pub fn stand_in(
     me: NodeId,
     connected: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
-    let (blind, _) = opinions.get(&repairer)?;
-    if !blind.down || blind.class == EvidenceClass::Foreign {
+    let (of_repairer, _) = opinions.get(&repairer)?;
+    if !of_repairer.down || of_repairer.class == EvidenceClass::Foreign {
         return None;
     }
-    let mut sighted = opinions
+    let mut in_contact = opinions
         .iter()
-        .filter(|(_, (opinion, _))| !opinion.down && opinion.config_epoch == blind.config_epoch);
-    sighted.find_map(|(node, _)| (*node == me || connected.contains(node)).then_some(*node))
+        .filter(|(_, (opinion, _))| !opinion.down && opinion.config_epoch == of_repairer.config_epoch);
+    in_contact.find_map(|(node, _)| (*node == me || connected.contains(node)).then_some(*node))
 }
 
 /// The sentinel to which the Raft leader `me` reassigns a failover: itself, or else the next connected one that monitors the
@@ -119,14 +119,14 @@ pub fn successor(
     connected: &BTreeSet<NodeId>,
     master: &MasterName,
 ) -> Option<NodeId> {
-    if counts(state, me, me, master) {
+    if is_counted(state, me, me, master) {
         return Some(me);
     }
     let reached = |node: &NodeId| connected.contains(node) && *node != failover_leader;
     let later = state
-        .watchers(master)
+        .monitoring_members(master)
         .find(|node| reached(node) && *node > failover_leader);
-    later.or_else(|| state.watchers(master).find(reached))
+    later.or_else(|| state.monitoring_members(master).find(reached))
 }
 
 /// The eligible sentinel that sees the most promotable replicas, and their number; `None` if none sees any.
@@ -135,11 +135,11 @@ pub fn sentinel_with_most_candidates(
     opinions: &Opinions,
     is_eligible: impl Fn(NodeId) -> bool,
 ) -> Option<(NodeId, u32)> {
-    let seen = opinions
+    let candidates = opinions
         .iter()
         .map(|(node, (opinion, _))| (*node, opinion.promotable_replicas));
-    let useful = seen.filter(|(node, seen)| *seen > 0 && is_eligible(*node));
-    useful.max_by_key(|(node, seen)| (*seen, std::cmp::Reverse(*node)))
+    let useful = candidates.filter(|(node, candidates)| *candidates > 0 && is_eligible(*node));
+    useful.max_by_key(|(node, candidates)| (*candidates, std::cmp::Reverse(*node)))
 }
 
 #[cfg(test)]
@@ -157,7 +157,7 @@ mod tests {
         state.membership = Arc::new(Membership::default());
         let me = NodeId(77);
         assert!(monitors_here(&state, me, &name()));
-        assert!(!counts(&state, me, NodeId(1), &name()));
+        assert!(!is_counted(&state, me, NodeId(1), &name()));
         assert_eq!(repairer(&state, me, Some(me), &nodes(&[]), &name()), Some(me));
         state.groups = Default::default();
         assert!(!monitors_here(&state, me, &name()));
@@ -169,7 +169,10 @@ mod tests {
         let changed = |change: fn(&mut State)| {
             let mut other = state.clone();
             change(&mut other);
-            (concerned(&state, &other), watchers_differ(&state, &other))
+            (
+                affected_masters(&state, &other),
+                monitoring_differs(&state, &other),
+            )
         };
         assert_eq!(changed(|_| {}), (Some(BTreeSet::new()), false));
         let enabled = changed(|s| {
@@ -179,7 +182,7 @@ mod tests {
             }
         });
         assert_eq!(enabled, (Some(BTreeSet::from([name()])), false));
-        let voters = changed(|s| Arc::make_mut(&mut s.membership).voters.clear());
+        let voters = changed(|s| Arc::make_mut(&mut s.membership).voter_history.clear());
         let cluster_id = changed(|s| Arc::make_mut(&mut s.membership).cluster_id = 99);
         let members = changed(|s| s.members.clear());
         assert_eq!((cluster_id, members), ((None, true), (None, true)));

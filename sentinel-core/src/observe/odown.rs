@@ -50,8 +50,8 @@ pub struct Tally {
 #[must_use]
 pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool, now: MonoTime) -> Tally {
     let current = opinions.values().filter(|(opinion, at)| {
-        let about_it = opinion.address == *subject.address && opinion.config_epoch == subject.config_epoch;
-        about_it && now.ms_since(*at) <= OPINION_TTL_MS
+        let is_current = opinion.address == *subject.address && opinion.config_epoch == subject.config_epoch;
+        is_current && now.ms_since(*at) <= OPINION_TTL_MS
     });
     let says_down = |(opinion, at): &&(Opinion, MonoTime)| {
         let silent_ms = opinion.silent_ms.unwrap_or(0).saturating_add(now.ms_since(*at));
@@ -61,8 +61,8 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
     };
     let mut agreeing = current.clone().filter(says_down).count();
     if agreeing > 0 && crash_is_plausible {
-        let is_blind = |opinion: &Opinion| !opinion.down && opinion.class == EvidenceClass::OurFault;
-        agreeing += current.filter(|(opinion, _)| is_blind(opinion)).count();
+        let has_local_fault = |opinion: &Opinion| !opinion.down && opinion.class == EvidenceClass::OurFault;
+        agreeing += current.filter(|(opinion, _)| has_local_fault(opinion)).count();
     }
     let agreeing = u32::try_from(agreeing).unwrap_or(u32::MAX);
     Tally {
@@ -78,16 +78,16 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
 #[must_use]
 pub fn crash_is_plausible(replicas: &[&InstanceFacts], reports_since: MonoTime) -> bool {
     let reachable = replicas.iter().filter(|r| r.connected && r.sdown_since.is_none());
-    let mut has_witness = false;
+    let mut is_confirmed = false;
     for (replica, report) in reachable.filter_map(|r| Some((r, r.report.as_ref()?))) {
         let is_fresh = report.at.plus(replica.round_trip_ms) >= reports_since;
         // A replica that answers will report again in a moment.
         if report.link == ReplicationLink::Up && (is_fresh || replica.silent_since.is_none()) {
             return false;
         }
-        has_witness |= is_fresh && report.role == ReportedRole::Replica;
+        is_confirmed |= is_fresh && report.role == ReportedRole::Replica;
     }
-    has_witness
+    is_confirmed
 }
 
 #[cfg(test)]

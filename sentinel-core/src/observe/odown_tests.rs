@@ -2,7 +2,7 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::types::MasterName;
 
 use super::*;
-use crate::decide::data::witness::witness_against;
+use crate::decide::data::witness::find_witness;
 use crate::model::instance::Report;
 
 const NOW: MonoTime = MonoTime(1_000_000);
@@ -22,7 +22,7 @@ fn opinion() -> Opinion {
         refused_count: 0,
         silent_ms: Some(1_000),
         promotable_replicas: 2,
-        holds_candidate: false,
+        delays_promotion: false,
     }
 }
 
@@ -145,7 +145,7 @@ fn a_replica_with_a_working_link_contradicts_a_crash() {
 #[test]
 fn only_data_certainly_received_after_the_silence_holds_a_failover_back() {
     let silent_since = MonoTime(NOW.0 - 5_000);
-    let held = |link, io| witness_against(&[&replica(link, io, NOW)], &master(), silent_since, NOW).is_some();
+    let held = |link, io| find_witness(&[&replica(link, io, NOW)], &master(), silent_since, NOW).is_some();
     assert!(held(ReplicationLink::Up, Some(0)));
     assert!(held(ReplicationLink::Up, Some(3)));
     assert!(!held(ReplicationLink::Up, Some(4)), "could be 4.999 s ago");
@@ -157,7 +157,7 @@ fn only_data_certainly_received_after_the_silence_holds_a_failover_back() {
 fn a_witness_whose_connection_broke_counts_for_a_while() {
     let mut replica = replica(ReplicationLink::Up, Some(0), NOW);
     replica.connected = false;
-    let held = |since| witness_against(&[&replica], &master(), MonoTime(NOW.0 - 5_000), since).is_some();
+    let held = |since| find_witness(&[&replica], &master(), MonoTime(NOW.0 - 5_000), since).is_some();
     assert!(held(NOW));
     assert!(!held(NOW.plus(1)));
 }

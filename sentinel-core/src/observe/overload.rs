@@ -31,13 +31,13 @@ pub struct Load {
     late_ms: u64,
     late_windows: u32,
     calm_windows: u32,
-    is_over: bool,
+    is_overloaded: bool,
     lag_ms: u64,
 }
 
 impl Load {
     /// Records a wake-up that was scheduled for `due`. Returns whether overload began or ended.
-    pub fn woken(&mut self, due: MonoTime, now: MonoTime) -> bool {
+    pub fn record_wake(&mut self, due: MonoTime, now: MonoTime) -> bool {
         self.wakes = self.wakes.saturating_add(1);
         self.late_ms = self.late_ms.saturating_add(now.ms_since(due));
         let until = *self.window_until.get_or_insert(now.plus(WINDOW_MS));
@@ -52,18 +52,18 @@ impl Load {
             LATE_MS.. => (self.late_windows.saturating_add(1), 0),
             _ => (0, self.calm_windows.saturating_sub(1)),
         };
-        let before = self.is_over;
-        self.is_over = match before {
+        let before = self.is_overloaded;
+        self.is_overloaded = match before {
             true => self.calm_windows < CALM_WINDOWS,
             false => self.late_windows >= LATE_WINDOWS,
         };
-        self.is_over != before
+        self.is_overloaded != before
     }
 
     /// Whether this process is overloaded.
     #[must_use]
-    pub fn is_over(&self) -> bool {
-        self.is_over
+    pub fn is_overloaded(&self) -> bool {
+        self.is_overloaded
     }
 
     /// The mean lag of the wake-ups in the last second.
@@ -82,7 +82,7 @@ mod tests {
         let mut changed = None;
         for _ in 0..seconds * 10 {
             *from += 100;
-            if load.woken(MonoTime(*from), MonoTime(*from + late_ms)) {
+            if load.record_wake(MonoTime(*from), MonoTime(*from + late_ms)) {
                 changed = Some(*from);
             }
         }
@@ -93,12 +93,12 @@ mod tests {
     fn lateness_that_lasts_is_overload_and_a_stall_is_not() {
         let (mut load, mut at) = (Load::default(), 0);
         assert_eq!(wake(&mut load, &mut at, 5, 2), None);
-        load.woken(MonoTime(at), MonoTime(at + 3_000));
+        load.record_wake(MonoTime(at), MonoTime(at + 3_000));
         at += 3_000;
         assert_eq!(wake(&mut load, &mut at, 5, 2), None, "a stall of three seconds");
         let begin = at;
         let over = wake(&mut load, &mut at, 10, 40).unwrap();
-        assert!((2_000..=5_000).contains(&(over - begin)) && load.is_over());
+        assert!((2_000..=5_000).contains(&(over - begin)) && load.is_overloaded());
         assert!((38..=40).contains(&load.lag_ms()));
     }
 
@@ -113,7 +113,7 @@ mod tests {
         );
         let begin = at;
         let over = wake(&mut load, &mut at, 30, 1).unwrap();
-        assert!((14_000..=17_500).contains(&(over - begin)) && !load.is_over());
+        assert!((14_000..=17_500).contains(&(over - begin)) && !load.is_overloaded());
     }
 
     #[test]
@@ -125,7 +125,7 @@ mod tests {
                 wake(&mut load, &mut at, 8, 1);
                 wake(&mut load, &mut at, 2, late_ms);
             }
-            assert_eq!(load.is_over(), stays, "{late_ms} ms");
+            assert_eq!(load.is_overloaded(), stays, "{late_ms} ms");
         }
     }
 }

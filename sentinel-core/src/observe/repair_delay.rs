@@ -64,16 +64,16 @@ pub fn enabled_at(group: &Group, since: MonoTime, presence: Presence, has_rival:
 }
 
 /// Whether the server at `address` reports that it is a master, and has a linked replica among `servers`.
-pub fn is_followed<'a>(
+pub fn has_linked_replica<'a>(
     address: &HostPort,
     mut servers: impl Iterator<Item = &'a InstanceFacts> + Clone,
 ) -> bool {
-    let is_it = |f: &InstanceFacts| f.address == *address && f.role() == Some(ReportedRole::Master);
+    let is_master = |f: &InstanceFacts| f.address == *address && f.role() == Some(ReportedRole::Master);
     let follows = |f: &InstanceFacts| {
         let report = f.report.as_ref().filter(|_| f.connected);
         report.is_some_and(|r| r.follows.as_ref() == Some(address) && r.link == ReplicationLink::Up)
     };
-    servers.clone().any(is_it) && servers.any(follows)
+    servers.clone().any(is_master) && servers.any(follows)
 }
 
 #[cfg(test)]

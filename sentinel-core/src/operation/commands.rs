@@ -83,7 +83,7 @@ impl Operation {
     #[must_use]
     pub fn commands(&self) -> Vec<RedisCommand<'_>> {
         use RedisCommand::*;
-        if let Some(master) = self.strict_role() {
+        if let Some(master) = self.sync_role_change() {
             let role = ReplicaOf(master);
             return vec![role, KillClients, KillSubscribers, KillReplicas, Unpause, Info];
         }

@@ -162,7 +162,7 @@ impl Operation {
     /// Such a change has one form. Check the `run_id`, then ask a majority, then send `REPLICAOF`, `CLIENT KILL` and `INFO` as one
     /// transaction on the same connection. The kill cancels every earlier command that is still on its way, so it is never left out.
     #[must_use]
-    pub fn strict_role(&self) -> Option<Option<&HostPort>> {
+    pub fn sync_role_change(&self) -> Option<Option<&HostPort>> {
         (self.recheck()?.condition == Condition::Strict).then_some(match self {
             Self::Follow { master, .. } | Self::Park { parking: master, .. } => Some(master),
             _ => None,
@@ -227,19 +227,19 @@ pub struct Guard {
     pub not_after: Option<MonoTime>,
     /// The record on which a `Follow` is based. A Raft leader that has just started may decide on one before it has applied all
     /// committed entries.
-    pub remembered: Option<Box<Remembered>>,
+    pub record: Option<Box<RecordMark>>,
 }
 
 /// The log's record of a server, without its offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Remembered {
+pub struct RecordMark {
     server: HostPort,
     /// `run_id`, `in_sync` and `was_master`.
     record: Option<(SmolStr, bool, bool)>,
     is_protected: bool,
 }
 
-impl Remembered {
+impl RecordMark {
     /// Captures the current record of `server`.
     #[must_use]
     pub fn of(group: &Group, server: &HostPort) -> Self {
@@ -264,7 +264,7 @@ impl Guard {
             parked: group.lineage.parked.clone(),
             ledger: group.ledger.as_ref().map(|ledger| ledger.version),
             not_after: None,
-            remembered: None,
+            record: None,
         }
     }
 
@@ -274,7 +274,7 @@ impl Guard {
         let group = state.groups.get(&self.master);
         let now = group.filter(|_| state.may_act(&self.master)).map(|group| Self {
             not_after: self.not_after,
-            remembered: self.remembered.clone(),
+            record: self.record.clone(),
             ..Self::of(group)
         });
         now.as_ref() == Some(self)
@@ -284,8 +284,8 @@ impl Guard {
     #[must_use]
     pub fn permits(&self, state: &State) -> bool {
         let group = state.groups.get(&self.master);
-        let is_same = |r: &Remembered| group.is_some_and(|group| *r == Remembered::of(group, &r.server));
-        self.holds(state) && self.remembered.as_deref().is_none_or(is_same)
+        let is_same = |r: &RecordMark| group.is_some_and(|group| *r == RecordMark::of(group, &r.server));
+        self.holds(state) && self.record.as_deref().is_none_or(is_same)
     }
 }
 

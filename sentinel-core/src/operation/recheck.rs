@@ -75,27 +75,29 @@ impl Recheck {
     ///
     /// # Errors
     /// What has changed since the decision.
-    pub fn judge(&self, now: &InstanceReport) -> Result<(), Unfit> {
+    pub fn check(&self, info: &InstanceReport) -> Result<(), Unfit> {
         let unfit_if = |condition: bool, why: Unfit| if condition { Err(why) } else { Ok(()) };
         let differ = |a: &Option<SmolStr>, b: &Option<SmolStr>| a.is_some() && b.is_some() && a != b;
-        unfit_if(differ(&self.run_id, &now.run_id), Unfit::OtherProcess)?;
-        let is_master = now.role == Some(ReportedRole::Master);
+        unfit_if(differ(&self.run_id, &info.run_id), Unfit::OtherProcess)?;
+        let is_master = info.role == Some(ReportedRole::Master);
         match &self.condition {
             Condition::None | Condition::Strict => Ok(()),
             Condition::Replica => unfit_if(is_master, Unfit::Written),
-            Condition::Unwritten(mark) => unfit_if(is_master && *mark != ChangeMark::of(now), Unfit::Written),
+            Condition::Unwritten(mark) => {
+                unfit_if(is_master && *mark != ChangeMark::of(info), Unfit::Written)
+            }
             Condition::Promotable {
                 id,
                 had_data,
                 is_named,
             } => {
-                unfit_if(now.loading == Some(true), Unfit::Loading)?;
-                unfit_if(differ(id, &now.replid) && *id != now.replid2, Unfit::OtherData)?;
+                unfit_if(info.loading == Some(true), Unfit::Loading)?;
+                unfit_if(differ(id, &info.replid) && *id != info.replid2, Unfit::OtherData)?;
                 unfit_if(
-                    *had_data && now.is_empty() && now.master_link_up != Some(true),
+                    *had_data && info.is_empty() && info.master_link_up != Some(true),
                     Unfit::Blank,
                 )?;
-                unfit_if(!is_named && now.priority() == 0, Unfit::PriorityZero)
+                unfit_if(!is_named && info.priority() == 0, Unfit::PriorityZero)
             }
         }
     }

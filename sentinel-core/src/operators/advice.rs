@@ -25,7 +25,7 @@ impl Stage {
 
 impl Obstacle {
     /// Every [`Self::name`] that the `Delayed` variant can have.
-    pub const HOLD_NAMES: [&str; 16] = [
+    pub const DELAY_NAMES: [&str; 16] = [
         "replica-witness",
         "no-good-replica",
         "reports",
@@ -53,7 +53,7 @@ impl Obstacle {
             Self::TooFewSentinels { .. } => "too-few-sentinels",
             Self::NoReplica | Self::MisnamedReplicas(_) => "no-replica",
             Self::NoneProven(_) => "sync-unproven",
-            Self::Held(hold) => match hold {
+            Self::Delayed(delay) => match delay {
                 Delay::Witness(_) => "replica-witness",
                 Delay::NoGoodReplica => "no-good-replica",
                 Delay::Reports => "reports",
@@ -89,7 +89,7 @@ impl Obstacle {
                 format!("it lists its replicas as {address}, which is not their address")
             }
             Self::NoneProven(blocker) => Delay::Unproven(blocker.clone()).to_string(),
-            Self::Held(hold) => hold.to_string(),
+            Self::Delayed(delay) => delay.to_string(),
         }
     }
 
@@ -109,14 +109,14 @@ impl Obstacle {
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
             Self::MisnamedReplicas(_) => "set replica-announce-ip on each replica to its own address",
             Self::NoneProven(_) => return crate::decide::quorum::sync::remedy_when_all_answer(master),
-            Self::Held(hold) => return remedy_of_hold(hold, master),
+            Self::Delayed(delay) => return remedy_of_delay(delay, master),
         };
         fixed.to_owned()
     }
 }
 
-fn remedy_of_hold(hold: &Delay, master: &MasterName) -> String {
-    match hold {
+fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
+    match delay {
         Delay::Witness(_) => format!(
             "repair the network between the sentinels and the master. To replace it anyway, run SENTINEL \
              FAILOVER {master}"
@@ -230,7 +230,7 @@ impl Explanation {
     /// The bytes that a requested failover to `target` would lose now; `None` if unknown. A responsive master loses nothing,
     /// because it pauses writes until the replica has caught up.
     #[must_use]
-    pub fn loss_if_asked(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
+    pub fn loss_if_requested(&self, target: Option<&HostPort>, accepts_loss: bool) -> Option<u64> {
         match self.stage {
             _ if accepts_loss => None,
             Stage::Healthy => self.master_answers.then_some(0),

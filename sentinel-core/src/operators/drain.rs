@@ -82,7 +82,7 @@ impl fmt::Display for Drained {
 }
 
 /// A replica that lags by no more than this has caught up.
-const LEAST_LAG_BYTES: u64 = 1024 * 1024;
+const MIN_LAG_LIMIT_BYTES: u64 = 1024 * 1024;
 /// A lag of this many seconds of writes is tolerated too, because replica and master are not probed at the same moment.
 const LAG_S: u64 = 2;
 /// A mark lasts at least this long after the last request.
@@ -92,18 +92,18 @@ const RENEW_MS: u64 = 5_000;
 
 /// The observations of a group's servers that a drain needs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct DrainFacts {
     /// The master answers.
-    pub master: bool,
+    pub master_answers: bool,
     /// The master's recent write rate, in bytes per second.
     pub rate: u64,
     /// The responsive replicas that are linked to the master and have a priority above 0, each with its lag in bytes.
-    pub followers: Vec<(HostPort, u64)>,
+    pub replicas: Vec<(HostPort, u64)>,
     /// The process at each address.
     pub run_ids: std::collections::BTreeMap<HostPort, SmolStr>,
 }
 
-impl Seen {
+impl DrainFacts {
     fn run_id(&self, server: &HostPort) -> SmolStr {
         self.run_ids.get(server).cloned().unwrap_or_default()
     }
@@ -115,26 +115,31 @@ impl Seen {
 
 /// The replicas that could replace a server, least lag first.
 #[must_use]
-pub fn successors<'a>(group: &Group, server: &HostPort, seen: &'a Seen, now: WallTime) -> Vec<&'a HostPort> {
-    let tolerated = seen.rate.saturating_mul(LAG_S).max(LEAST_LAG_BYTES);
+pub fn successors<'a>(
+    group: &Group,
+    server: &HostPort,
+    seen: &'a DrainFacts,
+    now: WallTime,
+) -> Vec<&'a HostPort> {
+    let tolerated = seen.rate.saturating_mul(LAG_S).max(MIN_LAG_LIMIT_BYTES);
     let stays = |replica: &HostPort| {
         // A replica in downtime is not promoted, and may be stopped at any moment.
         group.downtime(replica, now).is_none()
             && (*server != group.address || seen.mark(group, replica, now).is_none())
     };
-    let mut found: Vec<&(HostPort, u64)> = seen.followers.iter().collect();
-    found.retain(|(replica, lacks)| replica != server && *lacks <= tolerated && stays(replica));
-    found.sort_by_key(|(_, lacks)| *lacks);
+    let mut found: Vec<&(HostPort, u64)> = seen.replicas.iter().collect();
+    found.retain(|(replica, lag)| replica != server && *lag <= tolerated && stays(replica));
+    found.sort_by_key(|(_, lag)| *lag);
     found.into_iter().map(|(replica, _)| replica).collect()
 }
 
 /// The entry that marks a server and names its successor; `None` if the log has that already.
 #[must_use]
-pub fn marking(
+pub fn mark_command(
     group: &Group,
     server: &HostPort,
     successor: Option<&HostPort>,
-    seen: &Seen,
+    seen: &DrainFacts,
     now: WallTime,
 ) -> Option<Command> {
     let lasts = seen
@@ -152,14 +157,14 @@ pub fn marking(
 }
 
 /// The replica to which the master is about to hand over.
-fn chosen<'a>(group: &'a Group, seen: &Seen, now: WallTime) -> Option<&'a HostPort> {
+fn chosen<'a>(group: &'a Group, seen: &DrainFacts, now: WallTime) -> Option<&'a HostPort> {
     let (master, successor) = group.draining.as_ref()?.hand_over.as_ref()?;
     (*master == group.address && seen.mark(group, master, now).is_some()).then_some(successor)
 }
 
 /// Decides whether one server of the group may be stopped.
 #[must_use]
-pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> Drained {
+pub fn drained(group: &Group, server: &HostPort, seen: &DrainFacts, now: WallTime) -> Drained {
     let others = group.replicas.keys().any(|replica| replica != server);
     let successor = !successors(group, server, seen, now).is_empty();
     match *server == group.address {
@@ -167,7 +172,7 @@ pub fn drained(group: &Group, server: &HostPort, seen: &Seen, now: WallTime) -> 
         true if successor => Drained::HandOver,
         true if others => Drained::NoSuccessor,
         true => Drained::OnlyServer,
-        false if !seen.master => Drained::MasterUnreachable,
+        false if !seen.master_answers => Drained::MasterUnreachable,
         // A stopped sync replica blocks failovers, and without any replica nothing is confirmed.
         false if successor && group.ledger.is_some() => Drained::Alone,
         false if successor => Drained::Yes,
@@ -189,11 +194,11 @@ mod tests {
         two.replicas.remove(&at(6381));
         let mut one = two.clone();
         one.replicas.clear();
-        let seen = |master, ports: &[u16]| Seen {
-            master,
+        let seen = |master_answers, ports: &[u16]| DrainFacts {
+            master_answers,
             rate: 0,
-            followers: ports.iter().map(|port| (at(*port), 0)).collect(),
-            ..Seen::default()
+            replicas: ports.iter().map(|port| (at(*port), 0)).collect(),
+            ..DrainFacts::default()
         };
         for (group, server, seen, expected) in [
             (&three, 6379, seen(true, &[6381]), Drained::HandOver),
@@ -220,17 +225,17 @@ mod tests {
     #[test]
     fn a_master_does_not_hand_over_to_a_server_that_drains() {
         use crate::commit::{Outcome, State, apply};
-        let mut seen = Seen {
-            master: true,
-            followers: vec![(at(6380), 0), (at(6381), 0)],
-            ..Seen::default()
+        let mut seen = DrainFacts {
+            master_answers: true,
+            replicas: vec![(at(6380), 0), (at(6381), 0)],
+            ..DrainFacts::default()
         };
         let mark = |state: &mut State, server, successor: Option<u16>| {
             let group = state.groups.get(&name()).unwrap();
-            let command = marking(group, &at(server), successor.map(at).as_ref(), &seen, WallTime(1));
+            let command = mark_command(group, &at(server), successor.map(at).as_ref(), &seen, WallTime(1));
             apply(state, state.last_applied + 1, &command.unwrap()).0
         };
-        let judged = |state: &State, seen: &Seen, now| {
+        let judged = |state: &State, seen: &DrainFacts, now| {
             [6379, 6380, 6381].map(|server| {
                 drained(
                     state.groups.get(&name()).unwrap(),
@@ -264,12 +269,12 @@ mod tests {
     #[test]
     fn a_replica_that_lags_or_is_in_downtime_is_no_successor() {
         let mut group = (**three_nodes(options()).groups.get(&name()).unwrap()).clone();
-        let judged = |group: &Group, rate, lacks, now| {
-            let seen = Seen {
-                master: true,
+        let judged = |group: &Group, rate, lag, now| {
+            let seen = DrainFacts {
+                master_answers: true,
                 rate,
-                followers: vec![(at(6380), 0), (at(6381), lacks)],
-                ..Seen::default()
+                replicas: vec![(at(6380), 0), (at(6381), lag)],
+                ..DrainFacts::default()
             };
             drained(group, &at(6380), &seen, WallTime(now))
         };

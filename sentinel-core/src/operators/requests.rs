@@ -107,7 +107,7 @@ pub fn downtime(
 /// The replicas that `SENTINEL RESET` may forget: those that a master's `INFO`, requested afterwards, omits. No master lists a
 /// protected server, so it would never be found again.
 #[must_use]
-pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Hostnames) -> Vec<HostPort> {
+pub fn unlisted_replicas(group: &Group, master: &InstanceReport, hostnames: &Hostnames) -> Vec<HostPort> {
     if master.role != Some(ReportedRole::Master) || group.ledger.is_some() {
         return Vec::new();
     }
@@ -115,7 +115,7 @@ pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Hostnam
         master
             .replicas
             .iter()
-            .any(|listed| is_same(names, listed, replica))
+            .any(|listed| is_same(hostnames, listed, replica))
     };
     let unlisted = group.replicas.keys().filter(|replica| !is_listed(replica));
     unlisted
@@ -126,14 +126,17 @@ pub fn unlisted_replicas(group: &Group, master: &InstanceReport, names: &Hostnam
 
 /// Whether an unlisted replica stays known, because it is parked or replicates from a server of the group.
 #[must_use]
-pub fn still_belongs(group: &Group, replica: &InstanceReport, names: &Hostnames) -> bool {
+pub fn still_belongs(group: &Group, replica: &InstanceReport, hostnames: &Hostnames) -> bool {
     replica.master().is_some_and(|followed| {
-        followed == HostPort::nowhere() || group.servers().any(|server| is_same(names, server, &followed))
+        followed == HostPort::parking_address()
+            || group
+                .servers()
+                .any(|server| is_same(hostnames, server, &followed))
     })
 }
 
-fn is_same(names: &Hostnames, one: &HostPort, other: &HostPort) -> bool {
-    one == other || names.same(one, other) == Some(true)
+fn is_same(hostnames: &Hostnames, one: &HostPort, other: &HostPort) -> bool {
+    one == other || hostnames.same(one, other) == Some(true)
 }
 
 /// `ACCEPT-LOSS` for the master itself. `report` gives the INFO of a server that answers.
@@ -153,10 +156,10 @@ pub fn keep_masters_data(
     let others = others.iter().map(|(address, report)| (*address, report));
     let own = report(&address).filter(|report| report.role == Some(ReportedRole::Master));
     match own.and_then(|own| ChosenData::of(&own, others)) {
-        Some(truth) => Ok(Command::AcceptLoss {
+        Some(chosen) => Ok(Command::AcceptLoss {
             master,
             address,
-            truth,
+            chosen,
         }),
         None => refuse(format!(
             "{address} does not answer as a master: choose the server to keep with SENTINEL ACCEPT-LOSS \
@@ -177,7 +180,7 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
         Command::Ledger(master, _) => master,
         _ => return Ok(None),
     };
-    if !state.takes_durability() {
+    if !state.supports_durability() {
         return refuse(DURABILITY_NEEDS_UPGRADE);
     }
     let Some(mut group) = state.groups.get(master).map(|group| Group::clone(group)) else {
@@ -185,7 +188,9 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
     };
     let is_needed = match command {
         Command::SetOptions { changes, .. } => {
-            changes.iter().for_each(|change| change.make(&mut group.options));
+            changes
+                .iter()
+                .for_each(|change| change.apply_to(&mut group.options));
             if group.options.is_sync && !state.may_act(master) {
                 return refuse(
                     "cannot enable durability sync until failover is enabled: see 'sentinel-node why'",
@@ -249,7 +254,7 @@ pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<F
             None,
         ),
         Err(found) => (found, None),
-        Ok(_) if !state.takes_durability() => (
+        Ok(_) if !state.supports_durability() => (
             vec![sync::finding(
                 name,
                 "a sentinel runs an earlier version",
@@ -261,7 +266,7 @@ pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<F
     }
 }
 
-fn enable_sync(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Result<Command, Vec<Finding>> {
-    let change = LedgerChange::Enable(group.config_epoch, sync::enable(group, servers, least_replicas)?);
+fn enable_sync(group: &Group, servers: &[Surveyed], min_replicas: usize) -> Result<Command, Vec<Finding>> {
+    let change = LedgerChange::Enable(group.config_epoch, sync::enable(group, servers, min_replicas)?);
     Ok(Command::Ledger(group.name.clone(), Box::new(change)))
 }

@@ -16,7 +16,7 @@ use crate::time::MonoTime;
 pub struct ServerNote {
     /// The server.
     pub server: HostPort,
-    matter: NoteKind,
+    kind: NoteKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ enum NoteKind {
     /// The master is parked. The field is a reachable server with more data, if any. `data-park no` then does not release the
     /// master, because its new writes would be lost when that server is promoted.
     Parked(Option<HostPort>),
-    Held(&'static str),
+    Protected(&'static str),
     /// A `FAILOVER` command on the master blocks its writes.
     HandingOver,
     Foreign,
@@ -64,18 +64,18 @@ pub(super) fn server_notes(
     let view = observations.view(group, now, wall);
     let parked = group.lineage.parked.as_ref().map(|_| ServerNote {
         server: group.address.clone(),
-        matter: NoteKind::Parked(better_than_master(&view).cloned()),
+        kind: NoteKind::Parked(better_than_master(&view).cloned()),
     });
-    let alone = group.replicas.keys().filter_map(|server| {
-        let matter = match (overwrite(&view, server), group.lineage.protected.get(server)) {
+    let detached = group.replicas.keys().filter_map(|server| {
+        let kind = match (overwrite(&view, server), group.lineage.protected.get(server)) {
             (Overwrite::Unrelated, _) => view.snapshot(server).map(|_| NoteKind::Foreign)?,
-            (Overwrite::Wait, Some(protection)) => NoteKind::Held(protection.text()),
+            (Overwrite::Wait, Some(protection)) => NoteKind::Protected(protection.text()),
             _ if group.ledger.is_some() => return None,
-            (other, _) => NoteKind::Held(other.held()?),
+            (other, _) => NoteKind::Protected(other.protection_text()?),
         };
         Some(ServerNote {
             server: server.clone(),
-            matter,
+            kind,
         })
     });
     let master = view.snapshot(&group.address);
@@ -83,12 +83,12 @@ pub(super) fn server_notes(
         .filter(|snapshot| snapshot.is_handing_over)
         .map(|_| ServerNote {
             server: group.address.clone(),
-            matter: NoteKind::HandingOver,
+            kind: NoteKind::HandingOver,
         });
     let is_foreign = master.is_some() && is_unrelated(&view, &group.address);
     let foreign = is_foreign.then(|| ServerNote {
         server: group.address.clone(),
-        matter: match group.ledger {
+        kind: match group.ledger {
             Some(_) => NoteKind::RestartedMaster,
             None => NoteKind::ForeignMaster,
         },
@@ -99,13 +99,13 @@ pub(super) fn server_notes(
         .filter(|server| view.is_master(&group.address) && is_link_down(group, observations, server, now));
     let unlinked = unlinked.map(|server| ServerNote {
         server: server.clone(),
-        matter: NoteKind::LinkDown,
+        kind: NoteKind::LinkDown,
     });
     parked
         .into_iter()
         .chain(foreign)
         .chain(stuck)
-        .chain(alone)
+        .chain(detached)
         .chain(unlinked)
         .collect()
 }
@@ -114,9 +114,9 @@ impl ServerNote {
     /// The machine-readable name: that of the matching event, if there is one, without its `+`.
     #[must_use]
     pub fn name(&self) -> &'static str {
-        match self.matter {
+        match self.kind {
             NoteKind::Parked(_) => "data-parked",
-            NoteKind::Held(_) => "data-held",
+            NoteKind::Protected(_) => "data-held",
             NoteKind::HandingOver => "master-failover-state",
             NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
             NoteKind::LinkDown => "link-down",
@@ -127,12 +127,12 @@ impl ServerNote {
     #[must_use]
     pub fn text(&self) -> String {
         let server = &self.server;
-        match &self.matter {
+        match &self.kind {
             NoteKind::Parked(None) => {
                 format!("{server} is read-only because unreachable servers may have more data")
             }
             NoteKind::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
-            NoteKind::Held(why) => format!("{server} is protected from being overwritten: {why}"),
+            NoteKind::Protected(why) => format!("{server} is protected from being overwritten: {why}"),
             NoteKind::HandingOver => format!(
                 "{server} blocks writes: its master_failover_state shows a FAILOVER command in progress"
             ),
@@ -155,7 +155,7 @@ impl ServerNote {
     #[must_use]
     pub fn remedy(&self, master: &MasterName) -> String {
         let HostPort { host, port } = &self.server;
-        match &self.matter {
+        match &self.kind {
             NoteKind::Parked(None) => {
                 format!(
                     "start the unreachable servers, or accept this server's data with SENTINEL SET {master} data-park no"
@@ -164,7 +164,7 @@ impl ServerNote {
             NoteKind::Parked(Some(HostPort { host, port })) => format!(
                 "start the unreachable servers, or give up their data with SENTINEL FAILOVER {master} TO {host} {port}"
             ),
-            NoteKind::Held(_) => format!(
+            NoteKind::Protected(_) => format!(
                 "to keep its data and discard conflicting writes elsewhere: SENTINEL ACCEPT-LOSS {master} \
                  {host} {port}; to keep the master's data and overwrite EVERY protected server: SENTINEL \
                  ACCEPT-LOSS {master}"

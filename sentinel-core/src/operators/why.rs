@@ -20,11 +20,11 @@ use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::candidates::Occasion;
-use crate::decide::quorum::open::{self, REPORT_PATIENCE_MS, Sentinels};
+use crate::decide::groups::candidates::SelectionRound;
+use crate::decide::quorum::open::{self, REPORT_WAIT_MS, Sentinels};
 use crate::model::durability::Blocker;
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
-use crate::observe::delegation::{counts, monitors_here};
+use crate::observe::delegation::{is_counted, monitors_here};
 use crate::time::MonoTime;
 
 /// The state of a master.
@@ -63,7 +63,7 @@ pub enum Obstacle {
     /// Under `durability sync`, all servers answer and none is proven to have every confirmed write.
     NoneProven(Blocker),
     /// A failover rule delays it.
-    Held(Delay),
+    Delayed(Delay),
 }
 
 /// What would happen if the master died now, or what is about to happen if it is down.
@@ -120,7 +120,7 @@ impl Obstacle {
             .or(group
                 .downtime(&group.address, wall)
                 .map(|_| Delay::MasterInDowntime))
-            .map(Self::Held)
+            .map(Self::Delayed)
     }
 }
 
@@ -146,18 +146,18 @@ impl GroupsCore {
             _ => Stage::Healthy,
         };
         let subject = match stage {
-            Stage::Healthy | Stage::Parked | Stage::Suspect => &died(group, observations, now),
+            Stage::Healthy | Stage::Parked | Stage::Suspect => &after_crash(group, observations, now),
             Stage::Down | Stage::FailingOver => observations,
         };
-        let rules = match stage {
+        let obstacle = match stage {
             Stage::FailingOver => self.cannot_commit(),
-            _ => self.held(group, observations, subject, now, wall),
+            _ => self.first_obstacle(group, observations, subject, now, wall),
         };
-        let until_ms = rules
+        let until_ms = obstacle
             .as_ref()
-            .and_then(|o| self.until(o, group, subject, (now, wall)));
+            .and_then(|o| self.remaining_ms(o, group, subject, (now, wall)));
         let mut forecast = forecast(group, subject, now, wall);
-        if matches!(rules, Some(Obstacle::NoneProven(_))) {
+        if matches!(obstacle, Some(Obstacle::NoneProven(_))) {
             forecast
                 .refused
                 .retain(|refusal| refusal.reason != RefusalReason::Awaiting);
@@ -172,7 +172,7 @@ impl GroupsCore {
             agreeing: observations.odown.agreeing(),
             odown_quorum: group.options.odown_quorum,
             forecast,
-            obstacle: rules,
+            obstacle,
             until_ms,
             sync_health: crate::decide::quorum::sync::sync_health(
                 &self.state,
@@ -208,12 +208,12 @@ impl GroupsCore {
         let is_election = self.raft_leader.is_none() && is_connected;
         match is_election {
             true => Some(Obstacle::NoRaftLeader),
-            false => (!self.has_majority).then_some(Obstacle::Held(Delay::NoMajority)),
+            false => (!self.has_majority).then_some(Obstacle::Delayed(Delay::NoMajority)),
         }
     }
 
     /// The first obstacle, in the order in which the rules are applied.
-    fn held(
+    fn first_obstacle(
         &self,
         group: &Group,
         observations: &GroupObservations,
@@ -235,9 +235,10 @@ impl GroupsCore {
         }
         let odown_quorum = group.options.odown_quorum;
         let is_there = |node| node == self.me || self.connected.contains(&node);
-        let watchers = self.state.members.keys().copied();
-        let watchers = watchers.filter(|node| counts(&self.state, self.me, *node, name) && is_there(*node));
-        let present = u32::try_from(watchers.count()).unwrap_or(u32::MAX);
+        let monitors = self.state.members.keys().copied();
+        let monitors =
+            monitors.filter(|node| is_counted(&self.state, self.me, *node, name) && is_there(*node));
+        let present = u32::try_from(monitors.count()).unwrap_or(u32::MAX);
         if present < odown_quorum && observations.odown.since().is_none() {
             return Some(Obstacle::TooFewSentinels {
                 present,
@@ -260,13 +261,13 @@ impl GroupsCore {
             round_trip_ms: self.infrastructure.round_trip_ms,
         };
         // The Raft leader reports its actual delay. Other nodes run the same rules.
-        let said = observations
-            .hold
+        let actual = observations
+            .delay
             .clone()
             .filter(|_| observations.odown.since().is_some());
         let odown_since = subject.odown.since().unwrap_or(now);
-        let asked = || open::decide(group, subject, &sentinels, odown_since, (now, wall)).err();
-        Some(match said.or_else(asked)? {
+        let derived = || open::decide(group, subject, &sentinels, odown_since, (now, wall)).err();
+        Some(match actual.or_else(derived)? {
             Delay::Unproven(blocker)
                 if crate::decide::quorum::sync::all_answer(
                     group,
@@ -276,30 +277,30 @@ impl GroupsCore {
             {
                 Obstacle::NoneProven(blocker)
             }
-            hold => Obstacle::Held(hold),
+            delay => Obstacle::Delayed(delay),
         })
     }
 
     /// The remaining milliseconds of a delay that has a time limit.
-    fn until(
+    fn remaining_ms(
         &self,
         obstacle: &Obstacle,
         group: &Group,
         observations: &GroupObservations,
         (now, wall): (MonoTime, WallTime),
     ) -> Option<u64> {
-        let rests = |server: &HostPort| {
+        let downtime_left = |server: &HostPort| {
             let downtime = group.downtime(server, wall)?;
             Some(downtime.until.0.saturating_sub(wall.0))
         };
-        let Obstacle::Held(hold) = obstacle else {
+        let Obstacle::Delayed(delay) = obstacle else {
             return None;
         };
-        match hold {
-            Delay::MasterInDowntime => rests(&group.address),
-            Delay::ReplicaInDowntime(replica) => rests(replica),
+        match delay {
+            Delay::MasterInDowntime => downtime_left(&group.address),
+            Delay::ReplicaInDowntime(replica) => downtime_left(replica),
             Delay::Backoff => observations.backoff.not_before().map(|at| at.ms_since(now)),
-            Delay::Reports => Some(REPORT_PATIENCE_MS),
+            Delay::Reports => Some(REPORT_WAIT_MS),
             Delay::Awaiting(_) | Delay::AwaitingElsewhere => {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
@@ -324,13 +325,13 @@ impl GroupsCore {
 }
 
 /// The observations as they would be if the master had just crashed, and the replicas had reported that.
-fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> GroupObservations {
+fn after_crash(group: &Group, observations: &GroupObservations, now: MonoTime) -> GroupObservations {
     let mut observations = observations.clone();
     // Backdate ODOWN, so that the waits for reports and final offsets are over.
-    let patience = REPORT_PATIENCE_MS.max(open::PLACE_PATIENCE_MS) + open::report_delay_ms(&observations);
+    let wait_ms = REPORT_WAIT_MS.max(open::OFFSET_WAIT_MS) + open::report_delay_ms(&observations);
     observations
         .odown
-        .assume_since(MonoTime(now.0.saturating_sub(patience)));
+        .assume_since(MonoTime(now.0.saturating_sub(wait_ms)));
     // Every sentinel has noticed the crash.
     for (_, (opinion, at)) in &mut observations.opinions {
         (opinion.down, opinion.class, opinion.class_age_ms) = (true, EvidenceClass::Refused, 0);
@@ -349,7 +350,7 @@ fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> Group
             facts.silent_since = facts.silent_since.or(Some(now));
             facts.sdown_since = facts.sdown_since.or(Some(now));
         } else {
-            look_again(facts, &group.address, &stream, now);
+            simulate_report(facts, &group.address, &stream, now);
         }
     }
     observations
@@ -358,7 +359,7 @@ fn died(group: &Group, observations: &GroupObservations, now: MonoTime) -> Group
 /// The servers' recent offsets in the master's replication stream.
 struct Stream {
     /// Each offset, with the time of its report.
-    told: Vec<(MonoTime, u64)>,
+    offsets: Vec<(MonoTime, u64)>,
     /// The highest offset of a replica. Anything beyond it may be lost with the master.
     received: u64,
 }
@@ -373,10 +374,10 @@ impl Stream {
         };
         let is_recent = |r: &&Report| now.ms_since(r.offset_at) <= open::RECENT_REPORT_MS;
         let receives = |r: &&Report| r.link == ReplicationLink::Up;
-        let is_in_it = |r: &&Report| r.role == ReportedRole::Master || receives(r);
-        let told = reports().filter(is_recent).filter(is_in_it);
+        let is_in_stream = |r: &&Report| r.role == ReportedRole::Master || receives(r);
+        let recent = reports().filter(is_recent).filter(is_in_stream);
         Self {
-            told: told.map(|r| (r.offset_at, r.offset)).collect(),
+            offsets: recent.map(|r| (r.offset_at, r.offset)).collect(),
             received: reports().filter(receives).map(|r| r.offset).max().unwrap_or(0),
         }
     }
@@ -384,7 +385,7 @@ impl Stream {
     /// Estimates a linked replica's current offset. Servers are probed at different times while clients write, so its lag is
     /// measured only against offsets that were reported before its own.
     fn reached(&self, report: &Report) -> u64 {
-        let before = self.told.iter().filter(|(at, _)| *at <= report.offset_at);
+        let before = self.offsets.iter().filter(|(at, _)| *at <= report.offset_at);
         let known = before.map(|(_, offset)| *offset).max().unwrap_or(0);
         let lacks = known.saturating_sub(report.offset);
         self.received.saturating_sub(lacks).max(report.offset)
@@ -392,10 +393,10 @@ impl Stream {
 }
 
 /// Two periods of INFO.
-const TOLD_MS: u64 = 20_000;
+const MAX_OFFSET_AGE_MS: u64 = 20_000;
 
 /// Simulates a reachable replica's report after the crash. It would be fresh, as suspect groups are probed ten times a second.
-fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now: MonoTime) {
+fn simulate_report(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now: MonoTime) {
     let is_there = facts.is_reachable(now, open::RECENT_REPORT_MS);
     let Some(report) = facts.report.as_mut().filter(|_| is_there) else {
         return;
@@ -408,7 +409,7 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
         }
     }
     // A healthy group's replica reports its offset at least every 10 s. One that does not would not after a crash either.
-    if now.ms_since(report.offset_at) <= TOLD_MS {
+    if now.ms_since(report.offset_at) <= MAX_OFFSET_AGE_MS {
         (report.at, report.offset_at) = (now, now);
     }
     // Probes update the offset more often than INFO updates the snapshot.
@@ -424,7 +425,7 @@ fn look_again(facts: &mut InstanceFacts, master: &HostPort, stream: &Stream, now
 }
 
 fn forecast(group: &Group, observations: &GroupObservations, now: MonoTime, wall: WallTime) -> Forecast {
-    let mut selection = observations.choose(group, Occasion::now(now), (now, wall));
+    let mut selection = observations.choose(group, SelectionRound::now(now), (now, wall));
     // A committed choice overrides the forecast.
     if let Some(Plan {
         phase: Phase::Chosen { replica },

@@ -5,7 +5,7 @@ use crate::time::MonoTime;
 use super::{Words, encode, is, parse};
 
 /// A timeout of 0 would block for ever.
-const LEAST_MS: u64 = 1;
+const MIN_TIMEOUT_MS: u64 = 1;
 
 /// Where a command has its timeout.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Blocking {
             let ms = self
                 .timeout_ms
                 .saturating_sub(now.ms_since(self.since))
-                .max(LEAST_MS);
+                .max(MIN_TIMEOUT_MS);
             // Redis rounds seconds down to milliseconds, so half a millisecond is added.
             let text = match self.is_in_seconds {
                 true => format!("{}.{:03}5", ms / 1_000, ms % 1_000),

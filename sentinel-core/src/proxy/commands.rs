@@ -84,7 +84,7 @@ impl Command {
     }
 
     /// How many of its arguments are needed, and how many bytes they may take.
-    pub(super) fn needs(self) -> Option<(usize, usize)> {
+    pub(super) fn buffer_limits(self) -> Option<(usize, usize)> {
         match self {
             Self::Auth
             | Self::Hello

@@ -79,13 +79,16 @@ impl Connection {
     pub fn obstacle(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
         self.pinned
             .or(self.unfinished())
-            .or(self.tie(memory, has_scripts))
+            .or(self.state_lost_by_move(memory, has_scripts))
     }
 
     /// Whether it could leave a server that still works, once it is clean, at no cost to the client.
     #[must_use]
     pub fn is_movable(&self, memory: &Memory, has_scripts: bool) -> bool {
-        self.pinned.or(self.tie(memory, has_scripts)).is_none() && self.server.cursor.is_none()
+        self.pinned
+            .or(self.state_lost_by_move(memory, has_scripts))
+            .is_none()
+            && self.server.cursor.is_none()
     }
 
     /// Whether its next server needs the remembered scripts.
@@ -95,7 +98,7 @@ impl Connection {
     }
 
     /// The server-side state that a move would lose: a tracking redirect to this connection, or cached scripts.
-    fn tie(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
+    fn state_lost_by_move(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
         let Server {
             config_epoch,
             client_id,
@@ -128,7 +131,7 @@ impl Connection {
     /// Whether a hold should wait for it: it is not clean, but may become so.
     #[must_use]
     pub fn is_draining(&self) -> bool {
-        let is_stuck = match self.server.only() {
+        let is_stuck = match self.server.sole_expected() {
             Some(Expected::Blocked(command)) => {
                 command.is_none() || self.server.is_unblock_refused || self.server.client_id.is_none()
             }
@@ -139,9 +142,9 @@ impl Connection {
 
     /// Whether closing it would interrupt no command.
     #[must_use]
-    pub fn is_at_rest(&self) -> bool {
-        let is_followed = !self.is_copying || self.pinned == Some(Reason::Subscriber);
-        is_followed && self.unfinished().is_none() && self.interrupted.is_none()
+    pub fn is_idle(&self) -> bool {
+        let is_tracked = !self.is_copying || self.pinned == Some(Reason::Subscriber);
+        is_tracked && self.unfinished().is_none() && self.interrupted.is_none()
     }
 
     /// Whether its requests are still counted, and not only copied.
@@ -210,7 +213,7 @@ impl Connection {
             self.server.expect(Expected::Marker(command));
         }
         if self.server.expected.is_empty() && !(self.is_mid_request || self.is_in_multi || self.is_copying) {
-            while let Some(script) = self.scripts.ask(to_server) {
+            while let Some(script) = self.scripts.verify_next(to_server) {
                 self.server.expect(Expected::ScriptVerified(script));
             }
         }
@@ -246,7 +249,7 @@ impl Connection {
             command => command,
         };
         self.has_forwarded = true;
-        if let Some((arguments, bytes)) = self.command.needs() {
+        if let Some((arguments, bytes)) = self.command.buffer_limits() {
             self.requests.keep(arguments, bytes);
         }
         if matches!(self.command, Command::Blocking(_)) && !self.is_mid_request {
@@ -297,7 +300,7 @@ impl Connection {
             Command::Eval | Command::EvalSha | Command::Script => {
                 self.scripts.are_used = true;
                 match Expected::of_script(command, arguments).ok_or(Reason::Unsupported)? {
-                    Expected::Script(script @ Script::Digest(_)) => self.expect_named(script, memory),
+                    Expected::Script(script @ Script::Digest(_)) => self.expect_evalsha(script, memory),
                     expected => expected,
                 }
             }
@@ -321,7 +324,7 @@ impl Connection {
         })
     }
 
-    fn expect_named(&self, script: Script, memory: &Memory) -> Expected {
+    fn expect_evalsha(&self, script: Script, memory: &Memory) -> Expected {
         if memory.has_script(&script) {
             Expected::Plain(1)
         } else if self.is_in_multi && self.has_moved && !self.scripts.has(&script) {
@@ -368,7 +371,7 @@ impl Connection {
     ) -> Result<bool, Reason> {
         let mut needs_barrier = false;
         while let Some(&first) = input.first() {
-            let is_start = self.server.replies.is_between();
+            let is_start = self.server.replies.is_between_replies();
             // A `CLIENT ID` marker verifies that a blocking command was interrupted. A reply that arrives before the
             // marker is sent means that the command ran after all.
             if is_start && first != b'>' && self.server.unverified_interrupt.take().is_some() {
@@ -537,9 +540,9 @@ impl Connection {
 
     /// During a hold: the client ID for `CLIENT UNBLOCK <id> ERROR`, if that would make it clean. [`Self::unblocked`] must follow.
     pub fn to_unblock(&mut self) -> Option<u64> {
-        let is_due = matches!(self.server.only(), Some(Expected::Blocked(Some(_))))
+        let is_due = matches!(self.server.sole_expected(), Some(Expected::Blocked(Some(_))))
             && self.server.unblock == Unblock::Idle
-            && self.server.replies.is_between()
+            && self.server.replies.is_between_replies()
             && !(self.server.is_unblock_refused
                 || self.is_copying
                 || self.is_in_transaction()

@@ -91,7 +91,7 @@ impl Scripts {
     }
 
     /// Appends `SCRIPT EXISTS` for an uncertain script, and returns that script.
-    pub(super) fn ask(&mut self, to_server: &mut Vec<u8>) -> Option<Script> {
+    pub(super) fn verify_next(&mut self, to_server: &mut Vec<u8>) -> Option<Script> {
         let (digest, script) = self.uncertain.pop_first()?;
         encode(b"SCRIPT", &["EXISTS", &digest.to_string()], to_server);
         Some(script)

@@ -88,7 +88,7 @@ impl Server {
         self.expect(Expected::Id { is_hidden: true });
     }
 
-    pub(super) fn only(&self) -> Option<&Expected> {
+    pub(super) fn sole_expected(&self) -> Option<&Expected> {
         self.expected.front().filter(|_| self.expected.len() == 1)
     }
 

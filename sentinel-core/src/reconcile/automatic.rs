@@ -15,7 +15,7 @@ use super::work::Origin;
 use crate::commit::{Plan, PlanOutcome};
 use crate::deadlines::ANSWERING_MS;
 use crate::decide::data::restart::{Verdict, verdict};
-use crate::decide::quorum::{is_just_back, is_seen_serving, witness};
+use crate::decide::quorum::{is_seen_serving, just_recovered, receiving_replica};
 use crate::model::instance::InstanceFacts;
 
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl Strategy for Automatic {
         reply: &Reply<'_>,
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
-        self.promotion.take(cx, reply, rollback.is_some());
+        self.promotion.on_reply(cx, reply, rollback.is_some());
         rollback
     }
 
@@ -134,7 +134,7 @@ fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
 
 /// Whether some sentinel has just reached the master again, so that the others are about to.
 fn is_recovering(cx: &Context<'_>) -> bool {
-    is_just_back(cx.group, cx.observations, cx.now)
+    just_recovered(cx.group, cx.observations, cx.now)
         && matches!(verdict(&cx.view()), None | Some(Verdict::Keep | Verdict::Wait))
 }
 
@@ -142,7 +142,7 @@ fn is_recovering(cx: &Context<'_>) -> bool {
 /// that the other sentinels saw must have ended too.
 fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
     // A replica may still be receiving from the master. The sentinel that opened the plan may not have reached that replica.
-    let feeds_a_replica = witness(cx.group, cx.observations, cx.now).is_some();
+    let feeds_a_replica = receiving_replica(cx.group, cx.observations, cx.now).is_some();
     let is_reason_gone =
         || others_are_cut_off(cx, plan) || is_heard_again(cx, plan) || is_restart_accepted(cx, plan);
     feeds_a_replica

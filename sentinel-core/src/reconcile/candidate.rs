@@ -20,15 +20,15 @@ pub(super) struct Candidates {
 
 impl Candidates {
     /// Updates the candidate from the committed plan.
-    pub(super) fn follow(&mut self, plan: Option<&Plan>, instances: &Instances) {
+    pub(super) fn update(&mut self, plan: Option<&Plan>, instances: &Instances) {
         let Some((plan, replica)) = plan.zip(plan.and_then(|plan| plan.phase.replica())) else {
             self.committed = None;
             return;
         };
         if self.at(replica).is_none() {
             let proposed = self.proposed.take();
-            let proposed =
-                proposed.filter(|(of, proposed)| *of == plan.failover_epoch && proposed.replica == *replica);
+            let proposed = proposed
+                .filter(|(epoch, proposed)| *epoch == plan.failover_epoch && proposed.replica == *replica);
             self.committed =
                 Some(proposed.map_or_else(|| Candidate::of(replica, instances), |(_, proposed)| proposed));
         }

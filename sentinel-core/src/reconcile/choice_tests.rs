@@ -185,8 +185,8 @@ fn a_retried_promotion_rechecks_the_replica() {
     let mut world = World::new();
     world.server(6379).up = false;
     world.probe();
-    world.before = Some(|world, instance, what| {
-        if is_promotion(what) && *instance == at(6380) {
+    world.before = Some(|world, instance, operation| {
+        if is_promotion(operation) && *instance == at(6380) {
             let server = world.server(6380);
             // The first command is lost in the restart.
             server.is_mute = server.run_id != "b";
@@ -221,7 +221,7 @@ fn the_role_is_read_before_a_possible_promotion_is_repeated() {
         failover_leader: ME,
         cause: PlanCause::Coordinated,
         evidence: vec![],
-        before: vec![],
+        earlier_steps: vec![],
         choice: Some((at(6380), vec![])),
         at: WallTime(1),
     };
@@ -236,8 +236,8 @@ fn the_role_is_read_before_a_possible_promotion_is_repeated() {
     world.input(GroupsInput::Peers(BTreeSet::from([OTHER, NodeId(3)])));
     world.run(2_000);
     let at_line = |text: &str| world.lines().iter().position(|line| line.contains(text));
-    let (asked, told) = (at_line("6380 ROLE"), at_line("6380 SLAVEOF NO ONE"));
-    assert!(asked.is_some() && asked < told, "{}", world.transcript);
+    let (asked, promoted) = (at_line("6380 ROLE"), at_line("6380 SLAVEOF NO ONE"));
+    assert!(asked.is_some() && asked < promoted, "{}", world.transcript);
 }
 
 /// The entry that chooses its replacement may still be committed, which would result in two masters.

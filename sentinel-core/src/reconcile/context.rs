@@ -10,11 +10,11 @@ use crate::commit::{Command, Conclusion, Group, Plan, PlanOutcome};
 use crate::decide::data::GroupView;
 use crate::decide::data::gate::{self, RoleChange};
 use crate::decide::data::selection::Selection;
-use crate::decide::groups::candidates::Occasion;
+use crate::decide::groups::candidates::SelectionRound;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::model::instance::InstanceFacts;
-use crate::operation::{Crash, Guard, LEASE_MS, Operation, OperationResult, Remembered};
+use crate::operation::{Crash, Guard, LEASE_MS, Operation, OperationResult, RecordMark};
 use crate::time::MonoTime;
 
 /// How often to evaluate again while waiting for a monitor's report.
@@ -111,8 +111,11 @@ impl<'a> Context<'a> {
 
     /// The best replica that has not `failed`, by reports from shortly before `since`.
     pub(super) fn select(&self, failed: &[HostPort], since: MonoTime) -> Selection {
-        self.observations
-            .choose(self.group, Occasion { failed, since }, (self.now, self.wall))
+        self.observations.choose(
+            self.group,
+            SelectionRound { failed, since },
+            (self.now, self.wall),
+        )
     }
 
     /// Whether a server answers, or may only be slow, whatever role it reports.
@@ -143,7 +146,7 @@ impl<'a> Context<'a> {
     }
 
     /// Extends a short wait by the measured network and disk latency of one step.
-    pub(super) fn allow(&self, ms: u64) -> u64 {
+    pub(super) fn with_slack(&self, ms: u64) -> u64 {
         ms.saturating_add(self.slack_ms)
     }
 
@@ -177,7 +180,7 @@ impl<'a> Context<'a> {
 
     /// Returns whether `SENTINEL SIMULATE-FAILURE` ends the process here.
     pub(super) fn crash_if_armed(&mut self, crash: Crash) -> bool {
-        let is_armed = self.node.armed.contains(&crash);
+        let is_armed = self.node.armed_crashes.contains(&crash);
         self.effects
             .extend(is_armed.then_some(GroupsEffect::Crash(crash)));
         is_armed
@@ -195,7 +198,7 @@ impl<'a> Context<'a> {
         change: RoleChange<'_>,
         not_after: Option<MonoTime>,
     ) -> bool {
-        gate::pass(
+        gate::build_operation(
             &self.view(),
             server,
             change,
@@ -211,11 +214,11 @@ impl<'a> Context<'a> {
         let number = self.last_command.saturating_add(1);
         *self.last_command = number;
         // These commands are decided from the log's record of the server, so the guard also checks that record before sending.
-        let rests_on_log = self.group.ledger.is_none()
+        let depends_on_record = self.group.ledger.is_none()
             && matches!(operation, Operation::Follow { .. } | Operation::Protect { .. });
         let guard = Guard {
             not_after,
-            remembered: rests_on_log.then(|| Box::new(Remembered::of(self.group, server))),
+            record: depends_on_record.then(|| Box::new(RecordMark::of(self.group, server))),
             ..Guard::of(self.group)
         };
         self.effects.push(GroupsEffect::Execute {
@@ -241,7 +244,7 @@ impl<'a> Context<'a> {
         let myid = |of| node.state.members.get(&of).map(|member| member.myid.clone());
         let previous = plan
             .previous_failover_leader
-            .filter(|previous| *previous != node.me && !term.fenced.contains(server));
+            .filter(|previous| *previous != node.me && !term.predecessor_cut.contains(server));
         let of = if let Some(own) = myid(node.me).filter(|_| term.unanswered.contains(server)) {
             own
         } else if let Some(previous) = previous.and_then(myid) {
@@ -257,7 +260,7 @@ impl<'a> Context<'a> {
 
     /// Proposes, unless a proposal for this group is in flight. Returns whether it was proposed.
     pub(super) fn propose(&mut self, command: Command) -> bool {
-        let is_free = self.work.proposing.busy(self.now).is_none();
+        let is_free = self.work.proposing.busy_until(self.now).is_none();
         if is_free {
             self.work.proposing = Proposing::sent(self.now);
             self.effects.push(GroupsEffect::Propose(
@@ -266,7 +269,7 @@ impl<'a> Context<'a> {
                 command,
             ));
         }
-        if let Some(until) = self.work.proposing.busy(self.now) {
+        if let Some(until) = self.work.proposing.busy_until(self.now) {
             self.wake_at(until);
         }
         is_free

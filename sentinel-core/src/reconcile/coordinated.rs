@@ -36,13 +36,13 @@ use super::steps::{hold, rollback, select, switch};
 use crate::commit::{Plan, PlanOutcome};
 use crate::decide::data::Loss;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::decide::quorum::witness;
+use crate::decide::quorum::receiving_replica;
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
 use crate::time::MonoTime;
 
 /// No hand-over starts with less than this left of `failover-timeout`.
-const LEAST_MS: u64 = 1_000;
+const MIN_TIME_LEFT_MS: u64 = 1_000;
 const MASTER_POLL_MS: u64 = 100;
 /// A hand-over usually takes milliseconds, so the replica is polled quickly for this long, and slowly afterwards.
 const EAGER_MS: u64 = 1_000;
@@ -85,15 +85,15 @@ struct Waiting {
     offset: Option<u64>,
     is_reached: bool,
     ask_master_at: MonoTime,
-    claim: Claim,
+    claim: RoleClaim,
 }
 
 /// The server at the replica's address reports the master role. It may be another process, so its replication history is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Claim {
+enum RoleClaim {
     None,
     Unchecked,
-    False,
+    Refuted,
 }
 
 impl Strategy for Coordinated {
@@ -141,9 +141,9 @@ impl Strategy for Coordinated {
             &mut self.promotion.backoff,
         );
         match (reply.parts(), self.stage) {
-            ((Operation::Release { .. }, _), _) => self.releases.take(cx, reply),
+            ((Operation::Release { .. }, _), _) => self.releases.on_reply(cx, reply),
             ((_, OperationResult::Denied(_)), _) => {
-                rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback)
+                rollback = self.revocation.on_reply(cx, &mut self.promotion, reply, rollback)
             }
             ((Operation::HandOver { .. }, OperationResult::Done { .. }), _) => {
                 self.revocation.revoked_at.get_or_insert(cx.wall);
@@ -160,14 +160,14 @@ impl Strategy for Coordinated {
                 self.check_claim(cx, waiting, reply)
             }
             ((Operation::ReadReplication | Operation::AbortHandOver, _), _) if !from_replica => {
-                self.take_master_report(cx, reply)
+                self.on_master_report(cx, reply)
             }
             ((Operation::ResumeWrites, _), Stage::Resuming) if reply.is_lost() => backoff.retry(cx.now),
             ((Operation::ResumeWrites, _), Stage::Resuming) => self.stage = Stage::Resumed,
             ((Operation::ReadRole, _), Stage::Waiting(_) | Stage::Demoted { .. }) => {
-                self.take_replica_role(cx, reply)
+                self.on_replica_role(cx, reply)
             }
-            _ => rollback = self.revocation.take(cx, &mut self.promotion, reply, rollback),
+            _ => rollback = self.revocation.on_reply(cx, &mut self.promotion, reply, rollback),
         }
         rollback
     }
@@ -257,12 +257,12 @@ impl Coordinated {
             f.sdown_since.is_none() && !matches!(f.class, EvidenceClass::Auth | EvidenceClass::OurFault)
         });
         // If a replica still receives from the master, only this node has lost it.
-        let master_is_lost = master_is_down && witness(cx.group, cx.observations, cx.now).is_none()
+        let master_is_lost = master_is_down && receiving_replica(cx.group, cx.observations, cx.now).is_none()
             || !master_answers && left_ms == 0 && !is_undecided;
         let replica_is_down = cx.facts(replica).is_some_and(|f| f.sdown_since.is_some());
         let timeout = Next::Close(PlanOutcome::ReplicaTimeout);
         match self.stage {
-            Stage::Ready if master_is_down || is_unrelated(&view, address) || left_ms < LEAST_MS => {
+            Stage::Ready if master_is_down || is_unrelated(&view, address) || left_ms < MIN_TIME_LEFT_MS => {
                 Next::Close(PlanOutcome::RevokeTimeout)
             }
             Stage::Ready if replica_is_down => timeout,
@@ -274,7 +274,7 @@ impl Coordinated {
             Stage::Unknown { .. } if master_answers => Next::Send(Operation::ReadReplication),
             Stage::Waiting(waiting) => match master_answers {
                 false if master_is_lost || waiting.is_reached => Next::FallBack,
-                true if left_ms == 0 || replica_is_down || waiting.claim == Claim::False => {
+                true if left_ms == 0 || replica_is_down || waiting.claim == RoleClaim::Refuted => {
                     Next::Send(Operation::AbortHandOver)
                 }
                 _ => Next::Poll,
@@ -331,7 +331,7 @@ impl Coordinated {
                 .as_ref()
                 .is_some_and(|report| report.role == ReportedRole::Replica && report.at > since)
                 && facts.answers(cx.now, EAGER_MS)
-                && cx.now.ms_since(since) > cx.allow(EAGER_MS)
+                && cx.now.ms_since(since) > cx.with_slack(EAGER_MS)
         })
     }
 
@@ -341,12 +341,12 @@ impl Coordinated {
         announce(cx, replica);
         let (since, claim) = match self.stage {
             Stage::Waiting(waiting) => (waiting.since, waiting.claim),
-            Stage::Demoted { since } => (since, Claim::None),
+            Stage::Demoted { since } => (since, RoleClaim::None),
             _ => return WAIT,
         };
         cx.send(
             replica,
-            if claim == Claim::Unchecked {
+            if claim == RoleClaim::Unchecked {
                 Operation::ReadReplication
             } else {
                 Operation::ReadRole
@@ -374,11 +374,11 @@ impl Coordinated {
             offset: unsigned(report.and_then(|report| report.master_repl_offset)),
             is_reached: false,
             ask_master_at: cx.now.plus(MASTER_POLL_MS),
-            claim: Claim::None,
+            claim: RoleClaim::None,
         });
     }
 
-    fn take_master_report(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+    fn on_master_report(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
         let Some((report, role)) = reply.report().and_then(|report| Some((report, report.role?))) else {
             return self.promotion.backoff.retry(cx.now);
         };
@@ -399,13 +399,13 @@ impl Coordinated {
         }
     }
 
-    fn take_replica_role(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+    fn on_replica_role(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
         match (
             &mut self.stage,
             matches!(reply.role(), Some(RoleReport::Master { .. })),
         ) {
             (Stage::Waiting(waiting), true) if self.replid.is_some() => {
-                waiting.claim = Claim::Unchecked;
+                waiting.claim = RoleClaim::Unchecked;
                 self.promotion.backoff.not_before = None;
             }
             (_, true) => self.confirm(cx),
@@ -429,12 +429,12 @@ impl Coordinated {
         let has_all = waiting.offset.is_none() || unsigned(report.second_repl_offset) > waiting.offset;
         if report.role != Some(ReportedRole::Master) {
             self.stage = Stage::Waiting(Waiting {
-                claim: Claim::None,
+                claim: RoleClaim::None,
                 ..waiting
             });
         } else if report.replid2 != self.replid || !has_all {
             self.stage = Stage::Waiting(Waiting {
-                claim: Claim::False,
+                claim: RoleClaim::Refuted,
                 ..waiting
             });
         } else {

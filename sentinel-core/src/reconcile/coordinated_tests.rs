@@ -7,10 +7,10 @@ impl World {
     pub(super) fn hand_over(
         &mut self,
         instance: &HostPort,
-        what: &Operation,
+        operation: &Operation,
     ) -> Result<String, &'static str> {
         let server = self.servers.get_mut(instance).unwrap();
-        match what {
+        match operation {
             Operation::HandOver { to, ms } => {
                 server.paused = true;
                 if server.handing_to.is_some() {
@@ -52,12 +52,12 @@ impl World {
 
 impl Server {
     /// The server's reply to an operation.
-    pub(super) fn answer(&self, what: &Operation) -> OperationResult {
+    pub(super) fn answer(&self, operation: &Operation) -> OperationResult {
         if self.is_mute {
             return OperationResult::Unanswered("no answer in time".into());
         }
         let by_role = matches!(
-            what,
+            operation,
             Operation::ReadRole | Operation::Follow { .. } | Operation::StepUp { .. }
         );
         OperationResult::Done {
@@ -157,8 +157,8 @@ fn writes_continue_for_a_grace_period() {
 fn the_master_hands_over_and_both_servers_are_released() {
     let mut world = opened(true);
     world.run(400);
-    let (ms, timeout) = (PlanOutcome::Done, options().failover_timeout_ms);
-    assert_eq!(world.group().history[0].outcome, ms, "{}", world.transcript);
+    let (done, timeout) = (PlanOutcome::Done, options().failover_timeout_ms);
+    assert_eq!(world.group().history[0].outcome, done, "{}", world.transcript);
     let order = [
         "commit: choose 127.0.0.1:6380",
         "6379 FAILOVER TO 127.0.0.1 6380 TIMEOUT ",
@@ -176,10 +176,10 @@ fn the_master_hands_over_and_both_servers_are_released() {
         );
     }
     position(&world, "+failover-state-wait-promotion slave 127.0.0.1:6380");
-    let told = &world.transcript;
+    let transcript = &world.transcript;
     assert!(
-        !told.contains("6379 SLAVEOF") && !told.contains("NO ONE"),
-        "{told}"
+        !transcript.contains("6379 SLAVEOF") && !transcript.contains("NO ONE"),
+        "{transcript}"
     );
     assert!(world.servers.values().all(|s| !s.paused));
     assert_eq!(world.group().history[0].loss_bound_bytes, Some(0));
@@ -253,8 +253,8 @@ fn a_master_whose_stream_branched_off_at_the_end_has_taken_over() {
 fn a_successor_that_hangs_once_it_has_taken_over_is_not_waited_for() {
     let mut world = opened(false);
     world.run(600);
-    world.before = Some(|world, instance, what| {
-        if *what == Operation::AbortHandOver {
+    world.before = Some(|world, instance, operation| {
+        if *operation == Operation::AbortHandOver {
             world.finish_hand_over(instance);
         }
     });
@@ -352,11 +352,11 @@ fn the_master_is_queried_after_a_lost_reply() {
     for hands_over in [true, false] {
         let mut world = World::new();
         old_master(&mut world).hands_over = hands_over;
-        world.before = Some(|world, instance, what| {
-            if *what == Operation::ReadReplication {
+        world.before = Some(|world, instance, operation| {
+            if *operation == Operation::ReadReplication {
                 world.finish_hand_over(instance);
             }
-            let lost = matches!(what, Operation::HandOver { .. });
+            let lost = matches!(operation, Operation::HandOver { .. });
             world.servers.get_mut(instance).unwrap().is_mute = lost;
         });
         world.open_for(PlanCause::Coordinated, ME, None);
@@ -369,18 +369,22 @@ fn the_master_is_queried_after_a_lost_reply() {
 
 #[test]
 fn a_switch_is_not_held_up_by_a_new_master_that_does_not_answer() {
-    let mut world = opened_with(true, |world, instance, what| {
-        let lost = matches!(what, Operation::Release { demoted: false });
+    let mut world = opened_with(true, |world, instance, operation| {
+        let lost = matches!(operation, Operation::Release { demoted: false });
         world.servers.get_mut(instance).unwrap().is_mute = lost && world.group().address == at(6379);
     });
     world.run(800);
-    let told = &world.transcript;
-    assert_eq!(told.matches("6380 release").count(), 2, "{told}");
+    let transcript = &world.transcript;
+    assert_eq!(transcript.matches("6380 release").count(), 2, "{transcript}");
     assert!(
         position(&world, "6380 release") < position(&world, "commit: switch"),
-        "{told}"
+        "{transcript}"
     );
-    assert_eq!(world.group().history[0].outcome, PlanOutcome::Done, "{told}");
+    assert_eq!(
+        world.group().history[0].outcome,
+        PlanOutcome::Done,
+        "{transcript}"
+    );
 }
 
 /// The previous failover leader died before, during or after the hand-over.
@@ -388,14 +392,14 @@ fn a_switch_is_not_held_up_by_a_new_master_that_does_not_answer() {
 fn a_new_failover_leader_continues_from_the_server_reports() {
     for stage in ["not sent", "waiting", "done", "given up"] {
         let mut world = World::new();
-        let order = Operation::HandOver {
+        let command = Operation::HandOver {
             to: at(6380),
             ms: 5_000,
         };
         old_master(&mut world).hands_over = stage == "done";
         world.open_for(PlanCause::Coordinated, OTHER, Some(at(6380)));
         if stage != "not sent" {
-            world.hand_over(&at(6379), &order).unwrap();
+            world.hand_over(&at(6379), &command).unwrap();
         }
         if stage == "given up" {
             old_master(&mut world).handing_to = None;
@@ -403,17 +407,21 @@ fn a_new_failover_leader_continues_from_the_server_reports() {
         world.probe();
         world.input(GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
         world.run(200);
-        world.before = Some(|world, _, what| {
-            if *what == Operation::ReadRole {
+        world.before = Some(|world, _, operation| {
+            if *operation == Operation::ReadRole {
                 world.finish_hand_over(&at(6379));
             }
         });
         world.run(600);
-        let told = format!("{stage}: {}", world.transcript);
-        assert_eq!(world.group().address, at(6380), "{told}");
-        assert_eq!(world.group().history[0].outcome, PlanOutcome::Done, "{told}");
-        assert!(world.servers.values().all(|s| !s.paused), "{told}");
-        assert!(!world.transcript.contains("NO ONE"), "{told}");
+        let transcript = format!("{stage}: {}", world.transcript);
+        assert_eq!(world.group().address, at(6380), "{transcript}");
+        assert_eq!(
+            world.group().history[0].outcome,
+            PlanOutcome::Done,
+            "{transcript}"
+        );
+        assert!(world.servers.values().all(|s| !s.paused), "{transcript}");
+        assert!(!world.transcript.contains("NO ONE"), "{transcript}");
         position(&world, "CLIENT KILL of 02020202");
     }
 }
@@ -421,9 +429,9 @@ fn a_new_failover_leader_continues_from_the_server_reports() {
 /// Writes must never resume on a second master, so one that has reverted to the master role is demoted first.
 #[test]
 fn an_old_master_that_reverts_is_demoted_before_writes_resume() {
-    let mut world = opened_with(true, |world, instance, what| {
+    let mut world = opened_with(true, |world, instance, operation| {
         let server = world.servers.get_mut(instance).unwrap();
-        match what {
+        match operation {
             Operation::Release { demoted: true } => server.follows = None,
             Operation::Follow { .. } => assert!(*instance != at(6379) || server.paused),
             _ => {}
@@ -456,14 +464,18 @@ fn a_lost_answer_to_any_operation_changes_nothing_in_the_end() {
     for (number, fault) in faults.into_iter().enumerate() {
         let mut world = opened_with(true, fault);
         world.run(5_000);
-        let told = format!("{number}: {}", world.transcript);
-        assert_eq!(world.group().address, at(6380), "{told}");
-        assert_eq!(world.group().history[0].outcome, PlanOutcome::Done, "{told}");
-        assert!(!world.transcript.contains("NO ONE"), "{told}");
-        assert!(world.servers.values().all(|s| !s.paused), "{told}");
+        let transcript = format!("{number}: {}", world.transcript);
+        assert_eq!(world.group().address, at(6380), "{transcript}");
+        assert_eq!(
+            world.group().history[0].outcome,
+            PlanOutcome::Done,
+            "{transcript}"
+        );
+        assert!(!world.transcript.contains("NO ONE"), "{transcript}");
+        assert!(world.servers.values().all(|s| !s.paused), "{transcript}");
         let master = Some(at(6380));
         let follow = |port| world.servers[&at(port)].follows == master;
-        assert!(follow(6379) && follow(6381), "{told}");
+        assert!(follow(6379) && follow(6381), "{transcript}");
     }
 }
 

@@ -36,7 +36,7 @@ impl Strategy for Forced {
         reply: &Reply<'_>,
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
-        self.revocation.take(cx, &mut self.promotion, reply, rollback)
+        self.revocation.on_reply(cx, &mut self.promotion, reply, rollback)
     }
 
     fn act(

@@ -17,7 +17,7 @@ use crate::operation::*;
 use crate::time::MonoTime;
 
 #[derive(Clone, Debug)]
-struct Data {
+struct Server {
     /// Numbers of the writes it holds, in order.
     writes: Vec<u64>,
     follows: Option<HostPort>,
@@ -26,13 +26,13 @@ struct Data {
     former: Option<(u64, u64)>,
     paused_until: u64,
     /// Since when writes have been paused without a break.
-    held_since: Option<u64>,
+    paused_since: Option<u64>,
     stopped_until: u64,
     refuses_pause: bool,
     refuses_promotion: bool,
 }
 
-impl Data {
+impl Server {
     fn offset(&self) -> i64 {
         self.writes.len() as i64
     }
@@ -78,9 +78,9 @@ impl Data {
 }
 
 enum Due {
-    Tell(NodeId, GroupsInput),
+    Deliver(NodeId, GroupsInput),
     /// The node checks the command's guard before sending it.
-    Permit(NodeId, u64, HostPort, Operation, Guard),
+    Send(NodeId, u64, HostPort, Operation, Guard),
     /// The command has been sent, and reaches the server.
     Arrive(NodeId, u64, HostPort, Operation, Guard),
     Commit(NodeId, Proposer, Command, bool),
@@ -92,37 +92,37 @@ struct Node {
     up: bool,
 }
 
-struct Late {
+struct World {
     seed: u64,
     now: u64,
     rng: u64,
     count: u64,
     state: State,
     nodes: BTreeMap<NodeId, Node>,
-    servers: BTreeMap<HostPort, Data>,
+    servers: BTreeMap<HostPort, Server>,
     due: BTreeMap<(u64, u64), Due>,
     acknowledged: Vec<u64>,
     client_at: HostPort,
-    told: String,
+    transcript: String,
     /// The chance per thousand that a message is delayed or lost.
-    trouble: u64,
+    fault_rate: u64,
 }
 
 /// Each seed takes a tenth of a second.
 const SEEDS: u64 = 100;
 const FAILOVER_LEADER: NodeId = NodeId(1);
-const LEADER: NodeId = NodeId(2);
+const RAFT_LEADER: NodeId = NodeId(2);
 
-impl Late {
+impl World {
     fn new(seed: u64) -> Self {
         let state = three_nodes(options());
-        let data = |follows| Data {
+        let data = |follows| Server {
             writes: vec![],
             follows,
             replid: 1,
             former: None,
             paused_until: 0,
-            held_since: None,
+            paused_since: None,
             stopped_until: 0,
             refuses_pause: false,
             refuses_promotion: false,
@@ -138,7 +138,10 @@ impl Late {
             now: 1_000_000,
             rng: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
             count: 100,
-            nodes: BTreeMap::from([(FAILOVER_LEADER, node(FAILOVER_LEADER)), (LEADER, node(LEADER))]),
+            nodes: BTreeMap::from([
+                (FAILOVER_LEADER, node(FAILOVER_LEADER)),
+                (RAFT_LEADER, node(RAFT_LEADER)),
+            ]),
             state,
             servers: BTreeMap::from([
                 (at(6379), data(None)),
@@ -148,17 +151,17 @@ impl Late {
             due: BTreeMap::new(),
             acknowledged: vec![],
             client_at: at(6379),
-            told: String::new(),
-            trouble: 0,
+            transcript: String::new(),
+            fault_rate: 0,
         };
-        for id in [FAILOVER_LEADER, LEADER] {
+        for id in [FAILOVER_LEADER, RAFT_LEADER] {
             let raft = GroupsInput::Raft {
-                raft_leader: Some(LEADER),
+                raft_leader: Some(RAFT_LEADER),
                 has_majority: true,
             };
-            world.tell(id, raft);
-            let others = BTreeSet::from([FAILOVER_LEADER, LEADER, NodeId(3)]);
-            world.tell(id, GroupsInput::Peers(others));
+            world.deliver(id, raft);
+            let others = BTreeSet::from([FAILOVER_LEADER, RAFT_LEADER, NodeId(3)]);
+            world.deliver(id, GroupsInput::Peers(others));
         }
         world.probe();
         world
@@ -172,26 +175,26 @@ impl Late {
     }
 
     fn delay(&mut self) -> u64 {
-        if self.random(1_000) < self.trouble {
+        if self.random(1_000) < self.fault_rate {
             self.random(2_400)
         } else {
             self.random(3)
         }
     }
 
-    fn put(&mut self, after: u64, due: Due) {
+    fn schedule(&mut self, after: u64, due: Due) {
         self.count += 1;
         self.due.insert((self.now + after, self.count), due);
     }
 
-    fn say(&mut self, text: &str) {
+    fn log(&mut self, text: &str) {
         let _ = std::fmt::Write::write_fmt(
-            &mut self.told,
+            &mut self.transcript,
             format_args!("{:>6} {text}\n", self.now % 1_000_000),
         );
     }
 
-    fn tell(&mut self, id: NodeId, input: GroupsInput) {
+    fn deliver(&mut self, id: NodeId, input: GroupsInput) {
         let Some(node) = self.nodes.get_mut(&id).filter(|node| node.up) else {
             return;
         };
@@ -207,55 +210,55 @@ impl Late {
                     guard,
                 } => {
                     let after = self.delay();
-                    self.put(after, Due::Permit(id, operation, instance, what, guard));
+                    self.schedule(after, Due::Send(id, operation, instance, what, guard));
                 }
                 GroupsEffect::Propose(_, proposer, command) => {
-                    let (after, answered) = (2 + self.delay(), self.random(1_000) >= self.trouble);
-                    self.put(after, Due::Commit(id, proposer, command, answered));
+                    let (after, answered) = (2 + self.delay(), self.random(1_000) >= self.fault_rate);
+                    self.schedule(after, Due::Commit(id, proposer, command, answered));
                 }
                 _ => {}
             }
         }
     }
 
-    fn answer(&mut self, id: NodeId, order: (u64, &HostPort, &Guard), result: OperationResult, after: u64) {
-        let (operation, instance, guard) = (order.0, order.1.clone(), order.2.clone());
+    fn answer(&mut self, id: NodeId, command: (u64, &HostPort, &Guard), result: OperationResult, after: u64) {
+        let (operation, instance, guard) = (command.0, command.1.clone(), command.2.clone());
         let input = GroupsInput::Operated {
             operation,
             instance,
             guard,
             result,
         };
-        if self.random(1_000) < self.trouble {
+        if self.random(1_000) < self.fault_rate {
             let again = after + self.random(5_000);
-            self.put(again, Due::Tell(id, input.clone()));
+            self.schedule(again, Due::Deliver(id, input.clone()));
         }
-        self.put(after, Due::Tell(id, input));
+        self.schedule(after, Due::Deliver(id, input));
     }
 
     fn handle(&mut self, due: Due) {
         match due {
-            Due::Tell(id, input) => self.tell(id, input),
+            Due::Deliver(id, input) => self.deliver(id, input),
             Due::Commit(id, proposer, command, answered) => {
                 let index = self.state.last_applied + 1;
                 let (outcome, _) = apply(&mut self.state, index, &command);
-                self.say(&format!("{id:?} {outcome:?} {command:?}"));
+                self.log(&format!("{id:?} {outcome:?} {command:?}"));
                 let state = Arc::new(self.state.clone());
-                for node in [FAILOVER_LEADER, LEADER] {
+                for node in [FAILOVER_LEADER, RAFT_LEADER] {
                     let after = self.random(3);
-                    self.put(after, Due::Tell(node, GroupsInput::State(Arc::clone(&state))));
+                    self.schedule(after, Due::Deliver(node, GroupsInput::State(Arc::clone(&state))));
                 }
                 if answered {
                     let index = (outcome == crate::commit::Outcome::Done).then_some(index);
                     let after = self.delay();
-                    self.put(
+                    self.schedule(
                         after,
-                        Due::Tell(id, GroupsInput::Proposed(name(), proposer, index)),
+                        Due::Deliver(id, GroupsInput::Proposed(name(), proposer, index)),
                     );
                 }
             }
-            Due::Permit(id, operation, instance, what, guard) => {
-                self.permit(id, operation, instance, what, guard);
+            Due::Send(id, operation, instance, what, guard) => {
+                self.send(id, operation, instance, what, guard);
             }
             Due::Arrive(id, operation, instance, what, guard) => {
                 self.arrive(id, operation, instance, what, guard);
@@ -263,13 +266,13 @@ impl Late {
         }
     }
 
-    fn permit(&mut self, id: NodeId, operation: u64, instance: HostPort, what: Operation, guard: Guard) {
+    fn send(&mut self, id: NodeId, operation: u64, instance: HostPort, command: Operation, guard: Guard) {
         let node = &self.nodes[&id];
         if !node.up {
             return;
         }
         let in_time = guard.not_after.is_none_or(|t| self.now <= t.0);
-        let permitted = what.is_read() || in_time && guard.permits(&node.state);
+        let permitted = command.is_read() || in_time && guard.permits(&node.state);
         if !permitted {
             let denied = OperationResult::Denied("stale".into());
             return self.answer(id, (operation, &instance, &guard), denied, 0);
@@ -279,10 +282,10 @@ impl Late {
             let lost = OperationResult::Unanswered("no answer in time".into());
             self.answer(id, (operation, &instance, &guard), lost, 2_000);
         }
-        self.put(after, Due::Arrive(id, operation, instance, what, guard));
+        self.schedule(after, Due::Arrive(id, operation, instance, command, guard));
     }
 
-    fn arrive(&mut self, id: NodeId, operation: u64, instance: HostPort, what: Operation, guard: Guard) {
+    fn arrive(&mut self, id: NodeId, operation: u64, instance: HostPort, command: Operation, guard: Guard) {
         let stopped = self.servers[&instance].stopped_until;
         if stopped > self.now {
             if stopped > self.now + 2_000 {
@@ -290,9 +293,9 @@ impl Late {
                 self.answer(id, (operation, &instance, &guard), lost, 2_000);
             }
             let after = stopped - self.now;
-            return self.put(after, Due::Arrive(id, operation, instance, what, guard));
+            return self.schedule(after, Due::Arrive(id, operation, instance, command, guard));
         }
-        if let Operation::CutConnections { of } = &what {
+        if let Operation::CutConnections { of } = &command {
             let cut = self.state.members.iter().find(|(_, m)| m.myid == *of);
             let cut = cut.map(|(node, _)| *node);
             // Closing the connections discards the commands that the server has not read yet.
@@ -301,7 +304,7 @@ impl Late {
                 _ => true,
             });
         }
-        let result = self.operate(&instance, &what);
+        let result = self.operate(&instance, &command);
         let short = match &result {
             OperationResult::Done {
                 role: Some(RoleReport::Master { offset, .. }),
@@ -313,17 +316,17 @@ impl Late {
             } => format!("replica {offset}"),
             other => format!("{other:?}"),
         };
-        self.say(&format!("{id:?} {instance} {what:?} -> {short}"));
+        self.log(&format!("{id:?} {instance} {command:?} -> {short}"));
         let after = self.delay();
         self.answer(id, (operation, &instance, &guard), result, after);
     }
 
-    fn operate(&mut self, instance: &HostPort, what: &Operation) -> OperationResult {
+    fn operate(&mut self, instance: &HostPort, command: &Operation) -> OperationResult {
         self.count += 1;
         let (now, fresh) = (self.now, self.count);
         let server = self.servers.get_mut(instance).unwrap();
         let mut report = None;
-        match what {
+        match command {
             Operation::PauseWrites { ms, .. } => {
                 if server.refuses_pause {
                     return OperationResult::Refused("ERR unknown command".into());
@@ -359,7 +362,7 @@ impl Late {
             _ => {}
         }
         let by_info = matches!(
-            what,
+            command,
             Operation::ReadReplication | Operation::ReadAll | Operation::PauseWrites { .. }
         );
         OperationResult::Done {
@@ -369,7 +372,7 @@ impl Late {
     }
 
     /// One millisecond of replication and of a client that writes.
-    fn live(&mut self) {
+    fn tick(&mut self) {
         for address in [at(6379), at(6380), at(6381)] {
             if u64::from(address.port % 4) != self.now % 4 {
                 self.replicate(&address);
@@ -380,15 +383,15 @@ impl Late {
         }
         for server in self.servers.values_mut() {
             let held = server.paused_until > self.now && server.follows.is_none();
-            server.held_since = held.then(|| server.held_since.unwrap_or(self.now));
-            let since = server.held_since.unwrap_or(self.now);
+            server.paused_since = held.then(|| server.paused_since.unwrap_or(self.now));
+            let since = server.paused_since.unwrap_or(self.now);
             // A delayed pause command starts late, and a successor's pause ends late.
-            let limit = if self.trouble == 0 { 5_000 } else { 7_500 };
+            let limit = if self.fault_rate == 0 { 5_000 } else { 7_500 };
             assert!(
                 self.now - since <= limit,
                 "seed {}: writes are held back\n{}",
                 self.seed,
-                self.told
+                self.transcript
             );
         }
     }
@@ -406,14 +409,14 @@ impl Late {
         let contained = had == 0 || master.writes.get(had - 1) == server.writes.last();
         let is_fed = master.follows.is_none();
         // A demoted master sends only the writes that were already in flight.
-        let news = master.writes.get(had..).filter(|_| contained);
-        let news = news.map(|news| news[..news.len().min(3)].to_vec());
+        let new_writes = master.writes.get(had..).filter(|_| contained);
+        let new_writes = new_writes.map(|new_writes| new_writes[..new_writes.len().min(3)].to_vec());
         // A connected replica also serves a full sync, even to its own master.
         let serves = is_fed || master.follows != server.follows;
         let whole = (!contained && serves).then(|| master.writes.clone());
         let ids = (is_fed || whole.is_some()).then_some((master.replid, master.former));
         let server = self.servers.get_mut(address).unwrap();
-        server.writes.extend(news.unwrap_or_default());
+        server.writes.extend(new_writes.unwrap_or_default());
         server.writes = whole.unwrap_or(std::mem::take(&mut server.writes));
         if let Some((replid, former)) = ids {
             (server.replid, server.former) = (replid, former);
@@ -466,9 +469,9 @@ impl Late {
                 offset_at: now,
                 at: now,
             });
-            for id in [FAILOVER_LEADER, LEADER] {
+            for id in [FAILOVER_LEADER, RAFT_LEADER] {
                 if !stopped || self.now % 500 == 0 {
-                    self.tell(id, GroupsInput::Instance(name(), Arc::new(facts.clone())));
+                    self.deliver(id, GroupsInput::Instance(name(), Arc::new(facts.clone())));
                 }
             }
         }
@@ -477,10 +480,10 @@ impl Late {
     fn run(&mut self, ms: u64) {
         for _ in 0..ms {
             self.now += 1;
-            self.live();
+            self.tick();
             while let Some(entry) = self.due.first_entry().filter(|e| e.key().0 <= self.now) {
                 let due = entry.remove();
-                if let Due::Tell(id, GroupsInput::State(state)) = &due {
+                if let Due::Deliver(id, GroupsInput::State(state)) = &due {
                     let node = self.nodes.get_mut(id).unwrap();
                     if state.last_applied < node.state.last_applied {
                         continue;
@@ -492,11 +495,11 @@ impl Late {
             if self.now % 50 == 0 {
                 self.probe();
             }
-            for id in [FAILOVER_LEADER, LEADER] {
+            for id in [FAILOVER_LEADER, RAFT_LEADER] {
                 let node = &self.nodes[&id];
                 let now = MonoTime(self.now);
                 if node.core.poll_timeout(now) <= now {
-                    self.tell(id, GroupsInput::Timer);
+                    self.deliver(id, GroupsInput::Timer);
                 }
             }
         }
@@ -510,22 +513,22 @@ impl Late {
             failover_leader: FAILOVER_LEADER,
             cause,
             evidence: vec![],
-            before: vec![],
+            earlier_steps: vec![],
             choice: choice.map(|c| (c, vec![])),
             at: WallTime(1),
         };
-        self.put(0, Due::Commit(FAILOVER_LEADER, Proposer::Judge, command, true));
+        self.schedule(0, Due::Commit(FAILOVER_LEADER, Proposer::Decide, command, true));
     }
 
     fn kill_failover_leader(&mut self) {
-        self.say("the executor is killed");
+        self.log("the executor is killed");
         self.nodes.get_mut(&FAILOVER_LEADER).unwrap().up = false;
-        self.tell(LEADER, GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
+        self.deliver(RAFT_LEADER, GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_healthy(&self) -> bool {
         let group = &self.state.groups[&name()];
-        let attached = |(address, server): (&HostPort, &Data)| match *address == group.address {
+        let attached = |(address, server): (&HostPort, &Server)| match *address == group.address {
             true => server.follows.is_none() && server.paused_until <= self.now,
             false => server.follows.as_ref() == Some(&group.address),
         };
@@ -534,8 +537,8 @@ impl Late {
     }
 
     /// Asserts that no acknowledged write was lost and that the group is healthy.
-    fn judge(&mut self) {
-        let context = format!("seed {}\n{}", self.seed, self.told);
+    fn verify(&mut self) {
+        let context = format!("seed {}\n{}", self.seed, self.transcript);
         let group = &self.state.groups[&name()];
         assert!(group.plan.is_none(), "the plan is still open: {context}");
         let master = &self.servers[&group.address];
@@ -555,8 +558,8 @@ impl Late {
 fn a_planned_failover_loses_no_write_despite_delayed_messages() {
     let (mut switched, mut undone) = (0, 0);
     for seed in 1..=SEEDS {
-        let mut world = Late::new(seed);
-        world.trouble = [0, 10, 40, 120][(seed % 4) as usize];
+        let mut world = World::new(seed);
+        world.fault_rate = [0, 10, 40, 120][(seed % 4) as usize];
         let pause_refused = world.random(4) == 0;
         world.servers.get_mut(&at(6379)).unwrap().refuses_pause = pause_refused;
         world.servers.get_mut(&at(6380)).unwrap().refuses_promotion = world.random(8) == 0;
@@ -575,14 +578,14 @@ fn a_planned_failover_loses_no_write_despite_delayed_messages() {
             world.kill_failover_leader();
         }
         world.run(9_000);
-        world.trouble = 0;
+        world.fault_rate = 0;
         for _ in 0..40 {
             world.run(1_000);
-            if world.is_whole() {
+            if world.is_healthy() {
                 break;
             }
         }
-        world.judge();
+        world.verify();
         match world.state.groups[&name()].address == at(6379) {
             true => undone += 1,
             false => switched += 1,

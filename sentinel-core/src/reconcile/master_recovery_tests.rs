@@ -12,12 +12,12 @@ fn opened_with(class: EvidenceClass) -> World {
 
 /// Opens a failover on the evidence of `observer`, and lets it run.
 fn opened_by(mut world: World, observer: NodeId, class: EvidenceClass) -> World {
-    commit_of(&mut world, ME, observer, class);
+    commit_plan(&mut world, ME, observer, class);
     world.run(2_000);
     world
 }
 
-fn commit_of(world: &mut World, failover_leader: NodeId, observer: NodeId, class: EvidenceClass) {
+fn commit_plan(world: &mut World, failover_leader: NodeId, observer: NodeId, class: EvidenceClass) {
     let observer = world.state.members[&observer].myid.clone();
     let command = Command::OpenFailover {
         master: name(),
@@ -33,7 +33,7 @@ fn commit_of(world: &mut World, failover_leader: NodeId, observer: NodeId, class
             class,
             age_ms: 1_000,
         }],
-        before: vec![],
+        earlier_steps: vec![],
         choice: Some((at(6380), vec![])),
         at: WallTime(1),
     };
@@ -88,7 +88,7 @@ fn a_leader_that_reaches_the_master_defers_to_the_sentinels_that_lost_it() {
             refused_count: 0,
             silent_ms: None,
             promotable_replicas: 2,
-            holds_candidate: false,
+            delays_promotion: false,
         };
         world.step(GroupsInput::Opinions(OTHER, vec![opinion]));
         let world = opened_by(world, OTHER, EvidenceClass::Silent);
@@ -134,13 +134,13 @@ fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
             facts.report = Some(report(follows));
             world.input(GroupsInput::Instance(name(), Arc::new(facts)));
         }
-        commit_of(&mut world, ME, OTHER, EvidenceClass::Silent);
+        commit_plan(&mut world, ME, OTHER, EvidenceClass::Silent);
         for _ in 0..4 {
             world.now = world.now.plus(30);
             world.input(GroupsInput::Timer);
         }
-        let orders = world.transcript.contains("NO ONE");
-        assert_eq!(orders, !receives, "{}", world.transcript);
+        let promotes = world.transcript.contains("NO ONE");
+        assert_eq!(promotes, !receives, "{}", world.transcript);
     }
 }
 
@@ -151,18 +151,18 @@ fn an_unannounced_promotion_is_undone_when_the_master_recovers() {
         let mut world = World::new();
         world.servers.get_mut(&at(6379)).unwrap().up = is_back;
         world.probe();
-        commit_of(&mut world, OTHER, ME, EvidenceClass::Silent);
+        commit_plan(&mut world, OTHER, ME, EvidenceClass::Silent);
         world.servers.get_mut(&at(6380)).unwrap().follows = None;
         world.probe();
         world.input(GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
         world.run(2_000);
-        let (master, told) = (world.group().address.clone(), &world.transcript);
-        assert_eq!(master, at(if is_back { 6379 } else { 6380 }), "{told}");
+        let (master, transcript) = (world.group().address.clone(), &world.transcript);
+        assert_eq!(master, at(if is_back { 6379 } else { 6380 }), "{transcript}");
         assert_eq!(
-            told.contains("6380 SLAVEOF 127.0.0.1 6379 again"),
+            transcript.contains("6380 SLAVEOF 127.0.0.1 6379 again"),
             is_back,
-            "{told}"
+            "{transcript}"
         );
-        assert!(world.group().plan.is_none(), "{told}");
+        assert!(world.group().plan.is_none(), "{transcript}");
     }
 }

@@ -8,11 +8,11 @@ impl World {
     pub(super) fn operate(
         &mut self,
         instance: &HostPort,
-        what: &Operation,
+        operation: &Operation,
         guard: &Guard,
     ) -> OperationResult {
         if let Some(fault) = self.before {
-            fault(self, instance, what);
+            fault(self, instance, operation);
         }
         if !guard.holds(&self.state) {
             return OperationResult::Denied("stale".into());
@@ -22,27 +22,27 @@ impl World {
             let _ = writeln!(self.transcript, "  {instance} unreachable");
             return OperationResult::Unreachable("down".into());
         }
-        let refusal = server.refuses.filter(|_| is_order(what));
+        let refusal = server.refuses.filter(|_| is_role_change(operation));
         if let Some(error) = refusal {
             // The commands before FAILOVER in the transaction have taken effect.
-            server.paused |= matches!(what, Operation::HandOver { .. });
+            server.paused |= matches!(operation, Operation::HandOver { .. });
             let _ = writeln!(self.transcript, "  {instance} refuses");
             return OperationResult::Refused(error.into());
         }
-        let text = match self.obey(instance, what) {
+        let text = match self.execute(instance, operation) {
             Ok(text) => text,
             Err(result) => return result,
         };
         let _ = writeln!(self.transcript, "  {instance} {text}");
-        self.servers[instance].answer(what)
+        self.servers[instance].answer(operation)
     }
 
     /// Runs an operation and returns its transcript line, or `Err` with a reply to give directly.
-    fn obey(&mut self, instance: &HostPort, what: &Operation) -> Result<String, OperationResult> {
+    fn execute(&mut self, instance: &HostPort, operation: &Operation) -> Result<String, OperationResult> {
         let server = self.servers.get_mut(instance).unwrap();
-        Ok(match what {
+        Ok(match operation {
             Operation::Promote { recheck, .. } => {
-                if let Err(unfit) = recheck.judge(&server.info()) {
+                if let Err(unfit) = recheck.check(&server.info()) {
                     let _ = writeln!(self.transcript, "  {instance} is not promoted: {}", unfit.name());
                     return Err(OperationResult::Unfit(unfit));
                 }
@@ -79,7 +79,7 @@ impl World {
             }
             Operation::ReadRole => "ROLE".to_owned(),
             // Omitted from the transcript, because it only repeats what the probes report.
-            Operation::ReadAll => return Err(server.answer(what)),
+            Operation::ReadAll => return Err(server.answer(operation)),
             Operation::ReadReplication => "INFO".to_owned(),
             Operation::StepDown { parking: itself, .. } => {
                 server.follows = Some(itself.clone());
@@ -102,7 +102,7 @@ impl World {
                 format!("SLAVEOF {} {} again", master.host, master.port)
             }
             Operation::HandOver { .. } | Operation::AbortHandOver | Operation::Release { .. } => {
-                let done = self.hand_over(instance, what);
+                let done = self.hand_over(instance, operation);
                 return done.map_err(|error| OperationResult::Refused(error.to_owned()));
             }
             Operation::CutConnections { of } => format!("CLIENT KILL of {}", of.short()),
@@ -110,13 +110,13 @@ impl World {
     }
 }
 
-fn is_order(what: &Operation) -> bool {
+fn is_role_change(operation: &Operation) -> bool {
     use Operation::{Follow, HandOver, Promote};
-    matches!(what, Promote { .. } | HandOver { .. } | Follow { .. })
+    matches!(operation, Promote { .. } | HandOver { .. } | Follow { .. })
 }
 
-pub(super) fn is_promotion(what: &Operation) -> bool {
-    matches!(what, Operation::Promote { .. })
+pub(super) fn is_promotion(operation: &Operation) -> bool {
+    matches!(operation, Operation::Promote { .. })
 }
 
 pub(super) fn role(server: &Server) -> RoleReport {

@@ -21,7 +21,7 @@ fn busy(phase: usize, failover_leader: NodeId) -> World {
             failover_leader,
             cause: PlanCause::Forced,
             evidence: vec![],
-            before: vec![],
+            earlier_steps: vec![],
             choice: (phase > 1).then(|| (at(6380), vec![])),
             at: WallTime(1),
         });
@@ -64,9 +64,9 @@ fn exhaustive_nothing_is_sent_while_failover_is_disabled() {
     for membership in every_membership() {
         for phase in 0..4 {
             for failover_leader in [ME, OTHER] {
-                for watchers in [&[1, 2, 3][..], &[2, 3], &[1], &[]] {
+                for monitors in [&[1, 2, 3][..], &[2, 3], &[1], &[]] {
                     let mut world = busy(phase, failover_leader);
-                    monitored_by(&mut world.state, watchers);
+                    monitored_by(&mut world.state, monitors);
                     world.state.membership = Arc::new(membership.clone());
                     let may_act = world.state.may_act(&name());
                     // Proposals are inspected, but not applied.
@@ -80,7 +80,7 @@ fn exhaustive_nothing_is_sent_while_failover_is_disabled() {
                         );
                         quiet_worlds += 1;
                     }
-                    if !watchers.contains(&1) {
+                    if !monitors.contains(&1) {
                         let only_reassigned = proposals.iter().all(|c| {
                             matches!(
                                 c,
@@ -92,11 +92,11 @@ fn exhaustive_nothing_is_sent_while_failover_is_disabled() {
                         });
                         assert!(!did && only_reassigned, "{proposals:?} {}", world.transcript);
                     }
-                    let nobody_else = phase == 0 || failover_leader == ME || watchers != [1];
-                    if may_act && watchers.contains(&1) && nobody_else {
+                    let nobody_else = phase == 0 || failover_leader == ME || monitors != [1];
+                    if may_act && monitors.contains(&1) && nobody_else {
                         assert!(
                             did || !proposals.is_empty(),
-                            "{phase} {failover_leader} {watchers:?}"
+                            "{phase} {failover_leader} {monitors:?}"
                         );
                     }
                 }
@@ -144,7 +144,7 @@ fn a_guard_holds_only_while_failover_is_enabled() {
         parked: None,
         not_after: None,
         ledger: None,
-        remembered: None,
+        record: None,
     };
     for membership in every_membership() {
         state.membership = Arc::new(membership);
@@ -184,7 +184,7 @@ fn replicaof_is_not_sent_if_the_server_record_has_changed() {
     remember(&mut state, record(false, 10));
     let group = &state.groups[&name()];
     let guard = Guard {
-        remembered: Some(Box::new(Remembered::of(group, &at(6380)))),
+        record: Some(Box::new(RecordMark::of(group, &at(6380)))),
         ..Guard::of(group)
     };
     remember(&mut state, record(false, 20));
@@ -250,14 +250,14 @@ fn a_plan_is_reassigned_if_its_leader_stops_monitoring_the_master() {
 /// Otherwise no sentinel would demote a returning old master that the Raft leader does not probe.
 #[test]
 fn another_member_repairs_if_the_raft_leader_does_not_monitor_the_master() {
-    for (watchers, repairs) in [
+    for (monitors, repairs) in [
         (&[1, 2][..], true),
         (&[1, 2, 3], false),
         (&[3], false),
         (&[], false),
     ] {
         let mut world = World::new();
-        monitored_by(&mut world.state, watchers);
+        monitored_by(&mut world.state, monitors);
         world.input(GroupsInput::State(Arc::new(world.state.clone())));
         world.input(GroupsInput::Raft {
             raft_leader: Some(NodeId(3)),
@@ -268,7 +268,7 @@ fn another_member_repairs_if_the_raft_leader_does_not_monitor_the_master() {
         assert_eq!(
             world.transcript.contains("6381 SLAVEOF"),
             repairs,
-            "{watchers:?} {}",
+            "{monitors:?} {}",
             world.transcript
         );
     }
@@ -304,7 +304,7 @@ fn changing_cluster_keeps_observations_and_drops_the_procedure() {
         (3, 99)
     );
     let failover_leader = world.core.reconciler.group(&name());
-    assert!(failover_leader.procedure.is_none() && failover_leader.work.seen.is_none());
+    assert!(failover_leader.procedure.is_none() && failover_leader.work.plan_progress.is_none());
     // This node leads the new cluster, so it repairs the replica.
     world.input(GroupsInput::Raft {
         raft_leader: Some(me),

@@ -63,7 +63,7 @@ pub(super) enum Failover<S> {
 impl<S: Strategy> Failover<S> {
     pub(super) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, input: Input<'_>) {
         if matches!(input, Input::Evaluate) {
-            *self = std::mem::take(self).follow(cx, plan);
+            *self = std::mem::take(self).follow_log(cx, plan);
         }
         let (mut strategy, rollback) = match std::mem::take(self) {
             Self::Selecting if matches!(input, Input::Evaluate) => return S::select(cx, plan),
@@ -73,7 +73,7 @@ impl<S: Strategy> Failover<S> {
             Self::Reconfiguring(mut reconfiguration) => {
                 match input {
                     Input::Evaluate => reconfiguration.step(cx, plan),
-                    Input::Reply(reply) => reconfiguration.take(cx, plan, reply),
+                    Input::Reply(reply) => reconfiguration.on_reply(cx, plan, reply),
                 }
                 *self = Self::Reconfiguring(reconfiguration);
                 return;
@@ -90,7 +90,7 @@ impl<S: Strategy> Failover<S> {
     }
 
     /// Makes the transitions that the log has committed.
-    fn follow(mut self, cx: &Context<'_>, plan: &Plan) -> Self {
+    fn follow_log(mut self, cx: &Context<'_>, plan: &Plan) -> Self {
         let is_replaced = match &mut self {
             Self::Promoting(strategy) | Self::RollingBack(strategy, _) => {
                 Some(&strategy.promotion().replica) != plan.phase.replica()
@@ -99,7 +99,7 @@ impl<S: Strategy> Failover<S> {
         };
         match (self, &plan.phase) {
             (Self::Selecting, Phase::Chosen { replica } | Phase::Switched { replica }) => {
-                Self::Promoting(Box::new(S::start(cx, Promotion::first(cx, replica)))).follow(cx, plan)
+                Self::Promoting(Box::new(S::start(cx, Promotion::first(cx, replica)))).follow_log(cx, plan)
             }
             (
                 Self::Promoting(mut strategy) | Self::RollingBack(mut strategy, _),

@@ -22,7 +22,7 @@ use crate::operation::{Crash, FailoverRequest, Guard, Operation, OperationResult
 use crate::time::MonoTime;
 
 /// Longer than the node takes for any command, including its time in the queue.
-const REPLY_PATIENCE_MS: u64 = 15_000;
+const REPLY_TIMEOUT_MS: u64 = 15_000;
 
 /// Runs the failovers and repairs of all groups on one node.
 #[derive(Debug, Default)]
@@ -84,15 +84,15 @@ impl Reconciler {
     }
 
     /// No plan is open, and nothing is in flight, to be repaired or to be answered.
-    pub(crate) fn is_at_rest(&self, name: &MasterName) -> bool {
+    pub(crate) fn is_idle(&self, name: &MasterName) -> bool {
         self.groups.get(name).is_none_or(|group| {
             let work = &group.work;
             group.procedure.is_none()
-                && work.seen.is_none()
+                && work.plan_progress.is_none()
                 && work.hold.is_none()
                 && work.in_flight.is_empty()
-                && work.questions.is_empty()
-                && work.repairs.is_at_rest()
+                && work.requests.is_empty()
+                && work.repairs.is_idle()
         })
     }
 
@@ -115,7 +115,7 @@ impl Reconciler {
             return None;
         }
         expire_commands(&mut cx, procedure);
-        request::answer_questions(&mut cx);
+        request::answer_pending(&mut cx);
         act(&mut cx, procedure);
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
@@ -132,7 +132,7 @@ impl Reconciler {
     }
 
     /// Handles the result of a command, unless it is a duplicate or is no longer awaited.
-    pub(crate) fn take_result(
+    pub(crate) fn on_result(
         &mut self,
         node: &mut GroupsCore,
         (number, server, guard): (u64, &HostPort, &Guard),
@@ -159,15 +159,15 @@ impl Reconciler {
     }
 
     /// Handles a client's failover request. Returns `true` if the group must be evaluated first, and `false` if it has been answered.
-    pub(crate) fn ask(
+    pub(crate) fn request_failover(
         &mut self,
         node: &GroupsCore,
         number: u64,
         requested: FailoverRequest,
         effects: &mut Vec<GroupsEffect>,
     ) -> bool {
-        let questions = self.get(&requested.master).map(|group| &mut group.work.questions);
-        let answer = request::ask(node, questions, number, requested);
+        let requests = self.get(&requested.master).map(|group| &mut group.work.requests);
+        let answer = request::answer_or_queue(node, requests, number, requested);
         let waits = answer.is_none();
         effects.extend(answer.map(|answer| GroupsEffect::Answer { number, answer }));
         waits
@@ -203,16 +203,16 @@ impl Reconciler {
 
 impl GroupReconciler {
     /// Handles a new committed state of the group.
-    pub(crate) fn follow(&mut self, group: &Group, observations: &GroupObservations, now: MonoTime) {
-        self.work.follow(group, now);
+    pub(crate) fn follow_log(&mut self, group: &Group, observations: &GroupObservations, now: MonoTime) {
+        self.work.follow_log(group, now);
         self.work
             .candidates
-            .follow(group.plan.as_deref(), &observations.instances);
+            .update(group.plan.as_deref(), &observations.instances);
     }
 
     /// Called when this node changes its identity or cluster. Commands in flight stay, so that no server gets two at once.
     pub(crate) fn forget_plan(&mut self) {
-        (self.procedure, self.work.seen, self.work.proposing) = (None, None, Proposing::default());
+        (self.procedure, self.work.plan_progress, self.work.proposing) = (None, None, Proposing::default());
         self.work.expects_plan = false;
         self.forget_repairs(None);
     }
@@ -226,7 +226,7 @@ impl GroupReconciler {
     }
 
     /// The proxies have drained for this plan.
-    pub(crate) fn take_drained(&mut self, failover_epoch: u64) {
+    pub(crate) fn on_drained(&mut self, failover_epoch: u64) {
         self.work
             .hold
             .iter_mut()
@@ -253,7 +253,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
     match plan {
         Some(plan) if may_act => take_over::step(cx, plan),
         // One sentinel is responsible for each group's repairs. The others step in only if a replica stays misconfigured.
-        None if may_act && node.records(name) => repair::step(cx),
+        None if may_act && node.is_recorder(name) => repair::step(cx),
         None if may_act && node.has_majority && monitors_here(&node.state, node.me, name) => {
             repair::step_if_neglected(cx, neglected_since)
         }
@@ -264,7 +264,7 @@ fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {
 /// Steps the procedure for a plan that this node leads.
 fn lead(cx: &mut Context<'_>, plan: &Plan, procedure: &mut Option<Box<Procedure>>) {
     let is_switched = matches!(plan.phase, Phase::Switched { .. });
-    let is_new = procedure.is_none() || cx.work.term.of != (plan.failover_epoch, plan.leader_generation);
+    let is_new = procedure.is_none() || cx.work.term.id != (plan.failover_epoch, plan.leader_generation);
     if is_new {
         *procedure = None;
         cx.work.term = LeaderTerm::new(cx, plan);
@@ -299,9 +299,9 @@ fn route(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>, reply: &R
     let is_cut =
         matches!(reply.command.operation, Operation::CutConnections { .. }) && reply.result.is_answer();
     if is_cut && !cx.work.term.unanswered.remove(reply.server) {
-        cx.work.term.fenced.insert(reply.server.clone());
+        cx.work.term.predecessor_cut.insert(reply.server.clone());
     }
-    repair::take(cx, reply);
+    repair::on_reply(cx, reply);
     if let Some((procedure, plan)) = procedure.as_mut().zip(cx.group.plan.as_deref()) {
         procedure.step(cx, plan, Input::Reply(reply));
     }
@@ -313,7 +313,7 @@ fn expire_commands(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>)
         .work
         .in_flight
         .iter()
-        .filter(|(_, command)| now.ms_since(command.sent) >= REPLY_PATIENCE_MS)
+        .filter(|(_, command)| now.ms_since(command.sent) >= REPLY_TIMEOUT_MS)
         .map(|(server, _)| server.clone())
         .collect();
     for server in &expired {
@@ -331,7 +331,7 @@ fn expire_commands(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>)
         }
     }
     if let Some(oldest) = cx.work.in_flight.values().map(|command| command.sent).min() {
-        cx.wake_at(oldest.plus(REPLY_PATIENCE_MS));
+        cx.wake_at(oldest.plus(REPLY_TIMEOUT_MS));
     }
 }
 
@@ -344,7 +344,7 @@ fn executing(plan: &Plan, term: &LeaderTerm) -> Executing {
             Phase::Chosen { .. } => "send_slaveof_noone",
             Phase::Switched { .. } => "reconf_slaves",
         },
-        forced: plan.cause.revokes(),
+        forced: plan.cause.is_forced(),
         coordinated: plan.cause == PlanCause::Coordinated,
     }
 }

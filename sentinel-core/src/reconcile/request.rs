@@ -10,18 +10,18 @@ use super::context::Context;
 use super::steps::select;
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Command, PlanCause, State};
-use crate::decide::data::selection::{needs_consent, tolerated_link_down_ms};
+use crate::decide::data::selection::{needs_accept_loss, tolerated_link_down_ms};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
-use crate::observe::delegation::{counts, monitors_here, sentinel_with_most_candidates};
+use crate::observe::delegation::{is_counted, monitors_here, sentinel_with_most_candidates};
 use crate::operation::{FailoverPreview, FailoverRequest, NoChoice};
 
 /// The maximum number of waiting requests per group.
-const MAX_QUESTIONS: usize = 16;
+const MAX_PENDING_REQUESTS: usize = 16;
 
 /// A client's request that waits for fresh reports from the replicas.
 #[derive(Debug)]
-pub(super) struct Question {
+pub(super) struct PendingRequest {
     number: u64,
     requested: FailoverRequest,
 }
@@ -53,7 +53,7 @@ fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId,
     if state.monitors(raft_leader, master) {
         return Ok(raft_leader);
     }
-    let is_eligible = |other: NodeId| counts(state, me, other, master) && node.connected.contains(&other);
+    let is_eligible = |other: NodeId| is_counted(state, me, other, master) && node.connected.contains(&other);
     let best = node
         .groups
         .get(master)
@@ -62,17 +62,17 @@ fn failover_leader_for(node: &GroupsCore, master: &MasterName) -> Result<NodeId,
 }
 
 /// Answers a client at once, or queues its request for `answer_pending`.
-pub(super) fn ask(
+pub(super) fn answer_or_queue(
     node: &GroupsCore,
-    queue: Option<&mut Vec<Question>>,
+    queue: Option<&mut Vec<PendingRequest>>,
     number: u64,
     requested: FailoverRequest,
 ) -> Option<Result<FailoverPreview, NoChoice>> {
     Some(match (failover_leader_for(node, &requested.master), queue) {
         (Err(why), _) => Err(why),
         (Ok(failover_leader), Some(queue)) if failover_leader == node.me => {
-            if queue.len() < MAX_QUESTIONS {
-                queue.push(Question { number, requested });
+            if queue.len() < MAX_PENDING_REQUESTS {
+                queue.push(PendingRequest { number, requested });
                 return None;
             }
             Err(NoChoice::Busy)
@@ -91,11 +91,11 @@ pub(super) fn ask(
 }
 
 /// Tells the waiting clients which replica this node would promote now.
-pub(super) fn answer_questions(cx: &mut Context<'_>) {
-    if cx.work.questions.is_empty() || cx.group.plan.is_none() && select::refresh_reports(cx).is_err() {
+pub(super) fn answer_pending(cx: &mut Context<'_>) {
+    if cx.work.requests.is_empty() || cx.group.plan.is_none() && select::refresh_reports(cx).is_err() {
         return;
     }
-    for Question { number, requested } in std::mem::take(&mut cx.work.questions) {
+    for PendingRequest { number, requested } in std::mem::take(&mut cx.work.requests) {
         let answer = target(cx, &requested).map(|target| FailoverPreview {
             failover_leader: cx.node.me,
             target,
@@ -157,7 +157,7 @@ fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<
         Err(NoChoice::NotAReplica(named.clone()))
     } else if !cx.may_serve(named) || cx.facts(named).is_none_or(|facts| facts.report.is_none()) {
         Err(NoChoice::Unreachable(named.clone()))
-    } else if needs_consent(&cx.view(), named) && !accept_loss {
+    } else if needs_accept_loss(&cx.view(), named) && !accept_loss {
         Err(NoChoice::WouldLose(named.clone()))
     } else {
         Ok(())
@@ -200,7 +200,7 @@ pub fn open(
             (None, false) => PlanCause::Forced,
         },
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: requested
             .target
             .as_ref()

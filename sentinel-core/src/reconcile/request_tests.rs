@@ -23,7 +23,7 @@ fn name() -> MasterName {
 }
 
 /// A cluster of three with failover enabled, in which only the listed nodes monitor the master.
-fn state(watchers: &[u64]) -> State {
+fn state(monitors: &[u64]) -> State {
     let mut state = State::default();
     let monitor = Command::Monitor {
         master: name(),
@@ -33,8 +33,8 @@ fn state(watchers: &[u64]) -> State {
     };
     assert_eq!(apply(&mut state, 1, &monitor).0, Outcome::Done);
     for n in 1..=3u8 {
-        let mut member = Member::unproven(SentinelId::from_bytes([n; 20]), at(n.into()));
-        member.monitors_all = watchers.contains(&n.into());
+        let mut member = Member::without_key(SentinelId::from_bytes([n; 20]), at(n.into()));
+        member.monitors_all = monitors.contains(&n.into());
         state.members.insert(NodeId(n.into()), member);
     }
     let membership = Arc::make_mut(&mut state.membership);
@@ -54,18 +54,18 @@ fn core(state: State, raft_leader: Option<u64>, heard: &[(u64, u32)]) -> Engine 
         refused_count: 0,
         silent_ms: None,
         promotable_replicas,
-        holds_candidate: false,
+        delays_promotion: false,
     };
     let raft = GroupsInput::Raft {
         raft_leader: raft_leader.map(NodeId),
         has_majority: true,
     };
     let peers = GroupsInput::Peers(heard.iter().map(|(node, _)| NodeId(*node)).collect());
-    let said = heard
+    let opinions = heard
         .iter()
-        .map(|(node, seen)| GroupsInput::Opinions(NodeId(*node), vec![opinion(*seen)]));
+        .map(|(node, count)| GroupsInput::Opinions(NodeId(*node), vec![opinion(*count)]));
     let mut core = Engine::new(ME, Arc::new(state), MonoTime(1));
-    for input in [raft, peers].into_iter().chain(said) {
+    for input in [raft, peers].into_iter().chain(opinions) {
         core.step(MonoTime(1), WallTime(1), input, &mut Vec::new());
     }
     core

@@ -5,7 +5,7 @@ use crate::fixture::{lineage, snapshot};
 use crate::model::history::Position;
 
 /// A group whose committed history has the replication ID `aa`.
-fn with_line() -> World {
+fn with_history() -> World {
     let mut world = World::new();
     let group = world.state.groups.get_mut(&name()).unwrap();
     Arc::make_mut(group).lineage = lineage(&["aa"]);
@@ -17,7 +17,7 @@ fn with_line() -> World {
 /// unrelated after another failure.
 #[test]
 fn the_switch_records_the_new_replication_id() {
-    let mut world = with_line();
+    let mut world = with_history();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
     let replica = "run_id:process-6381 role:slave master_replid:aa master_repl_offset:100 keys:10";
@@ -32,10 +32,10 @@ fn the_switch_records_the_new_replication_id() {
     world.open(ME, false, Some(at(6381)));
 
     let lineage = &world.group().lineage;
-    assert!(lineage.line.knows("bb"), "{:?}", lineage.line);
-    let place = lineage.servers[&at(6381)].position.clone();
+    assert!(lineage.chain.knows("bb"), "{:?}", lineage.chain);
+    let position = lineage.servers[&at(6381)].position.clone();
     assert_eq!(
-        place,
+        position,
         Some(Position {
             id: "bb".into(),
             offset: 100
@@ -47,16 +47,16 @@ fn the_switch_records_the_new_replication_id() {
 /// only the old master reported where it forked.
 #[test]
 fn the_switch_records_a_short_lived_replication_id_of_the_old_master() {
-    let mut world = with_line();
+    let mut world = with_history();
     world.probe();
     let replica = "role:slave master_replid:cc master_repl_offset:95 keys:10";
     let master =
         "role:master master_replid:cc master_replid2:aa second_repl_offset:91 master_repl_offset:95 keys:10";
-    for (port, words, follows) in [(6379, master, None), (6381, replica, Some(at(6379)))] {
+    for (port, fields, follows) in [(6379, master, None), (6381, replica, Some(at(6379)))] {
         let mut facts = InstanceFacts::new(at(port), world.now);
         (facts.connected, facts.has_current_snapshot) = (true, true);
         facts.run_id = format!("process-{port}").into();
-        let text = format!("run_id:process-{port} {words}").replace(' ', "\n");
+        let text = format!("run_id:process-{port} {fields}").replace(' ', "\n");
         facts.snapshot = Some(Arc::new(snapshot(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     }
@@ -65,12 +65,12 @@ fn the_switch_records_a_short_lived_replication_id_of_the_old_master() {
     (promoted.replid, promoted.former) = (Some("bb"), Some(("cc", 96)));
     world.open(ME, false, Some(at(6381)));
 
-    let line = &world.group().lineage.line;
-    let place = |id: &str, offset| Position {
+    let line = &world.group().lineage.chain;
+    let position = |id: &str, offset| Position {
         id: id.into(),
         offset,
     };
-    let excess = line.excess(&place("aa", 100), &place("bb", 95), false);
+    let excess = line.excess(&position("aa", 100), &position("bb", 95), false);
     assert_eq!(
         excess.map(|e| (e.bytes, e.is_exact)),
         Some((10, true)),
@@ -96,7 +96,7 @@ fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
             odown_quorum: 2,
         },
         evidence: vec![],
-        before: vec![],
+        earlier_steps: vec![],
         choice: Some((at(6381), vec![])),
         at: WallTime(world.now.0 - 900),
     };
@@ -134,26 +134,26 @@ fn keys_on_a_priority_zero_replica_do_not_block_an_empty_candidate() {
 /// all replicas would copy it and lose their data.
 #[test]
 fn the_switch_records_only_the_chosen_process() {
-    let mut world = with_line();
+    let mut world = with_history();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
-    let seen = |world: &mut World, run_id: &str, words: &str, follows| {
+    let report = |world: &mut World, run_id: &str, fields: &str, follows| {
         let mut facts = InstanceFacts::new(at(6381), world.now);
         (facts.connected, facts.has_current_snapshot) = (true, true);
         facts.run_id = run_id.into();
-        let text = format!("run_id:{run_id} {words}").replace(' ', "\n");
+        let text = format!("run_id:{run_id} {fields}").replace(' ', "\n");
         facts.snapshot = Some(Arc::new(snapshot(&text, follows)));
         world.input(GroupsInput::Instance(name(), Arc::new(facts)));
     };
     let replica = "role:slave master_replid:aa master_repl_offset:100 keys:10";
-    seen(&mut world, "process-6381", replica, Some(at(6379)));
+    report(&mut world, "process-6381", replica, Some(at(6379)));
     world.before = Some(|world, _, what| world.commits &= !matches!(what, Operation::Promote { .. }));
     world.open(ME, false, Some(at(6381)));
     assert_eq!(world.group().address, at(6379), "{}", world.transcript);
     (world.before, world.commits) = (None, true);
     for _ in 0..50 {
         world.now = world.now.plus(100);
-        seen(
+        report(
             &mut world,
             "empty",
             "role:master master_replid:zz master_repl_offset:0 keys:0",

@@ -36,7 +36,7 @@ use crate::deadlines::silence_ms;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::sync;
 use crate::decide::quorum::sync::is_replicating;
-use crate::decide::quorum::{is_seen_serving, witness};
+use crate::decide::quorum::{is_seen_serving, receiving_replica};
 use crate::model::durability::{Ledger, Receipt};
 use crate::model::history::Position;
 use crate::operation::{Crash, Operation, OperationResult};
@@ -105,7 +105,7 @@ impl SyncFailover {
                 reconfiguration.step(cx, plan);
                 repair::maintain(cx);
             }
-            (_, Input::Reply(reply), _) => self.take(cx, reply),
+            (_, Input::Reply(reply), _) => self.on_reply(cx, reply),
             (_, Input::Evaluate, None) => {}
             (_, Input::Evaluate, Some(ledger)) => {
                 cx.wake_in(REEVALUATE_MS);
@@ -142,7 +142,8 @@ impl SyncFailover {
         let waits = matches!(self.state, State::Starting)
             && !accepts_loss(plan)
             && receipts(cx).is_empty()
-            && cx.now.ms_since(cx.work.term.started) < cx.allow(silence_ms(cx.group.options.down_after_ms))
+            && cx.now.ms_since(cx.work.term.started)
+                < cx.with_slack(silence_ms(cx.group.options.down_after_ms))
             && ledger
                 .replicas
                 .keys()
@@ -173,7 +174,7 @@ impl SyncFailover {
         let wanted = ledger
             .replicas
             .keys()
-            .filter(|server| named(plan).is_none_or(|named| named == *server));
+            .filter(|server| named_target(plan).is_none_or(|named| named == *server));
         let (ready, behind): (Vec<_>, Vec<_>) = wanted.partition(|server| catch_up.is_reached_by(server));
         let waited_ms = cx.now.ms_since(catch_up.answered);
         if !ready.is_empty()
@@ -182,7 +183,7 @@ impl SyncFailover {
         {
             return self.begin_fencing(cx, Some(catch_up.clone()));
         }
-        if waited_ms > cx.allow(ONE_CAUGHT_UP_MS) {
+        if waited_ms > cx.with_slack(ONE_CAUGHT_UP_MS) {
             self.state = State::CatchUpFailed;
             return self.catch_up(cx, plan, ledger, is_serving);
         }
@@ -288,14 +289,14 @@ impl SyncFailover {
             }
             _ => None,
         };
-        let mut next = match named(plan).filter(|_| accepts_loss(plan)) {
+        let mut next = match named_target(plan).filter(|_| accepts_loss(plan)) {
             Some(kept) => ledger.overridden(fenced.get(kept)?, fenced, &cx.group.address),
             None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
             None => ledger.released(fenced, false).ok()?,
         };
         let allowed = |server: &HostPort| {
             !self.failed.contains(server)
-                && match named(plan) {
+                && match named_target(plan) {
                     Some(named) => server == named || *server == plan.old_address && !accepts_loss(plan),
                     None if !plan.cause.is_requested() && sync::keeps_master(&view) => {
                         *server == plan.old_address
@@ -314,13 +315,13 @@ impl SyncFailover {
         })
     }
 
-    fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
-        let paused = self.pause.take(cx, reply);
+    fn on_reply(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+        let paused = self.pause.on_reply(cx, reply);
         match (reply.parts(), &mut self.state) {
             ((Operation::PauseWrites { .. }, _), State::Pausing) => {
                 self.state = paused.map_or(State::CatchUpFailed, State::CatchingUp)
             }
-            ((Operation::ReadAll, _), State::CatchingUp(catch_up)) => drop(catch_up.take(reply)),
+            ((Operation::ReadAll, _), State::CatchingUp(catch_up)) => drop(catch_up.on_reply(reply)),
             ((Operation::ResumeWrites, _), _) => self.owes_resume = false,
             ((_, OperationResult::Denied(_)), _) => {}
             ((Operation::Promote { .. } | Operation::Unpark { .. }, _), _) => {
@@ -395,7 +396,7 @@ fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
         true => is_serving && is_replicating(cx.group, cx.observations, cx.now),
         false => {
             is_serving && is_seen_serving(cx.group, cx.observations, cx.now)
-                || witness(cx.group, cx.observations, cx.now).is_some()
+                || receiving_replica(cx.group, cx.observations, cx.now).is_some()
         }
     }
 }
@@ -414,6 +415,6 @@ fn accepts_loss(plan: &Plan) -> bool {
 }
 
 /// The server that an operator named. A named plan without a replica is about the master's own address.
-fn named(plan: &Plan) -> Option<&HostPort> {
+fn named_target(plan: &Plan) -> Option<&HostPort> {
     matches!(plan.cause, PlanCause::Named { .. }).then(|| plan.phase.replica().unwrap_or(&plan.old_address))
 }

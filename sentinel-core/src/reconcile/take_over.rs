@@ -7,9 +7,9 @@ use crate::observe::delegation::successor;
 /// A failover leader whose connection is missing may just be reconnecting.
 const RECONNECT_GRACE_MS: u64 = 100;
 /// A leader that makes no progress before the switch for this long is replaced.
-const PROGRESS_PATIENCE_MS: u64 = 3_000;
+const PROGRESS_TIMEOUT_MS: u64 = 3_000;
 /// A forced failover may have to wait for a replica to catch up.
-const FORCED_PATIENCE_MS: u64 = 12_000;
+const FORCED_TIMEOUT_MS: u64 = 12_000;
 /// A phase that may take all of `failover-timeout` gets this much longer.
 const TIMEOUT_GRACE_MS: u64 = 5_000;
 /// How often to evaluate again while no sentinel could take over.
@@ -18,32 +18,34 @@ const NO_SUCCESSOR_MS: u64 = 500;
 /// Supervises another sentinel's failover. The Raft leader takes it over, or assigns it to a sentinel that monitors the master.
 pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
     let (node, name) = (cx.node, &cx.group.name);
-    let Some(seen) = &mut cx.work.seen else { return };
+    let Some(progress) = &mut cx.work.plan_progress else {
+        return;
+    };
     let stalled = &node.infrastructure.stalled;
     let is_stalled = stalled.contains(&plan.failover_leader) && !stalled.contains(&node.me);
     let is_present = node.state.monitors(plan.failover_leader, name)
         && node.connected.contains(&plan.failover_leader)
         && !is_stalled;
     // Followers note this too, so that a new Raft leader need not wait again.
-    seen.failover_leader_missing_since =
-        (!is_present).then(|| seen.failover_leader_missing_since.unwrap_or(cx.now));
-    let patience = match (&plan.phase, &plan.cause) {
+    progress.failover_leader_missing_since =
+        (!is_present).then(|| progress.failover_leader_missing_since.unwrap_or(cx.now));
+    let timeout_ms = match (&plan.phase, &plan.cause) {
         (Phase::Switched { .. }, _) | (_, PlanCause::Coordinated) => cx
             .group
             .options
             .failover_timeout_ms
             .saturating_add(TIMEOUT_GRACE_MS),
-        (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_PATIENCE_MS,
-        _ => PROGRESS_PATIENCE_MS,
+        (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_TIMEOUT_MS,
+        _ => PROGRESS_TIMEOUT_MS,
     };
     // A phase has up to three steps.
-    let stuck = seen
+    let stuck = progress
         .progressed
-        .plus(patience.saturating_add(cx.slack_ms.saturating_mul(3)));
-    let due = seen
+        .plus(timeout_ms.saturating_add(cx.slack_ms.saturating_mul(3)));
+    let due = progress
         .failover_leader_missing_since
         .map_or(stuck, |since| since.plus(RECONNECT_GRACE_MS).min(stuck));
-    if !node.leads() || !node.has_majority || cx.not_before(Some(due)).is_err() {
+    if !node.is_raft_leader() || !node.has_majority || cx.not_before(Some(due)).is_err() {
         return;
     }
     match successor(&node.state, node.me, plan.failover_leader, &node.connected, name) {

@@ -158,7 +158,7 @@ impl World {
             failover_leader,
             cause,
             evidence: vec![],
-            before: vec![],
+            earlier_steps: vec![],
             choice: choice.map(|c| (c, vec![])),
             at: WallTime(self.now.0),
         };
@@ -202,7 +202,9 @@ impl World {
                     failover_epoch,
                     ..
                 } => self.input(GroupsInput::Drained(master, failover_epoch)),
-                GroupsEffect::Note(command) => panic!("this group does not understand {command:?}"),
+                GroupsEffect::ProposeUntracked(command) => {
+                    panic!("this group does not understand {command:?}")
+                }
                 GroupsEffect::Propose(master, proposer, command) => {
                     let accepted = self.commits && self.commit(&command);
                     let answer = accepted.then_some(self.state.last_applied);
@@ -381,8 +383,8 @@ fn a_replica_that_dies_between_choice_and_promotion_is_given_up_within_a_second(
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
-    world.before = Some(|world, instance, what| {
-        if is_promotion(what) && *instance == at(6380) {
+    world.before = Some(|world, instance, command| {
+        if is_promotion(command) && *instance == at(6380) {
             world.servers.get_mut(instance).unwrap().up = false;
         }
     });
@@ -426,18 +428,18 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().offset = 500;
     world.probe();
-    world.before = Some(|world, instance, what| {
+    world.before = Some(|world, instance, command| {
         // The replica catches up while writes are paused.
-        if *what == Operation::ReadRole {
+        if *command == Operation::ReadRole {
             let server = world.servers.get_mut(instance).unwrap();
             server.offset = (server.offset + 100).min(500);
         }
-        if is_promotion(what) {
+        if is_promotion(command) {
             assert!(world.servers[&at(6379)].paused, "writes must be paused");
             assert_eq!(world.servers[instance].offset, 500, "nothing may be lost");
         }
         // Another server may have taken the promoted replica's address by now.
-        if let Operation::StepDown { parking: itself, .. } = what {
+        if let Operation::StepDown { parking: itself, .. } = command {
             assert_eq!(itself, instance, "it would copy whoever is there");
         }
     });
@@ -676,8 +678,8 @@ fn a_replica_that_disconnects_right_after_replicaof_keeps_the_plan_open() {
     let mut world = World::new();
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
-    world.before = Some(|world, instance, what| {
-        if matches!(what, Operation::Follow { .. }) {
+    world.before = Some(|world, instance, command| {
+        if matches!(command, Operation::Follow { .. }) {
             let mut facts = InstanceFacts::new(instance.clone(), world.now);
             facts.connected = false;
             world.input(GroupsInput::Instance(name(), Arc::new(facts)));

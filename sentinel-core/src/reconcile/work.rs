@@ -9,7 +9,7 @@ use super::candidate::Candidates;
 use super::context::Context;
 use super::repair::Repairs;
 use super::repair::sync::LedgerWork;
-use super::request::Question;
+use super::request::PendingRequest;
 use super::steps::select::Inquiry;
 use crate::commit::{Group, Plan, PlanOutcome};
 use crate::decide::groups::proposal::Proposing;
@@ -28,13 +28,13 @@ pub(super) struct Work {
     /// When to evaluate the group again, unless an input arrives first.
     pub(super) wake: Option<MonoTime>,
     /// The open plan, whichever sentinel leads it.
-    pub(super) seen: Option<Box<SeenPlan>>,
+    pub(super) plan_progress: Option<Box<PlanProgress>>,
     pub(super) candidates: Candidates,
     /// Meaningful while a procedure runs.
     pub(super) term: LeaderTerm,
     pub(super) hold: Option<Box<super::steps::hold::ProxyHold>>,
     pub(super) inquiry: Option<Inquiry>,
-    pub(super) questions: Vec<Question>,
+    pub(super) requests: Vec<PendingRequest>,
     /// This process has granted a request while no plan was open, and has not led a plan since.
     pub(super) expects_plan: bool,
     pub(super) repairs: Repairs,
@@ -52,7 +52,7 @@ pub(super) struct InFlight {
 }
 
 #[derive(Debug)]
-pub(super) struct SeenPlan {
+pub(super) struct PlanProgress {
     mark: PlanMark,
     opened: MonoTime,
     /// When its phase, replica or generation last changed.
@@ -62,17 +62,17 @@ pub(super) struct SeenPlan {
 
 impl Work {
     /// Handles a new committed state of the group.
-    pub(super) fn follow(&mut self, group: &Group, now: MonoTime) {
-        LedgerWork::follow(&mut self.ledger, group);
+    pub(super) fn follow_log(&mut self, group: &Group, now: MonoTime) {
+        LedgerWork::follow_log(&mut self.ledger, group);
         let mark = group.plan.as_deref().map(PlanMark::of);
-        if mark.as_ref() == self.seen.as_ref().map(|seen| &seen.mark) {
+        if mark.as_ref() == self.plan_progress.as_ref().map(|seen| &seen.mark) {
             return;
         }
-        let before = self.seen.take();
+        let before = self.plan_progress.take();
         self.proposing = Proposing::default();
-        self.seen = mark.map(|mark| {
+        self.plan_progress = mark.map(|mark| {
             let same = before.filter(|before| before.mark.failover_epoch == mark.failover_epoch);
-            Box::new(SeenPlan {
+            Box::new(PlanProgress {
                 mark,
                 opened: same.map_or(now, |before| before.opened),
                 progressed: now,
@@ -86,7 +86,7 @@ impl Work {
 #[derive(Debug, Default)]
 pub(super) struct LeaderTerm {
     /// The failover epoch and the generation.
-    pub(super) of: (u64, u32),
+    pub(super) id: (u64, u32),
     /// `failover-timeout` counts from here.
     pub(super) started: MonoTime,
     pub(super) origin: Origin,
@@ -94,7 +94,7 @@ pub(super) struct LeaderTerm {
     pub(super) is_inherited: bool,
     pub(super) sent: Sent,
     /// Servers on which the previous leader's connections are closed.
-    pub(super) fenced: BTreeSet<HostPort>,
+    pub(super) predecessor_cut: BTreeSet<HostPort>,
     /// Servers that did not reply to a command of this node, which may still arrive.
     pub(super) unanswered: BTreeSet<HostPort>,
     /// The outcome with which this node has proposed to close the plan.
@@ -125,7 +125,7 @@ pub(super) enum Sent {
 
 impl LeaderTerm {
     pub(super) fn new(cx: &Context<'_>, plan: &Plan) -> Self {
-        let (is_resumed, opened) = (is_resumed(cx, plan), witnessed_opening(cx, plan));
+        let (is_resumed, opened) = (is_resumed(cx, plan), observed_opening(cx, plan));
         let is_first_leader = plan.leader_generation <= 1;
         let origin = match opened {
             Some(_) if is_first_leader => Origin::Own,
@@ -133,13 +133,13 @@ impl LeaderTerm {
             None => Origin::Unknown,
         };
         // A replica that the operator named is in the plan from its beginning.
-        let is_just_named = plan.cause.revokes() && is_first_leader && opened == Some(cx.now);
+        let is_just_named = plan.cause.is_forced() && is_first_leader && opened == Some(cx.now);
         let sent = match is_resumed || plan.phase.replica().is_some() && !is_just_named {
             true => Sent::PerhapsByPredecessor,
             false => Sent::No,
         };
         Self {
-            of: (plan.failover_epoch, plan.leader_generation),
+            id: (plan.failover_epoch, plan.leader_generation),
             started: cx.now,
             origin,
             is_inherited: is_resumed || !is_first_leader,
@@ -168,14 +168,14 @@ fn is_resumed(cx: &Context<'_>, plan: &Plan) -> bool {
 }
 
 /// When the plan was opened, if this process has certainly seen it from its beginning.
-fn witnessed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
-    let recent_ms = if plan.cause.revokes() {
+fn observed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
+    let recent_ms = if plan.cause.is_forced() {
         JUST_FORCED_MS
     } else {
         JUST_OPENED_MS
     };
     let is_expected = cx.work.expects_plan && plan.cause.is_requested() && plan.leader_generation <= 1;
-    let is_witnessed =
+    let is_observed =
         is_proposer(cx, plan) || !is_resumed(cx, plan) && (is_expected || plan.age_ms(cx.wall) <= recent_ms);
-    is_witnessed.then_some(cx.work.seen.as_ref()?.opened)
+    is_observed.then_some(cx.work.plan_progress.as_ref()?.opened)
 }

@@ -37,7 +37,7 @@ pub(super) fn write(path: &Path, lines: &[Vec<u8>]) -> Result<(), String> {
             Step::Open => "Opening temp",
             Step::Write => "Writing",
             Step::Rename => "Renaming",
-            Step::Folder => "Syncing the directory of the",
+            Step::SyncDir => "Syncing the directory of the",
         };
         format!("{doing} ACL file for ACL SAVE: {}", os_text(&error))
     })

@@ -26,10 +26,10 @@ pub(crate) fn credentials(auth: &[Bytes]) -> (&[u8], &[u8]) {
 ///
 /// A sentinel accepts its own `sentinel-pass` and `requirepass` even without such a user, until an ACL command revokes them.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Changed(BTreeMap<Vec<u8>, bool>);
+pub(super) struct ChangedUsers(BTreeMap<Vec<u8>, bool>);
 
-impl Changed {
-    pub(super) fn note(&mut self, before: &Users, after: &Users) {
+impl ChangedUsers {
+    pub(super) fn record(&mut self, before: &Users, after: &Users) {
         for user in before.all() {
             if after.get(user.name()).is_none_or(|new| new.line() != user.line()) {
                 *self.0.entry(user.name().to_vec()).or_default() |= may_peer(user);
@@ -57,9 +57,9 @@ impl Logins {
     }
 
     /// Closes the connections of these users, and returns their number.
-    pub(super) fn close(&mut self, is_meant: impl Fn(&[u8]) -> bool) -> usize {
+    pub(super) fn close(&mut self, matches_user: impl Fn(&[u8]) -> bool) -> usize {
         self.0.retain(|(_, open)| !open.is_closed());
-        self.0.extract_if(.., |(user, _)| is_meant(user)).count()
+        self.0.extract_if(.., |(user, _)| matches_user(user)).count()
     }
 
     /// As in Redis, a changed password or a disabled user closes nothing.

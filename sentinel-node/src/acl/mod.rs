@@ -28,11 +28,11 @@ use crate::clock::SharedClock;
 use crate::config::{Config, policy, sha256};
 
 pub(crate) use logins::credentials;
-use logins::{Changed, may_peer};
+use logins::{ChangedUsers, may_peer};
 use task::{Message, Task};
 
 /// The capacity of the task's queue. When it is full, commands wait and `ACL LOG` entries are dropped.
-const QUEUE: usize = 1024;
+const QUEUE_CAPACITY: usize = 1024;
 
 /// The ACL users and settings at startup.
 #[derive(Debug, Clone)]
@@ -110,7 +110,7 @@ pub struct Acl {
 #[derive(Debug)]
 struct Shared {
     users: ArcSwap<Users>,
-    changed: ArcSwap<Changed>,
+    changed: ArcSwap<ChangedUsers>,
     /// Incremented after each change of the users.
     generation: AtomicU64,
     file: Option<PathBuf>,
@@ -120,12 +120,12 @@ impl Acl {
     /// Starts the task. Must be called on a tokio runtime.
     #[must_use]
     pub(crate) fn start(settings: AclSettings, clients: Clients, clock: SharedClock) -> Self {
-        let (sender, receiver) = mpsc::channel(QUEUE);
-        let mut changed = Changed::default();
+        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let mut changed = ChangedUsers::default();
         settings
             .restored
             .iter()
-            .for_each(|restored| changed.note(&settings.users, restored));
+            .for_each(|restored| changed.record(&settings.users, restored));
         let shared = Arc::new(Shared {
             users: ArcSwap::from_pointee(settings.restored.unwrap_or(settings.users)),
             changed: ArcSwap::from_pointee(changed),
@@ -176,7 +176,7 @@ impl Acl {
     /// command. Permission for the queries that Redis Sentinels send each other is not enough: monitoring tools have it, and a
     /// peer may propose any log entry. A `nopass` user never qualifies.
     #[must_use]
-    pub fn proves_peer(&self, auth: &[Bytes]) -> bool {
+    pub fn authenticates_peer(&self, auth: &[Bytes]) -> bool {
         let (name, password) = credentials(auth);
         let users = self.users();
         let is_proven = |user: &Arc<User>| user.is_proven_by(password, sha256) && may_peer(user);
@@ -203,9 +203,9 @@ impl Acl {
     }
 
     /// Runs `ACL SETUSER` on behalf of a client.
-    pub(crate) async fn set(&self, me: u64, name: Bytes, rules: Vec<Bytes>) -> Result<(), ErrorReply> {
+    pub(crate) async fn set(&self, client_id: u64, name: Bytes, rules: Vec<Bytes>) -> Result<(), ErrorReply> {
         self.ask(|reply| Message::Set {
-            me,
+            client_id,
             name,
             rules,
             reply,
@@ -214,13 +214,18 @@ impl Acl {
     }
 
     /// Runs `ACL DELUSER`, and returns the number of deleted users.
-    pub(crate) async fn delete(&self, me: u64, names: Vec<Bytes>) -> Result<usize, ErrorReply> {
-        self.ask(|reply| Message::Delete { me, names, reply }).await
+    pub(crate) async fn delete(&self, client_id: u64, names: Vec<Bytes>) -> Result<usize, ErrorReply> {
+        self.ask(|reply| Message::Delete {
+            client_id,
+            names,
+            reply,
+        })
+        .await
     }
 
     /// ACL LOAD.
-    pub(crate) async fn load(&self, me: u64) -> Result<(), ErrorReply> {
-        self.ask(|reply| Message::Load { me, reply }).await
+    pub(crate) async fn load(&self, client_id: u64) -> Result<(), ErrorReply> {
+        self.ask(|reply| Message::Load { client_id, reply }).await
     }
 
     /// ACL SAVE.
@@ -239,7 +244,7 @@ impl Acl {
     }
 
     /// Records a denial in `ACL LOG`. `client` is the client's line in `CLIENT LIST`.
-    pub(crate) fn note(&self, denial: Denial, client: String) {
+    pub(crate) fn log_denial(&self, denial: Denial, client: String) {
         // Denials that overflow the queue are too many to be read anyway.
         let _ = self.sender.try_send(Message::Denied { denial, client });
     }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::client_table::Clients;
 use crate::clock::SharedClock;
 
-use super::logins::{Changed, Logins};
+use super::logins::{ChangedUsers, Logins};
 use super::{Shared, file};
 
 type Reply<T> = oneshot::Sender<Result<T, ErrorReply>>;
@@ -20,18 +20,18 @@ type Reply<T> = oneshot::Sender<Result<T, ErrorReply>>;
 #[derive(Debug)]
 pub(super) enum Message {
     Set {
-        me: u64,
+        client_id: u64,
         name: Bytes,
         rules: Vec<Bytes>,
         reply: Reply<()>,
     },
     Delete {
-        me: u64,
+        client_id: u64,
         names: Vec<Bytes>,
         reply: Reply<usize>,
     },
     Load {
-        me: u64,
+        client_id: u64,
         reply: Reply<()>,
     },
     Save {
@@ -96,18 +96,22 @@ impl Task {
     async fn handle(&mut self, message: Message) {
         match message {
             Message::Set {
-                me,
+                client_id,
                 name,
                 rules,
                 reply,
             } => {
-                let _ = reply.send(self.set(me, &name, &rules).await);
+                let _ = reply.send(self.set(client_id, &name, &rules).await);
             }
-            Message::Delete { me, names, reply } => {
-                let _ = reply.send(self.delete(me, &names).await);
+            Message::Delete {
+                client_id,
+                names,
+                reply,
+            } => {
+                let _ = reply.send(self.delete(client_id, &names).await);
             }
-            Message::Load { me, reply } => {
-                let _ = reply.send(self.load(me).await);
+            Message::Load { client_id, reply } => {
+                let _ = reply.send(self.load(client_id).await);
             }
             Message::Save { reply } => {
                 let _ = reply.send(self.save().await);
@@ -134,29 +138,29 @@ impl Task {
         Users::clone(&self.shared.users.load())
     }
 
-    async fn set(&mut self, me: u64, name: &[u8], rules: &[Bytes]) -> Result<(), ErrorReply> {
+    async fn set(&mut self, client_id: u64, name: &[u8], rules: &[Bytes]) -> Result<(), ErrorReply> {
         let mut users = self.users();
         users.set(name, rules, &self.policy).map_err(ErrorReply::err)?;
-        self.publish(me, users).await;
+        self.publish(client_id, users).await;
         Ok(())
     }
 
-    async fn delete(&mut self, me: u64, names: &[Bytes]) -> Result<usize, ErrorReply> {
+    async fn delete(&mut self, client_id: u64, names: &[Bytes]) -> Result<usize, ErrorReply> {
         let mut users = self.users();
         let count = users.delete(names).ok_or_else(ErrorReply::acl_default_stays)?;
         if count > 0 {
-            self.publish(me, users).await;
+            self.publish(client_id, users).await;
         }
         Ok(count)
     }
 
-    async fn load(&mut self, me: u64) -> Result<(), ErrorReply> {
+    async fn load(&mut self, client_id: u64) -> Result<(), ErrorReply> {
         let (path, policy) = (self.path()?, self.policy);
         let read = tokio::task::spawn_blocking(move || file::read(&path, &policy)).await;
         let loaded = read.map_err(ErrorReply::err)?.map_err(ErrorReply::err)?;
         let mut users = self.users();
         users.replace(&loaded);
-        self.publish(me, users).await;
+        self.publish(client_id, users).await;
         Ok(())
     }
 
@@ -178,17 +182,17 @@ impl Task {
     }
 
     /// Installs `users`, closes revoked connections, and has subscribers recheck their channels. Skips the requesting client.
-    async fn publish(&mut self, me: u64, users: Users) {
+    async fn publish(&mut self, client_id: u64, users: Users) {
         let before = self.shared.users.load_full();
-        let mut changed = Changed::clone(&self.shared.changed.load());
-        changed.note(&before, &users);
+        let mut changed = ChangedUsers::clone(&self.shared.changed.load());
+        changed.record(&before, &users);
         self.shared.changed.store(Arc::new(changed));
         self.shared.users.store(Arc::new(users));
         self.shared.generation.fetch_add(1, Ordering::Release);
         let users = self.shared.users.load_full();
         self.logins.close_revoked(&before, &users);
         for client in self.clients.list().await {
-            if client.id == me {
+            if client.id == client_id {
                 continue;
             }
             if users.get(client.labels.load().user.as_bytes()).is_none() {

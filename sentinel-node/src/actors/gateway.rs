@@ -28,7 +28,7 @@ use std::sync::Arc;
 use actix::{Actor, Context, Handler, Message, Recipient, ResponseFuture};
 use futures::join;
 use raft_store::{Applied, RaftHandle, RaftRole, RaftStatus};
-use sentinel_core::clients::events::{Seen, of_entry, startup_events};
+use sentinel_core::clients::events::{NodeState, of_entry, startup_events};
 use sentinel_core::commit::{Change, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_proto::{Event, MasterName, NodeId};
@@ -108,14 +108,14 @@ impl Gateway {
             published: recovered,
         };
         let address = gateway.start();
-        let who = {
+        let raft_id_in = {
             let raft = raft.clone();
             move |generation: u64| {
-                let present = raft.identity();
-                (present.number == generation).then_some(present.raft_id)
+                let current = raft.identity();
+                (current.number == generation).then_some(current.raft_id)
             }
         };
-        main.spawn(forward_entries(applied, who, address.clone().recipient()));
+        main.spawn(forward_entries(applied, raft_id_in, address.clone().recipient()));
         main.spawn(forward_status(raft.clone(), address.recipient()));
     }
 }
@@ -125,8 +125,8 @@ impl Actor for Gateway {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        self.view.show(Arc::clone(&self.published));
-        startup_events(self.seen())
+        self.view.publish(Arc::clone(&self.published));
+        startup_events(self.published_view())
             .into_iter()
             .for_each(|event| (self.ports.events)(event));
     }
@@ -136,37 +136,37 @@ impl Handler<Entries> for Gateway {
     type Result = ResponseFuture<()>;
 
     fn handle(&mut self, Entries(entries): Entries, _: &mut Self::Context) -> Self::Result {
-        let mut all: Vec<Notice> = Vec::new();
+        let mut notices: Vec<Notice> = Vec::new();
         for (entry, me) in entries {
             let notice = self.publish(entry, me);
-            match all.last_mut() {
-                Some(last) if last.may_be_followed_by(&notice) => last.go_on(notice),
-                _ => all.push(notice),
+            match notices.last_mut() {
+                Some(last) if last.can_merge(&notice) => last.merge(notice),
+                _ => notices.push(notice),
             }
         }
-        self.tell(all)
+        self.notify(notices)
     }
 }
 
 impl Notice {
     /// Whether the two can be merged without hiding a transition.
-    fn may_be_followed_by(&self, next: &Self) -> bool {
+    fn can_merge(&self, next: &Self) -> bool {
         let state = |notice: &Self| notice.applied.as_ref().map(|applied| Arc::clone(&applied.state));
         let (earlier, later) = match (state(self), state(next)) {
             (Some(earlier), Some(later)) => (earlier, later),
             (earlier, later) => return next.identity.is_none() && earlier.is_none() && later.is_none(),
         };
-        let is_no_step = |name: &MasterName| {
+        let only_adds = |name: &MasterName| {
             let groups = earlier.groups.get(name).zip(later.groups.get(name));
             groups.is_some_and(|(earlier, later)| later.only_adds_to(earlier))
         };
         let mut both = self.changed.intersection(&next.changed);
         next.identity.is_none()
             && earlier.membership.cluster_id == later.membership.cluster_id
-            && both.all(is_no_step)
+            && both.all(only_adds)
     }
 
-    fn go_on(&mut self, next: Self) {
+    fn merge(&mut self, next: Self) {
         self.applied = next.applied;
         self.changed.extend(next.changed);
     }
@@ -177,8 +177,8 @@ impl Handler<Status> for Gateway {
 
     fn handle(&mut self, Status(status): Status, _: &mut Self::Context) -> Self::Result {
         match status.role {
-            RaftRole::Unjoined => self.tell_role(Some(status.node), true),
-            _ => self.tell_role(status.raft_leader, status.has_majority),
+            RaftRole::Unjoined => self.notify_role(Some(status.node), true),
+            _ => self.notify_role(status.raft_leader, status.has_majority),
         }
     }
 }
@@ -189,24 +189,24 @@ impl Gateway {
         let identity = me.filter(|me| *me != self.view.node());
         let me = identity.unwrap_or(self.view.node());
         self.view.set_node(me);
-        if !self.is_to_be_shown(&entry.state) {
+        if !self.should_publish(&entry.state) {
             return Notice {
                 identity,
                 ..Notice::default()
             };
         }
-        self.view.show(Arc::clone(&entry.state));
-        let after = Seen {
+        self.view.publish(Arc::clone(&entry.state));
+        let after = NodeState {
             state: &entry.state,
             me,
         };
-        for event in events_of(&entry, self.seen(), after) {
+        for event in events_of(&entry, self.published_view(), after) {
             (self.ports.events)(event);
         }
         self.call_scripts(&entry, me);
-        say_dissolved(&entry.changes);
+        log_dissolved(&entry.changes);
         if !entry.replayed {
-            counters::applied(&entry.changes);
+            counters::count_failovers(&entry.changes);
         }
         let changed = entry.state.groups_changed_since(&self.published);
         let changed = changed.map(|group| group.name.clone()).collect();
@@ -222,21 +222,21 @@ impl Gateway {
         }
     }
 
-    fn seen(&self) -> Seen<'_> {
-        Seen {
+    fn published_view(&self) -> NodeState<'_> {
+        NodeState {
             state: &self.published,
             me: self.published_as,
         }
     }
 
-    fn is_to_be_shown(&self, state: &State) -> bool {
-        let same = state.membership.cluster_id == self.published.membership.cluster_id;
-        same || state.is_unjoined() || state.members.contains_key(&self.view.node())
+    fn should_publish(&self, state: &State) -> bool {
+        let same_cluster = state.membership.cluster_id == self.published.membership.cluster_id;
+        same_cluster || state.is_unjoined() || state.members.contains_key(&self.view.node())
     }
 
     fn call_scripts(&self, entry: &Applied, me: NodeId) {
-        let same = entry.state.membership.cluster_id == self.published.membership.cluster_id;
-        let changes: &[Change] = if same { &entry.changes } else { &[] };
+        let same_cluster = entry.state.membership.cluster_id == self.published.membership.cluster_id;
+        let changes: &[Change] = if same_cluster { &entry.changes } else { &[] };
         if !entry.replayed || changes.is_empty() {
             client_reconfigs(changes, &self.published, &entry.state, me)
                 .into_iter()
@@ -246,7 +246,7 @@ impl Gateway {
 
     /// Resolves when the actors have handled all notifications in order, each with its Raft ID first. A stopped actor is
     /// skipped, because the process is then exiting.
-    fn tell(&self, all: Vec<Notice>) -> ResponseFuture<()> {
+    fn notify(&self, notices: Vec<Notice>) -> ResponseFuture<()> {
         let GatewayPorts {
             supervisor,
             quorum_actor,
@@ -255,7 +255,7 @@ impl Gateway {
         Box::pin(async move {
             for Notice {
                 identity, applied, ..
-            } in all
+            } in notices
             {
                 if let Some(me) = identity {
                     let _ = quorum_actor.send(ToQuorum(GroupsInput::Identity(me))).await;
@@ -269,7 +269,7 @@ impl Gateway {
         })
     }
 
-    fn tell_role(&self, raft_leader: Option<NodeId>, has_majority: bool) -> ResponseFuture<()> {
+    fn notify_role(&self, raft_leader: Option<NodeId>, has_majority: bool) -> ResponseFuture<()> {
         let role = GroupsInput::Raft {
             raft_leader,
             has_majority,
@@ -281,7 +281,7 @@ impl Gateway {
     }
 }
 
-fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
+fn events_of(entry: &Applied, before: NodeState<'_>, after: NodeState<'_>) -> Vec<Event> {
     let other_cluster = before.state.membership.cluster_id != after.state.membership.cluster_id;
     if entry.replayed && !entry.changes.is_empty() && !other_cluster {
         return Vec::new();
@@ -290,7 +290,7 @@ fn events_of(entry: &Applied, before: Seen<'_>, after: Seen<'_>) -> Vec<Event> {
 }
 
 /// A dissolution concerns no particular master, so it is logged instead of published as an event.
-fn say_dissolved(changes: &[Change]) {
+fn log_dissolved(changes: &[Change]) {
     for change in changes {
         if let Change::Dissolved(into) = change {
             tracing::warn!(
@@ -302,13 +302,13 @@ fn say_dissolved(changes: &[Change]) {
 
 async fn forward_entries(
     mut applied: mpsc::Receiver<Applied>,
-    who: impl Fn(u64) -> Option<NodeId>,
+    raft_id_in: impl Fn(u64) -> Option<NodeId>,
     gateway: Recipient<Entries>,
 ) {
     let mut waiting = Vec::new();
     while applied.recv_many(&mut waiting, BATCH).await > 0 {
         let entries = waiting.drain(..).map(|entry| {
-            let me = who(entry.generation);
+            let me = raft_id_in(entry.generation);
             (entry, me)
         });
         if gateway.send(Entries(entries.collect())).await.is_err() {
@@ -319,16 +319,16 @@ async fn forward_entries(
 
 async fn forward_status(raft: RaftHandle, gateway: Recipient<Status>) {
     let mut status = raft.watch();
-    let mut told = None;
+    let mut last_sent = None;
     loop {
         let latest = status.borrow_and_update().clone();
         // Every entry changes the status; the actors only need the role.
         let unjoined = matches!(latest.role, RaftRole::Unjoined).then_some(latest.node);
         let role = (unjoined, latest.raft_leader, latest.has_majority);
-        if told != Some(role) && gateway.send(Status(latest)).await.is_err() {
+        if last_sent != Some(role) && gateway.send(Status(latest)).await.is_err() {
             return;
         }
-        told = Some(role);
+        last_sent = Some(role);
         if status.changed().await.is_err() {
             return;
         }

@@ -9,7 +9,7 @@ use super::*;
 const ME: NodeId = NodeId(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Seen {
+enum Recorded {
     /// An event, and the index that the view showed when it was published.
     Event(String, u64),
     /// A call of the client-reconfig script.
@@ -21,7 +21,7 @@ enum Seen {
     Identity(NodeId),
 }
 
-type Log = mpsc::UnboundedSender<Seen>;
+type Log = mpsc::UnboundedSender<Recorded>;
 
 /// Stands in for the supervisor and the quorum actor.
 struct Fake(Log);
@@ -36,7 +36,7 @@ impl Actor for Fake {
 impl Handler<StateApplied> for Fake {
     type Result = ();
     fn handle(&mut self, message: StateApplied, _: &mut Self::Context) {
-        let _ = self.0.send(Seen::Supervisor(message.index));
+        let _ = self.0.send(Recorded::Supervisor(message.index));
     }
 }
 
@@ -44,12 +44,12 @@ impl Handler<ToQuorum> for Fake {
     type Result = ();
     fn handle(&mut self, ToQuorum(input): ToQuorum, _: &mut Self::Context) {
         let _ = self.0.send(match input {
-            GroupsInput::State(state) => Seen::Quorum(state.last_applied),
+            GroupsInput::State(state) => Recorded::Quorum(state.last_applied),
             GroupsInput::Raft {
                 raft_leader,
                 has_majority,
-            } => Seen::Raft(raft_leader, has_majority),
-            GroupsInput::Identity(node) => Seen::Identity(node),
+            } => Recorded::Raft(raft_leader, has_majority),
+            GroupsInput::Identity(node) => Recorded::Identity(node),
             other => panic!("{other:?}"),
         });
     }
@@ -71,7 +71,7 @@ fn open_failover() -> Command {
         failover_leader: ME,
         cause: PlanCause::Forced,
         evidence: Vec::new(),
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         choice: Some((at(6380), Vec::new())),
         at: WallTime(2),
     }
@@ -128,7 +128,7 @@ impl Entries {
         self
     }
 
-    fn reference() -> Self {
+    fn through_switch() -> Self {
         let mut entries = Self::of(bootstrapped(1));
         let myid = SentinelId::from_bytes([1; 20]);
         entries.add(&Command::SetMember {
@@ -161,20 +161,20 @@ impl Entries {
 }
 
 /// Runs a gateway over these entries and returns all that was seen.
-fn run(recovered: State, entries: Vec<Applied>) -> Vec<Seen> {
+fn run(recovered: State, entries: Vec<Applied>) -> Vec<Recorded> {
     let entries = entries.into_iter().map(|entry| (Some(ME), entry));
     run_as(recovered, ME, entries.collect(), 1)
 }
 
-/// Like `run`, with this node's Raft ID given for each entry. Up to `at_once` entries arrive together.
+/// Like `run`, with this node's Raft ID given for each entry. Up to `os_error_text` entries arrive together.
 fn run_as(
     recovered: State,
     me: NodeId,
     entries: Vec<(Option<NodeId>, Applied)>,
-    at_once: usize,
-) -> Vec<Seen> {
+    batch_size: usize,
+) -> Vec<Recorded> {
     actix::System::new().block_on(async move {
-        let (log, mut seen) = mpsc::unbounded_channel();
+        let (log, mut recorded) = mpsc::unbounded_channel();
         let myid = SentinelId::from_bytes([1; 20]);
         let view = Arc::new(NodeView::new(me, myid, Arc::default()));
         let fake = || Fake(log.clone()).start();
@@ -183,13 +183,13 @@ fn run_as(
             supervisor: fake().recipient(),
             quorum_actor: fake().recipient(),
             events: Arc::new(move |event| {
-                let _ = events.send(Seen::Event(
+                let _ = events.send(Recorded::Event(
                     event.to_string(),
                     event_view.state.load().last_applied,
                 ));
             }),
             reconfigured: Arc::new(move |call| {
-                let _ = calls.send(Seen::Script(call.argv("/s".to_owned()).join(" ")));
+                let _ = calls.send(Recorded::Script(call.argv("/s".to_owned()).join(" ")));
             }),
         };
         let gateway = Gateway {
@@ -199,29 +199,29 @@ fn run_as(
             published_as: me,
         }
         .start();
-        let (tx, rx) = mpsc::channel(at_once);
+        let (tx, rx) = mpsc::channel(batch_size);
         let (nodes, entries): (Vec<Option<NodeId>>, Vec<Applied>) = entries.into_iter().unzip();
         let taken = AtomicUsize::new(0);
-        let who = move |_| nodes[taken.fetch_add(1, Ordering::Relaxed)];
-        let forwarder = tokio::spawn(forward_entries(rx, who, gateway.recipient()));
+        let source = move |_| nodes[taken.fetch_add(1, Ordering::Relaxed)];
+        let forwarder = tokio::spawn(forward_entries(rx, source, gateway.recipient()));
         for entry in entries {
             tx.send(entry).await.unwrap();
         }
         drop(tx);
         forwarder.await.unwrap();
         let mut all = Vec::new();
-        while let Ok(one) = seen.try_recv() {
+        while let Ok(one) = recorded.try_recv() {
             all.push(one);
         }
         all
     })
 }
 
-fn events(seen: &[Seen]) -> Vec<&str> {
-    let text = |s: &'_ Seen| matches!(s, Seen::Event(..));
-    let all = seen.iter().filter(|s| text(s));
+fn events(recorded: &[Recorded]) -> Vec<&str> {
+    let text = |s: &'_ Recorded| matches!(s, Recorded::Event(..));
+    let all = recorded.iter().filter(|s| text(s));
     all.map(|s| {
-        if let Seen::Event(text, _) = s {
+        if let Recorded::Event(text, _) = s {
             text.as_str()
         } else {
             ""
@@ -232,21 +232,24 @@ fn events(seen: &[Seen]) -> Vec<&str> {
 
 #[test]
 fn the_view_is_swapped_before_the_events_and_the_actors_come_last() {
-    let entries = Entries::reference().all;
-    let seen = run(bootstrapped(1), entries);
-    let switched = seen
+    let entries = Entries::through_switch().all;
+    let recorded = run(bootstrapped(1), entries);
+    let switched = recorded
         .iter()
-        .position(|s| matches!(s, Seen::Event(e, _) if e.starts_with("+switch-master")))
+        .position(|s| matches!(s, Recorded::Event(e, _) if e.starts_with("+switch-master")))
         .unwrap();
     assert_eq!(
-        seen[switched],
-        Seen::Event("+switch-master m 127.0.0.1 6379 127.0.0.1 6380".to_owned(), 5)
+        recorded[switched],
+        Recorded::Event("+switch-master m 127.0.0.1 6379 127.0.0.1 6380".to_owned(), 5)
     );
-    let scripts: Vec<&Seen> = seen.iter().filter(|s| matches!(s, Seen::Script(_))).collect();
+    let scripts: Vec<&Recorded> = recorded
+        .iter()
+        .filter(|s| matches!(s, Recorded::Script(_)))
+        .collect();
     let call = "/s m leader start 127.0.0.1 6379 127.0.0.1 6380";
-    assert_eq!(scripts, [&Seen::Script(call.to_owned())]);
-    for (i, one) in seen.iter().enumerate() {
-        if let Seen::Supervisor(5) | Seen::Quorum(5) = one {
+    assert_eq!(scripts, [&Recorded::Script(call.to_owned())]);
+    for (i, one) in recorded.iter().enumerate() {
+        if let Recorded::Supervisor(5) | Recorded::Quorum(5) = one {
             assert!(i > switched, "{one:?} before the event");
         }
     }
@@ -263,16 +266,16 @@ fn no_entry_is_lost_or_reordered_with_the_smallest_mailboxes() {
             address: at(i + 1),
         });
     }
-    let mut told: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
+    let mut notified: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for one in run(bootstrapped(1), entries.all) {
         match one {
-            Seen::Supervisor(i) => told.entry("supervisor").or_default().push(i),
-            Seen::Quorum(i) => told.entry("quorum").or_default().push(i),
+            Recorded::Supervisor(i) => notified.entry("supervisor").or_default().push(i),
+            Recorded::Quorum(i) => notified.entry("quorum").or_default().push(i),
             _ => {}
         }
     }
-    for (who, indexes) in told {
-        assert!(indexes.iter().copied().eq(1..=500), "{who}: {indexes:?}");
+    for (source, indexes) in notified {
+        assert!(indexes.iter().copied().eq(1..=500), "{source}: {indexes:?}");
     }
 }
 
@@ -302,11 +305,14 @@ fn entries_are_batched_without_skipping_a_group_transition() {
     entries.add(&replica("b")).add(&replica("m"));
     entries.add(&open_failover());
     let all = entries.all.into_iter().map(|entry| (Some(ME), entry));
-    let seen = run_as(before, ME, all.collect(), 16);
-    let told: Vec<&Seen> = seen.iter().filter(|s| matches!(s, Seen::Quorum(_))).collect();
-    assert_eq!(told, [&Seen::Quorum(6), &Seen::Quorum(7)]);
-    let indexes = seen.iter().filter_map(|s| match s {
-        Seen::Event(event, index) if event.starts_with('+') => Some(*index),
+    let recorded = run_as(before, ME, all.collect(), 16);
+    let notified: Vec<&Recorded> = recorded
+        .iter()
+        .filter(|s| matches!(s, Recorded::Quorum(_)))
+        .collect();
+    assert_eq!(notified, [&Recorded::Quorum(6), &Recorded::Quorum(7)]);
+    let indexes = recorded.iter().filter_map(|s| match s {
+        Recorded::Event(event, index) if event.starts_with('+') => Some(*index),
         _ => None,
     });
     let mut indexes: Vec<u64> = indexes.collect();
@@ -316,15 +322,15 @@ fn entries_are_batched_without_skipping_a_group_transition() {
 
 #[test]
 fn a_replay_publishes_nothing_but_the_masters_of_the_recovered_state() {
-    let mut entries = Entries::reference().all;
+    let mut entries = Entries::through_switch().all;
     let after = entries.split_off(4);
     for entry in &mut entries {
         entry.replayed = true;
     }
     assert!(events(&run(bootstrapped(1), entries.clone())).is_empty());
     let recovered = State::clone(&entries[3].state);
-    let seen = run(recovered, after);
-    let events = events(&seen);
+    let recorded = run(recovered, after);
+    let events = events(&recorded);
     assert_eq!(events[0], "+monitor master m 127.0.0.1 6379 quorum 1");
     assert_eq!(
         events.iter().filter(|e| e.starts_with("+switch-master")).count(),
@@ -334,16 +340,16 @@ fn a_replay_publishes_nothing_but_the_masters_of_the_recovered_state() {
 
 #[test]
 fn a_snapshot_that_skips_a_switch_still_tells_the_clients() {
-    let entries = Entries::reference();
+    let entries = Entries::through_switch();
     let (before, last) = (entries.all[3].state.clone(), entries.all[4].clone());
     let snapshot = Applied {
         changes: Vec::new(),
         replayed: true,
         ..last
     };
-    let seen = run(State::clone(&before), vec![snapshot]);
+    let recorded = run(State::clone(&before), vec![snapshot]);
     assert_eq!(
-        events(&seen)[1..],
+        events(&recorded)[1..],
         [
             "+switch-master m 127.0.0.1 6379 127.0.0.1 6380",
             "+slave slave 127.0.0.1:6379 127.0.0.1 6379 @ m 127.0.0.1 6380"
@@ -353,8 +359,8 @@ fn a_snapshot_that_skips_a_switch_still_tells_the_clients() {
 
 #[test]
 fn the_raft_role_reaches_the_view_and_the_actors() {
-    let seen = actix::System::new().block_on(async {
-        let (log, mut seen) = mpsc::unbounded_channel();
+    let recorded = actix::System::new().block_on(async {
+        let (log, mut recorded) = mpsc::unbounded_channel();
         let view = Arc::new(NodeView::new(ME, SentinelId::from_bytes([1; 20]), Arc::default()));
         let fake = || Fake(log.clone()).start();
         let ports = GatewayPorts {
@@ -385,12 +391,15 @@ fn the_raft_role_reaches_the_view_and_the_actors() {
         };
         gateway.send(Status(status)).await.unwrap();
         gateway.send(Status(unjoined)).await.unwrap();
-        [seen.recv().await, seen.recv().await]
+        [recorded.recv().await, recorded.recv().await]
     });
     // A node that has not joined still records what it discovers, so its actors treat it as its own Raft leader.
     assert_eq!(
-        seen,
-        [Some(Seen::Raft(Some(ME), true)), Some(Seen::Raft(Some(ME), true))]
+        recorded,
+        [
+            Some(Recorded::Raft(Some(ME), true)),
+            Some(Recorded::Raft(Some(ME), true))
+        ]
     );
 }
 
@@ -417,9 +426,9 @@ fn a_new_cluster_is_published_once_this_node_is_a_member() {
         address: at(u16::from(id)),
     };
     unjoined.add(&monitor).add(&replicas(&[6380]));
-    let mut group = Entries::of(bootstrapped(5));
-    group.add(&monitor).add(&admit(ME, 2)).all.clear();
-    group
+    let mut cluster = Entries::of(bootstrapped(5));
+    cluster.add(&monitor).add(&admit(ME, 2)).all.clear();
+    cluster
         .snapshot()
         .add(&replicas(&[6380, 6381]))
         .add(&admit(cluster_me, 1))
@@ -427,10 +436,10 @@ fn a_new_cluster_is_published_once_this_node_is_a_member() {
     let mut entries: Vec<(Option<NodeId>, Applied)> = Vec::new();
     // The node already has its new Raft ID when the last entries of the old generation arrive.
     entries.extend(unjoined.all.drain(1..).map(|entry| (None, entry)));
-    entries.extend(group.all.drain(..).map(|entry| (Some(cluster_me), entry)));
+    entries.extend(cluster.all.drain(..).map(|entry| (Some(cluster_me), entry)));
     let settings = Entries::of(State::default()).add(&monitor).state.clone();
-    let seen = run_as(settings, unjoined_me, entries, 1);
-    let events = events(&seen);
+    let recorded = run_as(settings, unjoined_me, entries, 1);
+    let events = events(&recorded);
     let golden = [
         "+monitor master m 127.0.0.1 6379 quorum 1",
         "+slave slave 127.0.0.1:6380 127.0.0.1 6380 @ m 127.0.0.1 6379",
@@ -439,15 +448,15 @@ fn a_new_cluster_is_published_once_this_node_is_a_member() {
         "+slave slave 127.0.0.1:6382 127.0.0.1 6382 @ m 127.0.0.1 6379",
     ];
     assert_eq!(events, golden);
-    let told: Vec<&Seen> = seen
+    let notified: Vec<&Recorded> = recorded
         .iter()
-        .filter(|s| matches!(s, Seen::Identity(_) | Seen::Quorum(_)))
+        .filter(|s| matches!(s, Recorded::Identity(_) | Recorded::Quorum(_)))
         .collect();
     let expected = [
-        Seen::Quorum(2),
-        Seen::Identity(cluster_me),
-        Seen::Quorum(4),
-        Seen::Quorum(5),
+        Recorded::Quorum(2),
+        Recorded::Identity(cluster_me),
+        Recorded::Quorum(4),
+        Recorded::Quorum(5),
     ];
-    assert_eq!(told, expected.iter().collect::<Vec<_>>());
+    assert_eq!(notified, expected.iter().collect::<Vec<_>>());
 }

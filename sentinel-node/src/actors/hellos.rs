@@ -2,7 +2,7 @@
 
 use sentinel_proto::HostPort;
 
-use crate::redis::hello::Hearing;
+use crate::redis::hello::Reception;
 
 /// A server of the group, as its link and its monitor see it.
 #[derive(Debug, Clone)]
@@ -12,41 +12,43 @@ pub(super) struct HelloServer {
     pub(super) is_master: bool,
     pub(super) connected: bool,
     /// It reports that it is a replica.
-    pub(super) says_replica: bool,
+    pub(super) reports_replica: bool,
     /// For a master: it has no replicas, or there has been time to discover and connect to them.
-    pub(super) is_known: bool,
+    pub(super) replicas_known: bool,
     /// It is a master without replicas or a replica without a master, so a sentinel whose file names it hears hellos nowhere else.
     pub(super) is_isolated: bool,
-    pub(super) hearing: Hearing,
+    pub(super) reception: Reception,
 }
 
 /// Chooses the server for a dedicated subscription, if no probe connection receives hellos. Prefers a reachable replica, and
 /// keeps the `current` server on a tie.
-pub(super) fn listens_on<'p>(
-    places: &'p [HelloServer],
-    present: Option<&HostPort>,
+pub(super) fn subscription_target<'p>(
+    servers: &'p [HelloServer],
+    current: Option<&HostPort>,
 ) -> Option<&'p HelloServer> {
-    if places.iter().any(|place| place.hearing == Hearing::Pushed) {
+    if servers.iter().any(|server| server.reception == Reception::Pushed) {
         return None;
     }
-    let reached = places.iter().filter(|place| place.hearing != Hearing::Unknown);
-    reached.min_by_key(|place| {
-        let is_refused = place.hearing == Hearing::NoSubscription;
-        (is_refused, place.is_master, present != Some(&place.address))
+    let reached = servers
+        .iter()
+        .filter(|server| server.reception != Reception::Unknown);
+    reached.min_by_key(|server| {
+        let is_refused = server.reception == Reception::NoSubscription;
+        (is_refused, server.is_master, current != Some(&server.address))
     })
 }
 
 /// Chooses where to publish a hello: on all connected replicas. A PUBLISH on a master advances its replication offset, so the
 /// master is used only when no replica is reachable.
-pub(super) fn publishes_on(
-    places: &[HelloServer],
+pub(super) fn publish_targets(
+    servers: &[HelloServer],
     master_as_fallback: bool,
 ) -> impl Iterator<Item = &HelloServer> {
-    let is_replica = |place: &HelloServer| place.connected && place.says_replica && !place.is_master;
-    let to_master = master_as_fallback && !places.iter().any(is_replica);
-    places.iter().filter(move |place| {
-        let known = place.is_known || place.says_replica;
-        is_replica(place) || (to_master && place.is_master && place.connected && known)
+    let is_replica = |server: &HelloServer| server.connected && server.reports_replica && !server.is_master;
+    let to_master = master_as_fallback && !servers.iter().any(is_replica);
+    servers.iter().filter(move |server| {
+        let known = server.replicas_known || server.reports_replica;
+        is_replica(server) || (to_master && server.is_master && server.connected && known)
     })
 }
 
@@ -59,33 +61,33 @@ mod tests {
     }
 
     /// A master and two replicas, all healthy.
-    fn places(hearing: [Hearing; 3]) -> Vec<HelloServer> {
-        let place = |(port, hearing)| HelloServer {
+    fn healthy_servers(reception: [Reception; 3]) -> Vec<HelloServer> {
+        let server = |(port, reception)| HelloServer {
             address: at(port),
             is_master: port == 1,
             connected: true,
-            says_replica: port != 1,
-            is_known: true,
+            reports_replica: port != 1,
+            replicas_known: true,
             is_isolated: false,
-            hearing,
+            reception,
         };
-        (1..).zip(hearing).map(place).collect()
+        (1..).zip(reception).map(server).collect()
     }
 
-    fn listens(hearing: [Hearing; 3], present: Option<u16>) -> Option<u16> {
-        let places = places(hearing);
-        listens_on(&places, present.map(at).as_ref()).map(|place| place.address.port)
+    fn listens(reception: [Reception; 3], current: Option<u16>) -> Option<u16> {
+        let servers = healthy_servers(reception);
+        subscription_target(&servers, current.map(at).as_ref()).map(|server| server.address.port)
     }
 
-    fn publishes(places: &[HelloServer], master_as_fallback: bool) -> Vec<u16> {
-        let chosen = publishes_on(places, master_as_fallback);
-        chosen.map(|place| place.address.port).collect()
+    fn publishes(servers: &[HelloServer], master_as_fallback: bool) -> Vec<u16> {
+        let chosen = publish_targets(servers, master_as_fallback);
+        chosen.map(|server| server.address.port).collect()
     }
 
     #[test]
     fn a_dedicated_subscription_is_used_when_no_probe_receives_hellos() {
-        use Hearing::{NoResp3, NoSubscription, Pushed, Unknown};
-        for (hearing, present, expected) in [
+        use Reception::{NoResp3, NoSubscription, Pushed, Unknown};
+        for (reception, current, expected) in [
             ([Unknown; 3], Some(2), None),
             ([NoResp3, NoResp3, Pushed], Some(2), None),
             ([NoResp3; 3], None, Some(2)),
@@ -98,30 +100,38 @@ mod tests {
             ([NoResp3, NoSubscription, Unknown], None, Some(1)),
             ([NoSubscription; 3], None, Some(2)),
         ] {
-            assert_eq!(listens(hearing, present), expected, "{hearing:?}, {present:?}");
+            assert_eq!(
+                listens(reception, current),
+                expected,
+                "{reception:?}, {current:?}"
+            );
         }
     }
 
     #[test]
     fn hellos_go_to_the_master_only_if_no_replica_is_reachable() {
-        let mut places = places([Hearing::Pushed; 3]);
+        let mut servers = healthy_servers([Reception::Pushed; 3]);
         for master_as_fallback in [false, true] {
-            assert_eq!(publishes(&places, master_as_fallback), [2, 3]);
+            assert_eq!(publishes(&servers, master_as_fallback), [2, 3]);
         }
-        places[1].connected = false;
-        assert_eq!(publishes(&places, true), [3]);
+        servers[1].connected = false;
+        assert_eq!(publishes(&servers, true), [3]);
         // The other replica reports that it is a master, or has not reported yet.
-        places[2].says_replica = false;
-        assert_eq!(publishes(&places, true), [1]);
-        assert_eq!(publishes(&places, false), [0; 0]);
+        servers[2].reports_replica = false;
+        assert_eq!(publishes(&servers, true), [1]);
+        assert_eq!(publishes(&servers, false), [0; 0]);
         // With an outdated file the master may be a replica by now.
-        places[0].says_replica = true;
-        assert_eq!(publishes(&places, true), [1]);
-        assert_eq!(publishes(&places, false), [0; 0]);
-        places[0].connected = false;
-        assert_eq!(publishes(&places, true), [0; 0]);
+        servers[0].reports_replica = true;
+        assert_eq!(publishes(&servers, true), [1]);
+        assert_eq!(publishes(&servers, false), [0; 0]);
+        servers[0].connected = false;
+        assert_eq!(publishes(&servers, true), [0; 0]);
         // Just after startup, the replicas have not been discovered yet.
-        (places[0].connected, places[0].says_replica, places[0].is_known) = (true, false, false);
-        assert_eq!(publishes(&places, true), [0; 0]);
+        (
+            servers[0].connected,
+            servers[0].reports_replica,
+            servers[0].replicas_known,
+        ) = (true, false, false);
+        assert_eq!(publishes(&servers, true), [0; 0]);
     }
 }

@@ -30,7 +30,7 @@ pub struct Assign {
 /// From the quorum actor, through the supervisor: sets or clears the replica's `reconf_*` flag.
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
-pub struct ShowFlag(pub Option<Reconf>);
+pub struct SetReconfFlag(pub Option<Reconf>);
 
 /// From the supervisor: pause for this long. See [`sentinel_core::observe::monitor::probe_pause_ms`].
 #[derive(Debug, Clone, Copy, Message)]
@@ -40,7 +40,7 @@ pub struct PauseProbes(pub std::time::Duration);
 /// From the supervisor: publish this hello on the instance.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
-pub struct SayHello(pub Arc<str>);
+pub struct PublishHello(pub Arc<str>);
 
 /// From the supervisor: stop the monitor.
 #[derive(Debug, Clone, Copy, Message)]
@@ -55,7 +55,7 @@ pub struct ToQuorum(pub GroupsInput);
 /// To the quorum actor: what `SENTINEL DEBUG` has set.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct Tuned(pub Times, pub Periods);
+pub struct SetTimers(pub Times, pub Periods);
 
 /// To the quorum actor: a server's link was created or removed.
 #[derive(Debug, Message)]
@@ -78,7 +78,7 @@ pub enum ToSupervisor {
     /// Updates the node-wide conditions in all monitors.
     Conditions(Conditions),
     /// One of the group's links started or stopped receiving hellos.
-    Hearing(MasterName),
+    ReceptionChanged(MasterName),
     /// Publishes a hello on the group's connected replicas.
     Publish {
         /// The group.

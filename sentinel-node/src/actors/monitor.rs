@@ -17,7 +17,9 @@ use sentinel_core::observe::monitor::{Listing, MonitorCore, MonitorEffect, Monit
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
-use super::messages::{Assign, EventSink, Observed, PauseProbes, SayHello, ShowFlag, Stop, ToQuorum};
+use super::messages::{
+    Assign, EventSink, Observed, PauseProbes, PublishHello, SetReconfFlag, Stop, ToQuorum,
+};
 use super::timer::Timer;
 use crate::clock::SharedClock;
 use crate::dns::Resolver;
@@ -40,7 +42,7 @@ pub struct MonitorPorts {
     /// `SCRIPT KILL`.
     pub kill_script: KillScriptPort,
     /// Host names.
-    pub names: Resolver,
+    pub resolver: Resolver,
 }
 
 /// Sends SCRIPT KILL to a server of the master's group, provided that this node has a majority and failover is enabled.
@@ -55,15 +57,15 @@ pub struct Monitor {
     link: LinkHandle,
     probe: Probe,
     ports: Arc<MonitorPorts>,
-    cell: Arc<ArcSwap<InstanceView>>,
+    snapshot: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
-    flag: Option<Reconf>,
-    listed: Option<Box<Listing>>,
-    unsent: bool,
+    reconf_flag: Option<Reconf>,
+    unsent_listing: Option<Box<Listing>>,
+    needs_report: bool,
     /// A hello that waits until the server confirms its role. On a manually promoted replica, PUBLISH would count as a write.
-    hello: Option<Arc<str>>,
+    pending_hello: Option<Arc<str>>,
     /// The published snapshot is out of date.
-    unshown: bool,
+    is_snapshot_stale: bool,
     last_answer: Arc<LastAnswer>,
 }
 
@@ -75,23 +77,23 @@ impl Monitor {
         clock: SharedClock,
         (link, probe): (LinkHandle, Probe),
         ports: Arc<MonitorPorts>,
-        cell: Arc<ArcSwap<InstanceView>>,
+        snapshot: Arc<ArcSwap<InstanceView>>,
     ) -> Self {
         let timer = Timer::new(&clock);
-        let last_answer = Arc::clone(&cell.load().last_answer);
+        let last_answer = Arc::clone(&snapshot.load().last_answer);
         Self {
             core,
             clock,
             link,
             probe,
             ports,
-            cell,
+            snapshot,
             timer,
-            flag: None,
-            listed: None,
-            unsent: true,
-            hello: None,
-            unshown: true,
+            reconf_flag: None,
+            unsent_listing: None,
+            needs_report: true,
+            pending_hello: None,
+            is_snapshot_stale: true,
             last_answer,
         }
     }
@@ -99,7 +101,7 @@ impl Monitor {
     fn input(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
         let now = self.clock.mono();
         let effects = self.step(input, now);
-        self.conclude(effects, ctx);
+        self.finish_step(effects, ctx);
         self.arm(now);
     }
 
@@ -107,13 +109,13 @@ impl Monitor {
         // The buffer is not reused: most steps have no effects, and every monitor would keep one.
         let mut effects = Vec::new();
         // Host names are passed lazily: at startup, thousands change one by one, and each would wake every monitor.
-        let names = self.ports.names.names();
-        if !Arc::ptr_eq(&names, self.core.names()) {
+        let names = self.ports.resolver.names();
+        if !Arc::ptr_eq(&names, self.core.hostnames()) {
             self.core.step(now, MonitorInput::Hostnames(names), &mut effects);
         }
 
         // Probe replies and timers invalidate the snapshot only if the core reports a change.
-        self.unshown |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
+        self.is_snapshot_stale |= !matches!(input, MonitorInput::Probed { .. } | MonitorInput::Timer);
 
         self.core.step(now, input, &mut effects);
         if let Some(report) = self
@@ -123,7 +125,7 @@ impl Monitor {
             .as_ref()
             .filter(|report| report.at == now)
             && let Some(hello) = self
-                .hello
+                .pending_hello
                 .take()
                 .filter(|_| !self.core.facts().was_promoted(report.role))
         {
@@ -132,37 +134,38 @@ impl Monitor {
         effects
     }
 
-    fn conclude(&mut self, effects: Vec<MonitorEffect>, ctx: &mut Context<Self>) {
+    fn finish_step(&mut self, effects: Vec<MonitorEffect>, ctx: &mut Context<Self>) {
         for effect in effects {
             self.run(effect, ctx);
         }
         self.report();
-        self.show();
+        self.publish_snapshot();
     }
 
     fn arm(&mut self, now: MonoTime) {
-        let resend = self.unsent.then(|| now.plus(RESEND_MS));
+        let resend = self.needs_report.then(|| now.plus(RESEND_MS));
         let next = [self.core.next_wake(), resend].into_iter().flatten().min();
         self.timer.set(now, next);
     }
 
     /// For input from a future that is polled after the probe. Spawning makes actix poll again, which sends new requests.
-    fn input_after(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
+    fn input_and_repoll(&mut self, input: MonitorInput, ctx: &mut Context<Self>) {
         self.input(input, ctx);
         ctx.spawn(std::future::ready(()).into_actor(self));
     }
 
-    fn show(&mut self) {
+    fn publish_snapshot(&mut self) {
         let facts = self.core.facts();
-        let is_well = facts.connected && facts.class == EvidenceClass::Alive && facts.silent_since.is_none();
-        let sent = self.core.answered_probe().filter(|_| is_well);
-        if self.unshown || sent.is_none() {
+        let is_healthy =
+            facts.connected && facts.class == EvidenceClass::Alive && facts.silent_since.is_none();
+        let sent = self.core.answered_probe().filter(|_| is_healthy);
+        if self.is_snapshot_stale || sent.is_none() {
             let view = InstanceView {
                 info_text: self.probe.info().cloned(),
-                ..instance_view(&self.core, self.flag, &self.last_answer)
+                ..instance_view(&self.core, self.reconf_flag, &self.last_answer)
             };
-            self.cell.store(Arc::new(view));
-            self.unshown = false;
+            self.snapshot.store(Arc::new(view));
+            self.is_snapshot_stale = false;
         }
         let offset = facts.report.as_ref().map_or(0, |report| report.offset);
         self.last_answer
@@ -170,11 +173,11 @@ impl Monitor {
     }
 
     fn wake(&mut self, ctx: &mut Context<Self>) {
-        self.timer.fired();
+        self.timer.take_deadline();
         if self.core.is_answer_overdue(self.clock.mono()) {
             let read = read_what_arrived().into_actor(self);
             ctx.spawn(read.map(|(), actor: &mut Self, ctx: &mut Context<Self>| {
-                actor.input_after(MonitorInput::Timer, ctx);
+                actor.input_and_repoll(MonitorInput::Timer, ctx);
             }));
         } else {
             self.input(MonitorInput::Timer, ctx);
@@ -203,20 +206,20 @@ impl Monitor {
                 let master = self.core.assignment().master.clone();
                 let sent = (self.ports.kill_script)(master, self.link.clone()).into_actor(self);
                 ctx.spawn(sent.map(|sent, actor: &mut Self, ctx: &mut Context<Self>| {
-                    actor.input_after(sent, ctx);
+                    actor.input_and_repoll(sent, ctx);
                 }));
             }
             MonitorEffect::Event(event) => (self.ports.events)(event),
             MonitorEffect::Changed => {
-                self.unsent = true;
-                self.unshown |= !self.core.repeats_itself();
+                self.needs_report = true;
+                self.is_snapshot_stale |= !self.core.is_routine_update();
             }
             MonitorEffect::Progressed => self.report_progress(),
             MonitorEffect::ReplicasListed(replicas) => {
-                self.listed = Some(Box::new(replicas));
-                self.unsent = true;
+                self.unsent_listing = Some(Box::new(replicas));
+                self.needs_report = true;
             }
-            MonitorEffect::LookUp(host) => self.ports.names.reported(&host),
+            MonitorEffect::LookUp(host) => self.ports.resolver.prefetch_reported(&host),
         }
     }
 
@@ -228,21 +231,21 @@ impl Monitor {
             facts.address.clone(),
             facts.progress(),
         ));
-        self.unsent = self.unsent || self.ports.quorum_actor.try_send(notice).is_err();
+        self.needs_report = self.needs_report || self.ports.quorum_actor.try_send(notice).is_err();
     }
 
     /// Sends the latest facts to the quorum actor.
     fn report(&mut self) {
-        if !self.unsent {
+        if !self.needs_report {
             return;
         }
         let name = self.core.assignment().master.clone();
         let facts = Arc::new(self.core.facts().clone());
-        let told = self
+        let reported = self
             .ports
             .quorum_actor
             .try_send(ToQuorum(GroupsInput::Instance(name.clone(), facts)));
-        let listed = match &self.listed {
+        let listed = match &self.unsent_listing {
             None => Ok(()),
             Some(replicas) => {
                 let by = self.core.facts().address.clone();
@@ -254,11 +257,11 @@ impl Monitor {
             }
         };
         if listed.is_ok() {
-            self.listed = None;
+            self.unsent_listing = None;
         }
-        self.unsent = told.is_err() || listed.is_err();
-        if self.unsent {
-            Mailbox::Quorum.was_full();
+        self.needs_report = reported.is_err() || listed.is_err();
+        if self.needs_report {
+            Mailbox::Quorum.count_overflow();
         }
     }
 }
@@ -272,9 +275,9 @@ async fn read_what_arrived() {
 }
 
 /// Polls the timer before the probe, so that a request caused by the timer is sent in the same turn.
-struct Listening;
+struct PollLoop;
 
-impl ActorFuture<Monitor> for Listening {
+impl ActorFuture<Monitor> for PollLoop {
     type Output = ();
 
     fn poll(
@@ -283,7 +286,7 @@ impl ActorFuture<Monitor> for Listening {
         ctx: &mut Context<Monitor>,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        if actor.timer.has_rung(task) {
+        if actor.timer.poll_fired(task) {
             actor.wake(ctx);
         }
         while let Poll::Ready(input) = actor.probe.poll(task) {
@@ -299,7 +302,7 @@ impl Actor for Monitor {
     fn started(&mut self, ctx: &mut Context<Self>) {
         ctx.set_mailbox_capacity(MAILBOX);
         self.input(MonitorInput::Timer, ctx);
-        ctx.spawn(Listening);
+        ctx.spawn(PollLoop);
     }
 }
 
@@ -320,7 +323,7 @@ impl Handler<Assign> for Monitor {
             self.input(MonitorInput::Disconnected, ctx);
         }
         if message.assignment.expects_commands() {
-            self.link.prepare();
+            self.link.preconnect();
         }
         self.input(MonitorInput::Assigned(message.assignment), ctx);
     }
@@ -334,24 +337,24 @@ impl Handler<PauseProbes> for Monitor {
     }
 }
 
-impl Handler<SayHello> for Monitor {
+impl Handler<PublishHello> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: SayHello, _: &mut Context<Self>) {
+    fn handle(&mut self, message: PublishHello, _: &mut Context<Self>) {
         match self.core.assignment().is_enabled && self.core.facts().connected {
-            true => self.hello = Some(message.0),
+            true => self.pending_hello = Some(message.0),
             false => self.probe.request(ProbeRequest::Publish(message.0)),
         }
     }
 }
 
-impl Handler<ShowFlag> for Monitor {
+impl Handler<SetReconfFlag> for Monitor {
     type Result = ();
 
-    fn handle(&mut self, message: ShowFlag, _: &mut Context<Self>) {
-        self.flag = message.0;
-        self.unshown = true;
-        self.show();
+    fn handle(&mut self, message: SetReconfFlag, _: &mut Context<Self>) {
+        self.reconf_flag = message.0;
+        self.is_snapshot_stale = true;
+        self.publish_snapshot();
     }
 }
 

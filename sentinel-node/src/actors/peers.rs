@@ -32,7 +32,7 @@ use sentinel_core::clients::events;
 /// Mailbox capacity.
 pub const MAILBOX: usize = 256;
 /// Capacity of the channel from the connections to the actor.
-const NEWS: usize = 256;
+const QUEUE_CAPACITY: usize = 256;
 
 /// The recipients of the actor's notifications.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ pub struct PeersPorts {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 enum Notice {
-    Said(Box<GroupsInput>),
+    Input(Box<GroupsInput>),
     Sdown(Member, bool),
     Changed,
 }
@@ -70,7 +70,7 @@ impl PeerBridge {
     /// Creates both ends of the bridge.
     #[must_use]
     pub fn new() -> (Arc<Self>, PeerReceivers) {
-        let (notice, notice_rx) = mpsc::channel(NEWS);
+        let (notice, notice_rx) = mpsc::channel(QUEUE_CAPACITY);
         let (changes, changes_rx) = watch::channel(0);
         let bridge = Self { notice, changes };
         (
@@ -82,35 +82,35 @@ impl PeerBridge {
         )
     }
 
-    fn tell(&self, notice: Notice) {
+    fn notify(&self, notice: Notice) {
         if self.notice.try_send(notice).is_err() {
-            Mailbox::Peers.was_full();
+            Mailbox::Peers.count_overflow();
         }
     }
 }
 
 impl PeerPorts for PeerBridge {
     // Membership does not concern the actors.
-    fn met(&self, _: PeerConnected) {}
+    fn peer_connected(&self, _: PeerConnected) {}
 
-    fn stated(&self, _: PublicKey, _: Arc<Statement>) {}
+    fn statement_changed(&self, _: PublicKey, _: Arc<Statement>) {}
 
-    fn lost(&self, _: PublicKey, _: &str) {}
+    fn peer_lost(&self, _: PublicKey, _: &str) {}
 
-    fn line(&self, _: HostPort, _: DialResult) {}
+    fn dialed(&self, _: HostPort, _: DialResult) {}
 
     fn asked_join(&self, _: PublicKey, _: u64) {}
 
     fn join_answer(&self, _: PublicKey, _: u64, _: JoinAnswer) {}
 
-    fn copied(&self, _: HostPort) {}
+    fn own_key_found(&self, _: HostPort) {}
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
-        self.tell(Notice::Said(Box::new(GroupsInput::Opinions(from, opinions))));
+        self.notify(Notice::Input(Box::new(GroupsInput::Opinions(from, opinions))));
     }
 
     fn digest(&self, from: NodeId, digest: Digest) {
-        self.tell(Notice::Said(Box::new(GroupsInput::Digest(from, digest))));
+        self.notify(Notice::Input(Box::new(GroupsInput::Digest(from, digest))));
     }
 
     fn changed(&self) {
@@ -118,8 +118,8 @@ impl PeerPorts for PeerBridge {
     }
 
     fn sdown(&self, myid: &SentinelId, address: &HostPort, down: bool) {
-        let member = Member::unproven(myid.clone(), address.clone());
-        self.tell(Notice::Sdown(member, down));
+        let member = Member::without_key(myid.clone(), address.clone());
+        self.notify(Notice::Sdown(member, down));
     }
 }
 
@@ -128,24 +128,29 @@ pub struct PeersActor {
     view: Arc<NodeView>,
     ports: PeersPorts,
     /// The connected peers and the measurements that were last sent to the quorum actor.
-    told: (BTreeSet<NodeId>, Infrastructure),
+    last_sent: (BTreeSet<NodeId>, Infrastructure),
 }
 
 impl PeersActor {
     /// Starts the actor on the current actix System, and its forwarder on `main`.
-    pub fn start_with(main: &runtime::Handle, view: Arc<NodeView>, ports: PeersPorts, notice: PeerReceivers) {
+    pub fn start_with(
+        main: &runtime::Handle,
+        view: Arc<NodeView>,
+        ports: PeersPorts,
+        receivers: PeerReceivers,
+    ) {
         let address = Self {
             view,
             ports,
-            told: Default::default(),
+            last_sent: Default::default(),
         }
         .start();
-        main.spawn(forward(notice, address.recipient()));
+        main.spawn(forward(receivers, address.recipient()));
     }
 
     fn publish_sdown(&self, member: &Member, down: bool) {
         let state = self.view.state.load();
-        let seen = events::Seen {
+        let seen = events::NodeState {
             state: &state,
             me: self.view.node(),
         };
@@ -154,7 +159,7 @@ impl PeersActor {
             .for_each(|event| (self.ports.events)(event));
     }
 
-    fn tell_connected(&mut self, ctx: &mut Context<Self>) {
+    fn report_peers(&mut self, ctx: &mut Context<Self>) {
         let peers = self.view.peers.load();
         let connected: BTreeSet<NodeId> = peers
             .values()
@@ -162,22 +167,22 @@ impl PeersActor {
             .map(|peer| peer.node)
             .collect();
         let measured = Infrastructure::of(&self.view.measured.load());
-        let before = std::mem::replace(&mut self.told, (connected.clone(), measured.clone()));
+        let before = std::mem::replace(&mut self.last_sent, (connected.clone(), measured.clone()));
         // The list of peers makes the quorum actor examine every group, which a new measurement alone does not justify.
         if connected != before.0 || measured == before.1 {
-            self.tell(GroupsInput::Peers(connected), ctx);
+            self.send_to_quorum(GroupsInput::Peers(connected), ctx);
         }
         if measured != before.1 {
-            self.tell(GroupsInput::Infrastructure(measured), ctx);
+            self.send_to_quorum(GroupsInput::Infrastructure(measured), ctx);
         }
     }
 
     /// Waits if the mailbox is full, because the input is not repeated.
-    fn tell(&self, input: GroupsInput, ctx: &mut Context<Self>) {
+    fn send_to_quorum(&self, input: GroupsInput, ctx: &mut Context<Self>) {
         if let Err(SendError::Full(input)) = self.ports.quorum_actor.try_send(ToQuorum(input)) {
-            Mailbox::Quorum.was_full();
-            let told = self.ports.quorum_actor.send(input).map(drop);
-            ctx.wait(actix::fut::wrap_future(told));
+            Mailbox::Quorum.count_overflow();
+            let sending = self.ports.quorum_actor.send(input).map(drop);
+            ctx.wait(actix::fut::wrap_future(sending));
         }
     }
 }
@@ -187,7 +192,7 @@ impl Actor for PeersActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.set_mailbox_capacity(MAILBOX);
-        self.tell_connected(ctx);
+        self.report_peers(ctx);
     }
 }
 
@@ -196,24 +201,26 @@ impl Handler<Notice> for PeersActor {
 
     fn handle(&mut self, notice: Notice, ctx: &mut Self::Context) {
         match notice {
-            Notice::Said(said) => count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*said)).is_err()),
+            Notice::Input(input) => {
+                count_if_full(self.ports.quorum_actor.try_send(ToQuorum(*input)).is_err())
+            }
             Notice::Sdown(member, down) => self.publish_sdown(&member, down),
-            Notice::Changed => self.tell_connected(ctx),
+            Notice::Changed => self.report_peers(ctx),
         }
     }
 }
 
 fn count_if_full(full: bool) {
     if full {
-        Mailbox::Quorum.was_full();
+        Mailbox::Quorum.count_overflow();
     }
 }
 
-async fn forward(mut ends: PeerReceivers, actor: Recipient<Notice>) {
+async fn forward(mut receivers: PeerReceivers, actor: Recipient<Notice>) {
     loop {
         let notice = tokio::select! {
-            notice = ends.notice.recv() => notice,
-            changed = ends.changes.changed() => changed.ok().map(|()| Notice::Changed),
+            notice = receivers.notice.recv() => notice,
+            changed = receivers.changes.changed() => changed.ok().map(|()| Notice::Changed),
         };
         let Some(notice) = notice else { return };
         if actor.send(notice).await.is_err() {

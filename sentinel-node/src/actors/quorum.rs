@@ -25,12 +25,12 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
 
-use super::messages::{EventSink, LinkChanged, ToQuorum, ToSupervisor, Tuned};
+use super::messages::{EventSink, LinkChanged, SetTimers, ToQuorum, ToSupervisor};
 use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
 use crate::peers::Peers;
-use crate::redis::host_limit::{Hosts, takes_turns};
+use crate::redis::host_limit::{HostLimits, is_host_limited};
 use crate::redis::link::LinkHandle;
 use crate::views::counters::{self, Mailbox};
 use crate::views::holds::HoldStatus;
@@ -75,17 +75,17 @@ pub struct Quorum {
     ports: QuorumPorts,
     view: Arc<NodeView>,
     links: BTreeMap<InstanceKey, LinkHandle>,
-    hosts: Hosts,
+    host_limits: HostLimits,
     timer: Timer,
     periods: Periods,
     /// The conditions last sent to the monitors.
-    told: Conditions,
+    sent_conditions: Conditions,
     /// Probe levels that have not been delivered to the supervisor yet.
-    untold: BTreeMap<MasterName, ProbeLevel>,
+    unsent_levels: BTreeMap<MasterName, ProbeLevel>,
     load: Load,
     /// Pending `AskFailover` requests.
-    asked: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
-    questions: u64,
+    pending_previews: BTreeMap<u64, oneshot::Sender<Result<FailoverPreview, NoChoice>>>,
+    last_preview_id: u64,
     /// The number of groups in the published view.
     published_groups: usize,
 }
@@ -101,13 +101,13 @@ impl Quorum {
             ports,
             view,
             links: BTreeMap::new(),
-            hosts: Hosts::default(),
+            host_limits: HostLimits::default(),
             periods: Periods::default(),
-            told: Conditions::default(),
-            untold: BTreeMap::new(),
+            sent_conditions: Conditions::default(),
+            unsent_levels: BTreeMap::new(),
             load: Load::default(),
-            asked: BTreeMap::new(),
-            questions: 0,
+            pending_previews: BTreeMap::new(),
+            last_preview_id: 0,
             published_groups: 0,
         }
     }
@@ -120,7 +120,7 @@ impl Quorum {
         for effect in effects {
             self.run(effect, &mut changed, ctx);
         }
-        self.tell_monitors();
+        self.update_monitors();
         if !changed.is_empty() || self.core.groups().len() != self.published_groups {
             self.publish(&changed);
         }
@@ -129,32 +129,33 @@ impl Quorum {
     }
 
     /// Retries on the next input if the mailbox is full, because the core reports each change only once.
-    fn tell_monitors(&mut self) {
-        let conditions = self.core.conditions(self.periods, self.load.is_over());
-        if self.told != conditions && self.tell_supervisor(ToSupervisor::Conditions(conditions)) {
-            self.told = conditions;
+    fn update_monitors(&mut self) {
+        let conditions = self.core.conditions(self.periods, self.load.is_overloaded());
+        if self.sent_conditions != conditions && self.notify_supervisor(ToSupervisor::Conditions(conditions))
+        {
+            self.sent_conditions = conditions;
         }
-        while let Some((master, probe_level)) = self.untold.pop_first() {
-            if !self.tell_supervisor(ToSupervisor::ProbeLevel(master.clone(), probe_level)) {
-                self.untold.insert(master, probe_level);
+        while let Some((master, probe_level)) = self.unsent_levels.pop_first() {
+            if !self.notify_supervisor(ToSupervisor::ProbeLevel(master.clone(), probe_level)) {
+                self.unsent_levels.insert(master, probe_level);
                 return;
             }
         }
     }
 
     fn wake(&mut self, ctx: &mut Context<Self>) {
-        if let Some(due) = self.timer.fired() {
-            self.watch_load(due);
+        if let Some(due) = self.timer.take_deadline() {
+            self.check_load(due);
         }
         self.input(GroupsInput::Timer, ctx);
     }
 
     /// Detects overload from timer lag. This actor suits that, because it wakes often and shares its thread with the monitors.
-    fn watch_load(&mut self, due: MonoTime) {
-        let changed = self.load.woken(due, self.clock.mono());
+    fn check_load(&mut self, due: MonoTime) {
+        let changed = self.load.record_wake(due, self.clock.mono());
         self.view.lag_ms.store(self.load.lag_ms(), Ordering::Relaxed);
         if changed {
-            let is_over = self.load.is_over();
+            let is_over = self.load.is_overloaded();
             self.view.is_overloaded.store(is_over, Ordering::Relaxed);
             (self.ports.events)(match is_over {
                 true => Event::overloaded(self.load.lag_ms()),
@@ -168,15 +169,15 @@ impl Quorum {
             GroupsEffect::Broadcast(opinions) => self.ports.peers.broadcast(&opinions),
             GroupsEffect::Digest(digest) => self.ports.peers.broadcast_digest(&digest),
             GroupsEffect::Confirmed(node, at) => {
-                let mut confirmed = BTreeMap::clone(&self.view.confirmed.load());
+                let mut confirmed = BTreeMap::clone(&self.view.opinions_confirmed.load());
                 confirmed.insert(node, at);
-                self.view.confirmed.store(Arc::new(confirmed));
+                self.view.opinions_confirmed.store(Arc::new(confirmed));
             }
             GroupsEffect::ProbeLevel(master, probe_level) => {
-                self.untold.insert(master, probe_level);
+                self.unsent_levels.insert(master, probe_level);
             }
             GroupsEffect::ReplicaFlag(master, replica, flag) => {
-                self.tell_supervisor(ToSupervisor::ReplicaFlag(master, replica, flag));
+                self.notify_supervisor(ToSupervisor::ReplicaFlag(master, replica, flag));
             }
             GroupsEffect::Event(event) => (self.ports.events)(event),
             GroupsEffect::Changed(master) => {
@@ -194,15 +195,15 @@ impl Quorum {
             GroupsEffect::Propose(master, proposer, Command::OpenFailover { .. })
                 if self.view.is_config_pending.load(Ordering::Acquire) =>
             {
-                later(ctx, async move { GroupsInput::Proposed(master, proposer, None) });
+                spawn_input(ctx, async move { GroupsInput::Proposed(master, proposer, None) });
             }
             GroupsEffect::Propose(master, proposer, command) => {
                 let answer = (self.ports.propose)(command);
-                later(ctx, async move {
+                spawn_input(ctx, async move {
                     GroupsInput::Proposed(master, proposer, answer.await)
                 });
             }
-            GroupsEffect::Note(command) => drop(actix::spawn((self.ports.propose)(command))),
+            GroupsEffect::ProposeUntracked(command) => drop(actix::spawn((self.ports.propose)(command))),
             GroupsEffect::Execute {
                 operation,
                 instance,
@@ -210,7 +211,7 @@ impl Quorum {
                 guard,
             } => self.execute(operation, instance, what, guard, ctx),
             GroupsEffect::Answer { number, answer } => {
-                if let Some(asker) = self.asked.remove(&number) {
+                if let Some(asker) = self.pending_previews.remove(&number) {
                     // The caller may have given up.
                     let _ = asker.send(answer);
                 }
@@ -219,11 +220,11 @@ impl Quorum {
                 master,
                 failover_epoch,
                 config_epoch,
-            } => self.hold(master, failover_epoch, config_epoch, ctx),
+            } => self.hold_proxies(master, failover_epoch, config_epoch, ctx),
             GroupsEffect::Resume(master, config_epoch) => self.view.holds.set(
                 master,
                 HoldStatus {
-                    number: 0,
+                    failover_epoch: 0,
                     config_epoch,
                 },
             ),
@@ -231,45 +232,55 @@ impl Quorum {
         }
     }
 
-    fn hold(&self, master: MasterName, number: u64, config_epoch: u64, ctx: &Context<Self>) {
+    fn hold_proxies(&self, master: MasterName, failover_epoch: u64, config_epoch: u64, ctx: &Context<Self>) {
         let view = Arc::clone(&self.view);
-        view.holds
-            .set(master.clone(), HoldStatus { number, config_epoch });
-        later(ctx, async move {
+        view.holds.set(
+            master.clone(),
+            HoldStatus {
+                failover_epoch,
+                config_epoch,
+            },
+        );
+        spawn_input(ctx, async move {
             // The core has stopped waiting long before this ends.
-            let _ = tokio::time::timeout(crate::deadlines::STEP, view.holds.drained(&master, number)).await;
-            GroupsInput::Drained(master, number)
+            let _ = tokio::time::timeout(
+                crate::deadlines::STEP,
+                view.holds.wait_drained(&master, failover_epoch),
+            )
+            .await;
+            GroupsInput::Drained(master, failover_epoch)
         });
     }
 
     /// Returns false if the message could not be queued.
-    fn tell_supervisor(&self, message: ToSupervisor) -> bool {
+    fn notify_supervisor(&self, message: ToSupervisor) -> bool {
         let sent = self.ports.supervisor.try_send(message);
-        sent.inspect_err(|_| Mailbox::Supervisor.was_full()).is_ok()
+        sent.inspect_err(|_| Mailbox::Supervisor.count_overflow()).is_ok()
     }
 
     fn execute(
         &mut self,
-        operation: u64,
+        operation_id: u64,
         instance: HostPort,
-        what: Operation,
+        command: Operation,
         guard: Guard,
         ctx: &mut Context<Self>,
     ) {
         // Before writes are paused, CONFIG REWRITE on the replica tests its disk.
-        let disk_test = match &what {
+        let disk_test = match &command {
             Operation::PauseWrites { disk_test, .. } => disk_test.as_ref(),
             _ => None,
         };
-        let disk_test = disk_test.map(|replica| self.order(replica, Operation::RewriteFile, &guard));
-        let work = self.order(&instance, what, &guard);
-        later(ctx, async move {
+        let disk_test =
+            disk_test.map(|replica| self.prepare_command(replica, Operation::RewriteFile, &guard));
+        let work = self.prepare_command(&instance, command, &guard);
+        spawn_input(ctx, async move {
             if let Some(disk_test) = disk_test {
                 // The result is ignored: a replica that does not reply cannot count as caught up later.
                 let _ = tokio::time::timeout(Duration::from_millis(DISK_TEST_MS), disk_test).await;
             }
             GroupsInput::Operated {
-                operation,
+                operation: operation_id,
                 instance,
                 guard,
                 result: work.await,
@@ -278,20 +289,20 @@ impl Quorum {
     }
 
     /// Prepares a command to a server. Nothing is sent until the future is polled.
-    fn order(
+    fn prepare_command(
         &mut self,
         instance: &HostPort,
-        what: Operation,
+        command: Operation,
         guard: &Guard,
     ) -> BoxFuture<'static, OperationResult> {
         let Some(link) = self.links.get(&(guard.master.clone(), instance.clone())) else {
             return Box::pin(async { OperationResult::Unreachable("not monitored here yet".to_owned()) });
         };
-        let takes_turns = takes_turns(&what);
-        let order = (self.ports.execute)(link.clone(), what, guard.clone());
-        match takes_turns {
-            true => self.hosts.in_turn(&instance.host, order),
-            false => order,
+        let is_limited = is_host_limited(&command);
+        let sending = (self.ports.execute)(link.clone(), command, guard.clone());
+        match is_limited {
+            true => self.host_limits.limit(&instance.host, sending),
+            false => sending,
         }
     }
 
@@ -306,15 +317,19 @@ impl Quorum {
             let view = Arc::new(GroupView {
                 odown_since: observations.odown.since(),
                 // Why the failover is delayed. This is unrelated to the proxy's `view.holds`.
-                hold: observations.hold.as_ref().map(ToString::to_string),
+                delay_reason: observations.delay.as_ref().map(ToString::to_string),
                 executing: observations.executing(),
                 opinions: observations.opinions.clone(),
                 timeline: observations.timeline.clone(),
                 unrelated: observations.unrelated().cloned().collect(),
             });
-            let is_new = || known.get(name).is_none_or(|cell| cell.load().hold != view.hold);
-            if let Some(hold) = observations.hold.as_ref().filter(|_| is_new()) {
-                counters::held(name, hold);
+            let is_new = || {
+                known
+                    .get(name)
+                    .is_none_or(|cell| cell.load().delay_reason != view.delay_reason)
+            };
+            if let Some(hold) = observations.delay.as_ref().filter(|_| is_new()) {
+                counters::count_delay(name, hold);
             }
             match known.get(name) {
                 Some(cell) => cell.store(view),
@@ -334,7 +349,7 @@ impl Quorum {
 
 /// Feeds a future's result to the actor. It uses a separate task, because an actor polls all of its futures on every wake-up,
 /// and thousands are pending when many masters fail.
-fn later(ctx: &Context<Quorum>, input: impl Future<Output = GroupsInput> + 'static) {
+fn spawn_input(ctx: &Context<Quorum>, input: impl Future<Output = GroupsInput> + 'static) {
     let actor = ctx.address();
     actix::spawn(async move {
         // The actor may have stopped.
@@ -360,10 +375,10 @@ impl Handler<ToQuorum> for Quorum {
     }
 }
 
-impl Handler<Tuned> for Quorum {
+impl Handler<SetTimers> for Quorum {
     type Result = ();
 
-    fn handle(&mut self, Tuned(times, periods): Tuned, ctx: &mut Context<Self>) {
+    fn handle(&mut self, SetTimers(times, periods): SetTimers, ctx: &mut Context<Self>) {
         self.periods = periods;
         self.input(GroupsInput::Times(times), ctx);
     }
@@ -384,10 +399,10 @@ impl Handler<AskFailover> for Quorum {
 
     fn handle(&mut self, message: AskFailover, ctx: &mut Context<Self>) -> Self::Result {
         let (asker, answer) = oneshot::channel();
-        self.asked.retain(|_, asker| !asker.is_closed());
-        self.questions = self.questions.saturating_add(1);
-        let (number, requested) = (self.questions, message.0);
-        self.asked.insert(number, asker);
+        self.pending_previews.retain(|_, asker| !asker.is_closed());
+        self.last_preview_id = self.last_preview_id.saturating_add(1);
+        let (number, requested) = (self.last_preview_id, message.0);
+        self.pending_previews.insert(number, asker);
         self.input(GroupsInput::Ask { number, requested }, ctx);
         Box::pin(async move { answer.await.unwrap_or(Err(NoChoice::Busy)) })
     }

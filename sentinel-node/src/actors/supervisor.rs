@@ -16,7 +16,7 @@ use arc_swap::ArcSwap;
 use futures::FutureExt;
 use sentinel_core::commit::{Group, Plan, State};
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::observe::delegation::{monitors_here, watchers_differ};
+use sentinel_core::observe::delegation::{monitoring_differs, monitors_here};
 use sentinel_core::observe::monitor::{
     Assignment, Conditions, MonitorCore, MonitorInput, ProbeLevel, probe_pause_ms,
 };
@@ -25,16 +25,16 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
 use tokio::runtime::Handle;
 
-use super::hellos::{HelloServer, listens_on, publishes_on};
+use super::hellos::{HelloServer, publish_targets, subscription_target};
 use super::messages::{
-    Assign, LinkChanged, Observed, PauseProbes, SayHello, ShowFlag, StateApplied, Stop, ToQuorum,
+    Assign, LinkChanged, Observed, PauseProbes, PublishHello, SetReconfFlag, StateApplied, Stop, ToQuorum,
     ToSupervisor,
 };
 use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::redis::hello::{HelloPort, HelloSink};
-use crate::redis::hello_link::{Failed, HelloLink};
+use crate::redis::hello_link::{HelloLink, OnFailure};
 use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 use crate::views::counters::Mailbox;
 use crate::views::view::{InstanceKey, InstanceView, NodeView};
@@ -42,9 +42,9 @@ use crate::views::view::{InstanceKey, InstanceView, NodeView};
 /// Mailbox capacity.
 pub const MAILBOX: usize = 8192;
 /// The time allowed to connect to a master's replicas. Until it has passed, hellos do not fall back to the master.
-const REPLICAS_MS: u64 = 2_000;
+const REPLICA_CONNECT_MS: u64 = 2_000;
 /// While no replica has been tried, the time allowed is at least this much per master, because startup slows with their number.
-const UNTRIED_MS: u64 = 15;
+const STARTUP_MS_PER_MASTER: u64 = 15;
 
 /// What the supervisor needs to start monitors.
 pub struct SupervisorParts {
@@ -72,7 +72,7 @@ struct Child {
     /// Distinguishes the group from an earlier one with the same name that was removed.
     incarnation: u64,
     /// Where the monitor publishes its snapshot.
-    cell: Arc<ArcSwap<InstanceView>>,
+    snapshot: Arc<ArcSwap<InstanceView>>,
 }
 
 impl Child {
@@ -91,11 +91,11 @@ pub struct Supervisor {
     probe_level: BTreeMap<MasterName, ProbeLevel>,
     conditions: Conditions,
     /// The sequence number of the most recently added group.
-    number: u32,
+    last_group_number: u32,
     /// Hellos published per group, which selects the next replica in round-robin order.
-    turns: BTreeMap<MasterName, usize>,
+    hello_counts: BTreeMap<MasterName, usize>,
     /// Dedicated hello subscriptions, for groups whose probe connections cannot receive hellos.
-    listeners: BTreeMap<MasterName, HelloLink>,
+    hello_links: BTreeMap<MasterName, HelloLink>,
     /// This actor's address, for its links. Set when the actor starts.
     me: Option<Recipient<ToSupervisor>>,
 }
@@ -110,27 +110,27 @@ impl Supervisor {
             children: BTreeMap::new(),
             probe_level: BTreeMap::new(),
             conditions: Conditions::default(),
-            number: 0,
-            turns: BTreeMap::new(),
-            listeners: BTreeMap::new(),
+            last_group_number: 0,
+            hello_counts: BTreeMap::new(),
+            hello_links: BTreeMap::new(),
             me: None,
         }
     }
 
-    fn adopt(&mut self, state: Arc<State>) {
+    fn apply_state(&mut self, state: Arc<State>) {
         let before = std::mem::replace(&mut self.state, Arc::clone(&state));
         if before.membership.cluster_id != state.membership.cluster_id {
             self.adopt_incarnations(&state);
         }
         // A change in which sentinels monitor which masters can affect any group.
-        let changed: Vec<Arc<Group>> = match watchers_differ(&before, &state) {
+        let changed: Vec<Arc<Group>> = match monitoring_differs(&before, &state) {
             true => state.groups.values().cloned().collect(),
             false => state.groups_changed_since(&before).cloned().collect(),
         };
-        let mut topology = false;
+        let mut any_started = false;
         for group in &changed {
             self.pause_probes(group, &before);
-            topology |= self.reconcile(group);
+            any_started |= self.reconcile(group);
         }
         let (was, is) = (&before.membership.enabled, &state.membership.enabled);
         for group in is
@@ -138,7 +138,7 @@ impl Supervisor {
             .chain(was.difference(is))
             .filter_map(|name| state.groups.get(name))
         {
-            topology |= self.reconcile(group);
+            any_started |= self.reconcile(group);
         }
         let added = changed
             .iter()
@@ -163,16 +163,16 @@ impl Supervisor {
             );
             if !state.groups.contains_key(name) {
                 self.probe_level.remove(name);
-                self.turns.remove(name);
-                self.listeners.remove(name);
+                self.hello_counts.remove(name);
+                self.hello_links.remove(name);
             }
         }
         for key in &gone {
             self.stop(key);
         }
-        if topology || !gone.is_empty() {
+        if any_started || !gone.is_empty() {
             let children = self.children.iter();
-            let cells = children.map(|(key, child)| (key.clone(), Arc::clone(&child.cell)));
+            let cells = children.map(|(key, child)| (key.clone(), Arc::clone(&child.snapshot)));
             self.parts.view.instances.store(Arc::new(cells.collect()));
         }
     }
@@ -189,8 +189,13 @@ impl Supervisor {
 
     /// Pauses the group's probes once, when a planned failover starts.
     fn pause_probes(&self, group: &Group, before: &State) {
-        let holds = |group: &Group| group.plan.as_deref().is_some_and(Plan::holds_writes_back);
-        if holds(group) && !before.groups.get(&group.name).is_some_and(|group| holds(group)) {
+        let pauses_writes = |group: &Group| group.plan.as_deref().is_some_and(Plan::pauses_writes);
+        if pauses_writes(group)
+            && !before
+                .groups
+                .get(&group.name)
+                .is_some_and(|group| pauses_writes(group))
+        {
             let time = Duration::from_millis(probe_pause_ms(group.options.down_after_ms));
             self.children_of(&group.name)
                 .for_each(|(_, child)| deliver(&child.monitor, PauseProbes(time)));
@@ -235,7 +240,7 @@ impl Supervisor {
                 }
             }
         }
-        self.listen(group);
+        self.update_hello_link(group);
         started
     }
 
@@ -244,115 +249,116 @@ impl Supervisor {
         known
             .map(|(_, child)| child.assignment.number)
             .unwrap_or_else(|| {
-                self.number = self.number.wrapping_add(1);
-                self.number
+                self.last_group_number = self.last_group_number.wrapping_add(1);
+                self.last_group_number
             })
     }
 
     /// Keeps a dedicated subscription while none of the group's probe connections receives hellos.
-    fn listen(&mut self, group: &Group) {
+    fn update_hello_link(&mut self, group: &Group) {
         let name = &group.name;
-        let present = self.listeners.get(name);
-        let places = self.places(group);
-        let Some(place) = listens_on(&places, present.map(HelloLink::address)) else {
-            self.listeners.remove(name);
+        let current = self.hello_links.get(name);
+        let servers = self.hello_servers(group);
+        let Some(server) = subscription_target(&servers, current.map(HelloLink::address)) else {
+            self.hello_links.remove(name);
             return;
         };
-        let settings = self.settings(group, place.address.clone());
-        if present.is_some_and(|listener| listener.uses(&settings)) {
+        let settings = self.settings(group, server.address.clone());
+        if current.is_some_and(|listener| listener.uses(&settings)) {
             return;
         }
-        let instance = if place.is_master {
-            InstanceRef::master(name, &place.address)
+        let instance = if server.is_master {
+            InstanceRef::master(name, &server.address)
         } else {
-            InstanceRef::replica(&place.address, name, &group.address)
+            InstanceRef::replica(&server.address, name, &group.address)
         };
         let events = Arc::clone(&self.parts.ports.events);
-        let failed: Failed = Arc::new(move |why| events(Event::link_failed(&instance, true, why)));
+        let failed: OnFailure = Arc::new(move |why| events(Event::link_failed(&instance, true, why)));
         let sink = Arc::clone(&self.parts.hellos);
         let listener = HelloLink::start(settings, name.clone(), &self.parts.runtime, sink, failed);
-        self.listeners.insert(name.clone(), listener);
+        self.hello_links.insert(name.clone(), listener);
     }
 
-    fn publish(
+    fn publish_hello(
         &mut self,
         group: &Group,
         payload: &Arc<str>,
         master_as_fallback: bool,
         (everywhere, on_master): (bool, bool),
     ) {
-        let everywhere = everywhere && self.conditions.says_hellos_everywhere();
-        let mut places = self.places(group);
+        let everywhere = everywhere && self.conditions.sends_hellos_everywhere();
+        let mut servers = self.hello_servers(group);
         // Skip the servers of another deployment, whose sentinels would take the hello for a claim to them. A new sentinel is
         // exempt: its file may be wrong, and those sentinels can report that only after receiving its hello.
-        let is_new = group.lineage.line.is_empty() && self.parts.view.state.load().is_unjoined();
-        places.retain(|place| is_new || !self.parts.view.is_foreign(&group.name, &place.address));
-        let is_added = |place: &&HelloServer| place.is_isolated || on_master && place.is_master;
-        let mut all: Vec<&HelloServer> = publishes_on(&places, master_as_fallback).collect();
-        for place in places
+        let is_new = group.lineage.chain.is_empty() && self.parts.view.state.load().is_unjoined();
+        servers.retain(|server| is_new || !self.parts.view.is_foreign(&group.name, &server.address));
+        let is_added = |server: &&HelloServer| server.is_isolated || on_master && server.is_master;
+        let mut all: Vec<&HelloServer> = publish_targets(&servers, master_as_fallback).collect();
+        for server in servers
             .iter()
-            .filter(|place| everywhere && master_as_fallback && place.connected)
+            .filter(|server| everywhere && master_as_fallback && server.connected)
             .filter(is_added)
         {
-            if all.iter().all(|other| other.address != place.address) {
-                all.push(place);
+            if all.iter().all(|other| other.address != server.address) {
+                all.push(server);
             }
         }
-        let turn = self.turns.entry(group.name.clone()).or_default();
+        let turn = self.hello_counts.entry(group.name.clone()).or_default();
         *turn = turn.wrapping_add(1);
         let one = turn.checked_rem(all.len()).unwrap_or(0);
         let chosen = all.into_iter().enumerate();
-        for (_, place) in chosen.filter(|(at, _)| everywhere || *at == one) {
-            let key = (group.name.clone(), place.address.clone());
+        for (_, server) in chosen.filter(|(at, _)| everywhere || *at == one) {
+            let key = (group.name.clone(), server.address.clone());
             let Some(child) = self.children.get(&key) else {
                 continue;
             };
-            if place.is_master {
+            if server.is_master {
                 child.link.publish(Arc::clone(payload));
             } else {
                 // Dropped if the mailbox is full, because the next hello repeats it.
-                let _ = child.monitor.try_send(SayHello(Arc::clone(payload)));
+                let _ = child.monitor.try_send(PublishHello(Arc::clone(payload)));
             }
         }
     }
 
     /// The servers of a group, the master first.
-    fn places(&self, group: &Group) -> Vec<HelloServer> {
+    fn hello_servers(&self, group: &Group) -> Vec<HelloServer> {
         let addresses = group.servers();
         let now = self.parts.clock.mono();
         let was_tried = |replica: &HostPort| {
             let child = self.children.get(&(group.name.clone(), replica.clone()));
-            child.is_some_and(|child| child.cell.load().class != EvidenceClass::Unknown)
+            child.is_some_and(|child| child.snapshot.load().class != EvidenceClass::Unknown)
         };
         let masters = u64::try_from(self.state.groups.len()).unwrap_or(u64::MAX);
-        let patience_ms = match group.replicas.keys().any(was_tried) {
-            true => REPLICAS_MS,
-            false => REPLICAS_MS.max(masters.saturating_mul(UNTRIED_MS)),
+        let grace_ms = match group.replicas.keys().any(was_tried) {
+            true => REPLICA_CONNECT_MS,
+            false => REPLICA_CONNECT_MS.max(masters.saturating_mul(STARTUP_MS_PER_MASTER)),
         };
-        let place = |address: &HostPort| {
+        let server = |address: &HostPort| {
             let key = (group.name.clone(), address.clone());
             let child = self.children.get(&key)?;
-            let view = child.cell.load();
+            let view = child.snapshot.load();
             Some(HelloServer {
                 address: address.clone(),
                 is_master: *address == group.address,
                 // A suspect master gets no hello, because the link would have to wait for its reply.
                 connected: view.connected
                     && (*address != group.address || view.class == EvidenceClass::Alive),
-                says_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
-                is_known: view.info_text.as_ref().is_some_and(|info| {
-                    now.ms_since(view.role_since) >= patience_ms || info.has_no_replicas()
-                }),
+                reports_replica: view.role == ReportedRole::Replica && view.follows.is_some(),
+                replicas_known: view
+                    .info_text
+                    .as_ref()
+                    .is_some_and(|info| now.ms_since(view.role_since) >= grace_ms || info.has_no_replicas()),
                 is_isolated: match view.role {
                     ReportedRole::Master => {
                         view.info_text.as_ref().is_some_and(|info| info.has_no_replicas())
                     }
                     ReportedRole::Replica => !view.master_link_up,
                 },
-                hearing: child.link.hearing(),
+                reception: child.link.reception(),
             })
         };
-        addresses.filter_map(place).collect()
+        addresses.filter_map(server).collect()
     }
 
     /// Where the group's links report hellos. A notification lost to a full mailbox is made up for by the next one.
@@ -364,12 +370,12 @@ impl Supervisor {
         Arc::new(HelloPort {
             master: master.clone(),
             sink: Arc::clone(&self.parts.hellos),
-            hearing_changed: Arc::new(move || {
+            reception_changed: Arc::new(move || {
                 let sent = me
                     .as_ref()
-                    .map(|me| me.try_send(ToSupervisor::Hearing(name.clone())));
+                    .map(|me| me.try_send(ToSupervisor::ReceptionChanged(name.clone())));
                 if matches!(sent, Some(Err(_))) {
-                    Mailbox::Supervisor.was_full();
+                    Mailbox::Supervisor.count_overflow();
                 }
             }),
         })
@@ -411,7 +417,7 @@ impl Supervisor {
     fn start(&mut self, key: InstanceKey, incarnation: u64, assignment: Assignment, settings: LinkSettings) {
         let now = self.parts.clock.mono();
         let core = MonitorCore::new(key.1.clone(), assignment.clone(), now);
-        let cell = Arc::new(ArcSwap::from_pointee(instance_view(&core, None, &Arc::default())));
+        let snapshot = Arc::new(ArcSwap::from_pointee(instance_view(&core, None, &Arc::default())));
 
         let (clock, ports) = (Arc::clone(&self.parts.clock), Arc::clone(&self.parts.ports));
         let links = self.parts.links.clone();
@@ -441,9 +447,9 @@ impl Supervisor {
                 link: Some(link.clone()),
             };
             if links.try_send(change).is_err() {
-                Mailbox::Quorum.was_full();
+                Mailbox::Quorum.count_overflow();
             }
-            Monitor::new(core, clock, (link, probe), ports, Arc::clone(&cell))
+            Monitor::new(core, clock, (link, probe), ports, Arc::clone(&snapshot))
         });
         // actix runs the closure before `create` returns.
         let Some(link) = started else {
@@ -457,7 +463,7 @@ impl Supervisor {
                 assignment,
                 settings,
                 incarnation,
-                cell,
+                snapshot,
             }),
         );
     }
@@ -479,7 +485,7 @@ impl Supervisor {
             self.parts.links.try_send(change).is_ok(),
         ];
         if sent.contains(&false) {
-            Mailbox::Quorum.was_full();
+            Mailbox::Quorum.count_overflow();
         }
     }
 }
@@ -522,7 +528,7 @@ impl Handler<StateApplied> for Supervisor {
     type Result = ();
 
     fn handle(&mut self, message: StateApplied, _: &mut Context<Self>) {
-        self.adopt(message.state);
+        self.apply_state(message.state);
     }
 }
 
@@ -544,9 +550,9 @@ impl Handler<ToSupervisor> for Supervisor {
                     child.assign();
                 }
             }
-            ToSupervisor::Hearing(name) => {
+            ToSupervisor::ReceptionChanged(name) => {
                 if let Some(group) = self.state.groups.get(&name).cloned() {
-                    self.listen(&group);
+                    self.update_hello_link(&group);
                 }
             }
             ToSupervisor::Publish {
@@ -557,12 +563,12 @@ impl Handler<ToSupervisor> for Supervisor {
                 on_master,
             } => {
                 if let Some(group) = self.state.groups.get(&master).cloned() {
-                    self.publish(&group, &payload, master_as_fallback, (everywhere, on_master));
+                    self.publish_hello(&group, &payload, master_as_fallback, (everywhere, on_master));
                 }
             }
             ToSupervisor::ReplicaFlag(name, address, flag) => {
                 if let Some(child) = self.children.get(&(name, address)) {
-                    deliver(&child.monitor, ShowFlag(flag));
+                    deliver(&child.monitor, SetReconfFlag(flag));
                 }
             }
         }

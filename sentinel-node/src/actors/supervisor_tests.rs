@@ -43,7 +43,7 @@ fn supervisor() -> Supervisor {
                 use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
                 std::future::ready(MonitorInput::ScriptKill(ScriptKill::NoAnswer)).boxed()
             }),
-            names: view.names.clone(),
+            resolver: view.resolver.clone(),
         }),
         links: sink.recipient(),
         hellos: Arc::new(|_| {}),
@@ -67,7 +67,7 @@ fn state(cluster_id: u64, first_index: u64, monitors: &[&str]) -> State {
         };
         assert_eq!(apply(&mut state, index, &monitor).0, Outcome::Done);
     }
-    let mut me = Member::unproven(SentinelId::from_bytes([1; 20]), HostPort::new("127.0.0.1", 2));
+    let mut me = Member::without_key(SentinelId::from_bytes([1; 20]), HostPort::new("127.0.0.1", 2));
     me.monitors_all = false;
     me.monitors = Arc::new(monitors.iter().map(|text| name(text)).collect());
     state.members.insert(ME, me);
@@ -88,16 +88,16 @@ fn only_masters_assigned_to_this_node_get_monitors() {
     actix::System::new().block_on(async {
         let mut supervisor = supervisor();
         let mut own = state(7, 1, &["a"]);
-        supervisor.adopt(Arc::new(own.clone()));
+        supervisor.apply_state(Arc::new(own.clone()));
         assert_eq!(monitored(&supervisor), ["a"]);
         let all = Command::MonitorByAll { master: name("b") };
         assert_eq!(apply(&mut own, 3, &all).0, Outcome::Done);
-        supervisor.adopt(Arc::new(own.clone()));
+        supervisor.apply_state(Arc::new(own.clone()));
         assert_eq!(monitored(&supervisor), ["a", "b"]);
         own.members.clear();
-        supervisor.adopt(Arc::new(own));
+        supervisor.apply_state(Arc::new(own));
         assert_eq!(monitored(&supervisor), Vec::<String>::new());
-        supervisor.adopt(Arc::new(state(0, 1, &[])));
+        supervisor.apply_state(Arc::new(state(0, 1, &[])));
         assert_eq!(monitored(&supervisor), ["a", "b"], "a lone node, all of its own");
     });
 }
@@ -108,11 +108,11 @@ fn monitors_survive_a_cluster_change_but_not_a_new_incarnation() {
         let mut supervisor = supervisor();
         let key = (name("a"), HostPort::new("127.0.0.1", 1));
         let cell = |supervisor: &Supervisor| Arc::clone(&supervisor.parts.view.instances.load()[&key]);
-        supervisor.adopt(Arc::new(state(0, 1, &[])));
+        supervisor.apply_state(Arc::new(state(0, 1, &[])));
         let unjoined = cell(&supervisor);
-        supervisor.adopt(Arc::new(state(7, 50, &["a", "b"])));
+        supervisor.apply_state(Arc::new(state(7, 50, &["a", "b"])));
         assert!(Arc::ptr_eq(&unjoined, &cell(&supervisor)), "the same monitor");
-        supervisor.adopt(Arc::new(state(7, 60, &["a", "b"])));
+        supervisor.apply_state(Arc::new(state(7, 60, &["a", "b"])));
         assert!(
             !Arc::ptr_eq(&unjoined, &cell(&supervisor)),
             "removed and added again"
@@ -130,7 +130,7 @@ fn a_monitor_keeps_reconnecting_after_a_probe_pause() {
         let group = Arc::make_mut(own.groups.get_mut(&name("a")).unwrap());
         group.address.port = server.local_addr().unwrap().port();
         let mut supervisor = supervisor();
-        supervisor.adopt(Arc::new(own));
+        supervisor.apply_state(Arc::new(own));
         let next = || tokio::time::timeout(Duration::from_secs(10), server.accept());
         assert!(next().await.is_ok());
         for child in supervisor.children.values() {

@@ -26,30 +26,30 @@ thread_local! {
 /// The deadlines of this thread's actors.
 #[derive(Default)]
 struct Alarms {
-    due: BTreeMap<(MonoTime, u64), Rc<Bell>>,
-    bells: u64,
+    due: BTreeMap<(MonoTime, u64), Rc<Signal>>,
+    last_signal_id: u64,
     /// Whether a `Driver` is running. It ends with its runtime.
-    is_served: bool,
+    has_driver: bool,
     /// The `Driver`'s waker, and the deadline that it is waiting for.
-    ringer: Option<(Waker, Option<MonoTime>)>,
+    driver: Option<(Waker, Option<MonoTime>)>,
 }
 
 impl Alarms {
-    fn set(&mut self, at: MonoTime, bell: &Rc<Bell>) {
-        self.due.insert((at, bell.number), Rc::clone(bell));
-        if let Some((ringer, until)) = &self.ringer {
+    fn set(&mut self, at: MonoTime, signal: &Rc<Signal>) {
+        self.due.insert((at, signal.number), Rc::clone(signal));
+        if let Some((driver, until)) = &self.driver {
             if until.is_none_or(|until| at < until) {
-                ringer.wake_by_ref();
+                driver.wake_by_ref();
             }
         }
     }
 
-    fn unset(&mut self, at: MonoTime, bell: &Bell) {
-        self.due.remove(&(at, bell.number));
+    fn unset(&mut self, at: MonoTime, signal: &Signal) {
+        self.due.remove(&(at, signal.number));
     }
 
     /// Removes and returns the alarms that are due by `until`.
-    fn take(&mut self, until: MonoTime) -> Vec<Rc<Bell>> {
+    fn take(&mut self, until: MonoTime) -> Vec<Rc<Signal>> {
         let later = self.due.split_off(&(until.plus(1), 0));
         std::mem::replace(&mut self.due, later).into_values().collect()
     }
@@ -57,24 +57,24 @@ impl Alarms {
 
 /// Wakes one actor.
 #[derive(Default)]
-struct Bell {
+struct Signal {
     number: u64,
-    rung: Cell<bool>,
+    fired: Cell<bool>,
     actor: RefCell<Option<Waker>>,
 }
 
-impl Bell {
+impl Signal {
     /// Whether the signal has fired since the last call. Registers `task` to be woken the next time.
-    fn has_rung(&self, task: &TaskContext<'_>) -> bool {
+    fn take_fired(&self, task: &TaskContext<'_>) -> bool {
         let mut actor = self.actor.borrow_mut();
         if !actor.as_ref().is_some_and(|known| known.will_wake(task.waker())) {
             *actor = Some(task.waker().clone());
         }
-        self.rung.take()
+        self.fired.take()
     }
 
-    fn ring(&self) {
-        self.rung.set(true);
+    fn fire(&self) {
+        self.fired.set(true);
         if let Some(actor) = &*self.actor.borrow() {
             actor.wake_by_ref();
         }
@@ -82,13 +82,13 @@ impl Bell {
 }
 
 /// The task that repeatedly sleeps until the earliest deadline and wakes the actors that are due.
-struct Ringer {
+struct Driver {
     sleep: Pin<Box<Sleep>>,
     /// The same moment on both clocks.
     anchor: (Instant, MonoTime),
 }
 
-impl Ringer {
+impl Driver {
     fn instant(&self, at: MonoTime) -> Instant {
         let (instant, mono) = self.anchor;
         let later = instant + Duration::from_millis(at.ms_since(mono));
@@ -97,23 +97,23 @@ impl Ringer {
     }
 }
 
-impl Drop for Ringer {
+impl Drop for Driver {
     fn drop(&mut self) {
         let _ = ALARMS.try_with(|alarms| {
             let mut alarms = alarms.borrow_mut();
-            (alarms.is_served, alarms.ringer) = (false, None);
+            (alarms.has_driver, alarms.driver) = (false, None);
         });
     }
 }
 
-impl Future for Ringer {
+impl Future for Driver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<()> {
         loop {
             let first = ALARMS.with_borrow_mut(|alarms| {
                 let first = alarms.due.first_key_value().map(|((at, _), _)| *at);
-                alarms.ringer = Some((cx.waker().clone(), first));
+                alarms.driver = Some((cx.waker().clone(), first));
                 first
             });
             let Some(first) = first else {
@@ -125,14 +125,14 @@ impl Future for Ringer {
             }
             ready!(self.sleep.as_mut().poll(cx));
             let due = ALARMS.with_borrow_mut(|alarms| alarms.take(first));
-            due.iter().for_each(|bell| bell.ring());
+            due.iter().for_each(|signal| signal.fire());
         }
     }
 }
 
 /// The future that runs an actor's callback when its timer fires.
 struct Alarm<A: Actor> {
-    bell: Rc<Bell>,
+    signal: Rc<Signal>,
     fire: fn(&mut A, &mut A::Context),
 }
 
@@ -145,7 +145,7 @@ impl<A: Actor> ActorFuture<A> for Alarm<A> {
         ctx: &mut A::Context,
         task: &mut TaskContext<'_>,
     ) -> Poll<()> {
-        if self.bell.has_rung(task) {
+        if self.signal.take_fired(task) {
             (self.fire)(actor, ctx);
         }
         Poll::Pending
@@ -155,7 +155,7 @@ impl<A: Actor> ActorFuture<A> for Alarm<A> {
 /// An actor's timer. The first call of `arm` fixes its callback.
 pub(super) struct Timer {
     clock: SharedClock,
-    bell: Option<Rc<Bell>>,
+    signal: Option<Rc<Signal>>,
     armed: Option<MonoTime>,
 }
 
@@ -163,7 +163,7 @@ impl Timer {
     pub(super) fn new(clock: &SharedClock) -> Self {
         Self {
             clock: Arc::clone(clock),
-            bell: None,
+            signal: None,
             armed: None,
         }
     }
@@ -178,20 +178,20 @@ impl Timer {
     ) where
         A: Actor<Context = Context<A>>,
     {
-        if self.bell.is_none() {
-            let bell = Rc::clone(self.bell());
-            ctx.spawn(Alarm { bell, fire });
+        if self.signal.is_none() {
+            let signal = Rc::clone(self.signal());
+            ctx.spawn(Alarm { signal, fire });
         }
         self.set(now, at);
     }
 
     /// Polls the timer from the actor's own future. This fixes the polling order, which actix does not preserve among futures.
-    pub(super) fn has_rung(&mut self, task: &TaskContext<'_>) -> bool {
-        self.bell().has_rung(task)
+    pub(super) fn poll_fired(&mut self, task: &TaskContext<'_>) -> bool {
+        self.signal().take_fired(task)
     }
 
-    fn bell(&mut self) -> &Rc<Bell> {
-        self.bell.get_or_insert_with(|| new_bell(&self.clock))
+    fn signal(&mut self) -> &Rc<Signal> {
+        self.signal.get_or_insert_with(|| new_signal(&self.clock))
     }
 
     /// Like `arm`, but without a callback: see `poll_fired`.
@@ -202,49 +202,52 @@ impl Timer {
             return;
         }
         let before = std::mem::replace(&mut self.armed, at);
-        let bell = self.bell();
+        let signal = self.signal();
         // The step that has just run covers any earlier wake-up.
-        bell.rung.set(false);
+        signal.fired.set(false);
         ALARMS.with_borrow_mut(|alarms| {
             if let Some(before) = before {
-                alarms.unset(before, bell);
+                alarms.unset(before, signal);
             }
             if let Some(at) = at {
-                alarms.set(at, bell);
+                alarms.set(at, signal);
             }
         });
     }
 
     /// Disarms the timer after it has fired, and returns its deadline.
-    pub(super) fn fired(&mut self) -> Option<MonoTime> {
+    pub(super) fn take_deadline(&mut self) -> Option<MonoTime> {
         self.armed.take()
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if let (Some(bell), Some(at)) = (&self.bell, self.armed) {
+        if let (Some(signal), Some(at)) = (&self.signal, self.armed) {
             // At the end of the thread the list may be gone before the actor.
-            let _ = ALARMS.try_with(|alarms| alarms.borrow_mut().unset(at, bell));
+            let _ = ALARMS.try_with(|alarms| alarms.borrow_mut().unset(at, signal));
         }
     }
 }
 
 /// The first call on a runtime also starts the `Driver`.
-fn new_bell(clock: &SharedClock) -> Rc<Bell> {
-    let (number, is_served) = ALARMS.with_borrow_mut(|alarms| {
-        alarms.bells += 1;
-        (alarms.bells, std::mem::replace(&mut alarms.is_served, true))
+fn new_signal(clock: &SharedClock) -> Rc<Signal> {
+    let (number, has_driver) = ALARMS.with_borrow_mut(|alarms| {
+        alarms.last_signal_id += 1;
+        (
+            alarms.last_signal_id,
+            std::mem::replace(&mut alarms.has_driver, true),
+        )
     });
-    if !is_served {
+    if !has_driver {
         let sleep = Box::pin(tokio::time::sleep(Duration::ZERO));
         // Read the clock again: the step's own timestamp can be old, because steps are slow at startup.
         let anchor = (sleep.deadline(), clock.mono());
-        actix::spawn(Ringer { sleep, anchor });
+        actix::spawn(Driver { sleep, anchor });
     }
-    Rc::new(Bell {
+    Rc::new(Signal {
         number,
-        ..Bell::default()
+        ..Signal::default()
     })
 }
 
@@ -259,9 +262,9 @@ mod tests {
 
     /// A frozen clock, so that deadlines are relative to the start of the test.
     #[derive(Debug)]
-    struct Start;
+    struct FrozenClock;
 
-    impl Clock for Start {
+    impl Clock for FrozenClock {
         fn mono(&self) -> MonoTime {
             MonoTime(0)
         }
@@ -275,7 +278,7 @@ mod tests {
     struct Sleeper {
         timer: Timer,
         times: Vec<u64>,
-        told: mpsc::UnboundedSender<u64>,
+        sender: mpsc::UnboundedSender<u64>,
     }
 
     impl Sleeper {
@@ -285,8 +288,8 @@ mod tests {
         }
 
         fn wake(&mut self, ctx: &mut Context<Self>) {
-            if let Some(at) = self.timer.fired() {
-                let _ = self.told.send(at.0);
+            if let Some(at) = self.timer.take_deadline() {
+                let _ = self.sender.send(at.0);
             }
             self.next(ctx);
         }
@@ -307,7 +310,7 @@ mod tests {
     struct Busy {
         timer: Timer,
         now: MonoTime,
-        told: mpsc::UnboundedSender<Option<MonoTime>>,
+        sender: mpsc::UnboundedSender<Option<MonoTime>>,
     }
 
     #[derive(actix::Message)]
@@ -322,7 +325,9 @@ mod tests {
         type Result = ();
 
         fn handle(&mut self, _: Work, ctx: &mut Context<Self>) {
-            let wake = |busy: &mut Self, _: &mut Context<Self>| busy.told.send(busy.timer.fired()).unwrap();
+            let wake = |busy: &mut Self, _: &mut Context<Self>| {
+                busy.sender.send(busy.timer.take_deadline()).unwrap()
+            };
             self.timer.arm(ctx, self.now, Some(self.now), wake);
             self.now = self.now.plus(1);
         }
@@ -334,25 +339,29 @@ mod tests {
         for (number, at) in [(1, 40), (2, 30), (3, 0), (4, 2)] {
             alarms.set(
                 MonoTime(at),
-                &Rc::new(Bell {
+                &Rc::new(Signal {
                     number,
-                    ..Bell::default()
+                    ..Signal::default()
                 }),
             );
         }
-        let due: Vec<u64> = alarms.take(MonoTime(30)).iter().map(|bell| bell.number).collect();
+        let due: Vec<u64> = alarms
+            .take(MonoTime(30))
+            .iter()
+            .map(|signal| signal.number)
+            .collect();
         assert_eq!(due, [3, 4, 2]);
     }
 
     #[test]
     fn messages_do_not_postpone_an_overdue_timer() {
         System::new().block_on(async {
-            let (told, mut heard) = mpsc::unbounded_channel();
-            let clock: SharedClock = Arc::new(Start);
+            let (sender, mut receiver) = mpsc::unbounded_channel();
+            let clock: SharedClock = Arc::new(FrozenClock);
             let (timer, now) = (Timer::new(&clock), MonoTime(0));
-            let busy = Busy { timer, now, told }.start();
+            let busy = Busy { timer, now, sender }.start();
             (0..5).for_each(|_| busy.try_send(Work).unwrap());
-            assert_eq!(heard.recv().await, Some(Some(MonoTime(0))));
+            assert_eq!(receiver.recv().await, Some(Some(MonoTime(0))));
         });
     }
 
@@ -361,16 +370,16 @@ mod tests {
         // Run twice on one thread, because the `Driver` ends with its runtime.
         for _ in 0..2 {
             System::new().block_on(async {
-                let (told, mut heard) = mpsc::unbounded_channel();
+                let (sender, mut receiver) = mpsc::unbounded_channel();
                 let began = crate::clock::Moment::now();
                 for times in [vec![40, 1], vec![30, 2, 0]] {
-                    let clock: SharedClock = Arc::new(Start);
-                    let (timer, told) = (Timer::new(&clock), told.clone());
-                    Sleeper { timer, times, told }.start();
+                    let clock: SharedClock = Arc::new(FrozenClock);
+                    let (timer, sender) = (Timer::new(&clock), sender.clone());
+                    Sleeper { timer, times, sender }.start();
                 }
                 let mut all = Vec::new();
                 while all.len() < 5 {
-                    let at = heard.recv().await.unwrap();
+                    let at = receiver.recv().await.unwrap();
                     assert!(began.elapsed() >= Duration::from_millis(at));
                     all.push(at);
                 }

@@ -12,7 +12,7 @@ use crate::deadlines::EXPLANATION;
 use crate::views::view::NodeView;
 
 /// Masters per request. Probes and failovers share the actor's thread, and must not wait for thousands of explanations.
-const AT_ONCE: usize = 4;
+const BATCH_SIZE: usize = 4;
 
 /// Requests explanations for these masters. Unknown masters are omitted.
 #[derive(Debug, Message)]
@@ -32,8 +32,8 @@ pub fn port(quorum_actor: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
         let quorum_actor = quorum_actor.clone();
         async move {
             let mut explained = Vec::new();
-            for few in names.chunks(AT_ONCE) {
-                let asked = quorum_actor.send(AskWhy(few.to_vec()));
+            for batch in names.chunks(BATCH_SIZE) {
+                let asked = quorum_actor.send(AskWhy(batch.to_vec()));
                 explained.extend(tokio::time::timeout(EXPLANATION, asked).await.ok()?.ok()?);
             }
             Some(explained)

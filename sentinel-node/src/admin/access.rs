@@ -20,7 +20,7 @@ use crate::config::{AdminConfig, AdminToken, Role};
 
 use super::failure::Failure;
 
-const SEND_IT: &str = "set SENTINEL_ADMIN_TOKEN, or over HTTP send 'Authorization: Bearer <token>'";
+const TOKEN_HINT: &str = "set SENTINEL_ADMIN_TOKEN, or over HTTP send 'Authorization: Bearer <token>'";
 
 /// The accepted tokens, and which reads need none.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ impl Access {
     #[must_use]
     pub fn new(config: &AdminConfig) -> Self {
         let plain = config.token.iter();
-        let plain = plain.map(|token| AdminToken::of("admin-token", Role::Admin, token));
+        let plain = plain.map(|token| AdminToken::from_plain("admin-token", Role::Admin, token));
         Self {
             tokens: plain.chain(config.tokens.iter().cloned()).collect(),
             metrics_are_open: false,
@@ -58,18 +58,18 @@ impl Access {
     }
 
     /// The configured token that matches the `Authorization` header.
-    pub(super) fn who(&self, headers: &HeaderMap) -> Option<&AdminToken> {
+    pub(super) fn authenticate(&self, headers: &HeaderMap) -> Option<&AdminToken> {
         let given = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
         let (scheme, token) = given.split_once(' ')?;
         let is_bearer = scheme.eq_ignore_ascii_case("bearer");
         self.tokens
             .iter()
-            .find(|known| is_bearer && known.is(token.trim()))
+            .find(|known| is_bearer && known.matches(token.trim()))
     }
 
     pub(super) fn may_read(&self, headers: &HeaderMap) -> Result<(), Failure> {
-        same_site(headers)?;
-        if self.who(headers).is_some() {
+        require_same_site(headers)?;
+        if self.authenticate(headers).is_some() {
             return Ok(());
         }
         if !self.reads_are_open {
@@ -79,7 +79,11 @@ impl Access {
                     "this port is open to other machines (admin-bind), and no token is set",
                     "create a token and its configuration line with 'sentinel-node token reader NAME'",
                 ),
-                false => Failure::new(StatusCode::UNAUTHORIZED, "the token is missing or wrong", SEND_IT),
+                false => Failure::new(
+                    StatusCode::UNAUTHORIZED,
+                    "the token is missing or wrong",
+                    TOKEN_HINT,
+                ),
             });
         }
         if host(headers).is_none_or(|host| is_ip_or_localhost(&host)) {
@@ -88,22 +92,22 @@ impl Access {
         Err(Failure::new(
             StatusCode::FORBIDDEN,
             "requests by host name need a token",
-            format!("use an IP address or localhost, or {SEND_IT}"),
+            format!("use an IP address or localhost, or {TOKEN_HINT}"),
         ))
     }
 
     pub(super) fn may_change(&self, headers: &HeaderMap, needed: Role) -> Result<(), Failure> {
-        same_site(headers)?;
+        require_same_site(headers)?;
         if self.tokens.is_empty() {
             return Err(Failure::new(
                 StatusCode::FORBIDDEN,
                 "changes over HTTP are refused: no token is set",
                 format!(
-                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {SEND_IT}"
+                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {TOKEN_HINT}"
                 ),
             ));
         }
-        match self.who(headers) {
+        match self.authenticate(headers) {
             Some(token) if token.role >= needed => Ok(()),
             Some(token) => Err(Failure::new(
                 StatusCode::FORBIDDEN,
@@ -116,14 +120,14 @@ impl Access {
             None => Err(Failure::new(
                 StatusCode::UNAUTHORIZED,
                 "the token is missing or wrong",
-                SEND_IT,
+                TOKEN_HINT,
             )),
         }
     }
 }
 
 /// Refuses cross-site requests, which browsers identify with the `Origin` header.
-fn same_site(headers: &HeaderMap) -> Result<(), Failure> {
+fn require_same_site(headers: &HeaderMap) -> Result<(), Failure> {
     let Some(origin) = headers.get(header::ORIGIN) else {
         return Ok(());
     };
@@ -162,7 +166,7 @@ mod tests {
     fn access(bind: &str, tokens: &[(&str, Role)]) -> Access {
         let tokens = tokens
             .iter()
-            .map(|(token, role)| AdminToken::of("somebody", *role, token));
+            .map(|(token, role)| AdminToken::from_plain("somebody", *role, token));
         Access::new(&AdminConfig {
             port: None,
             bind: bind.parse().unwrap(),

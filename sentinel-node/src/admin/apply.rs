@@ -10,16 +10,16 @@ use sentinel_core::commit::options::ValueKind;
 use sentinel_core::commit::{Attribution, Command};
 
 use crate::changes::control::Write;
-use crate::config::declared::{Difference, Wanted, differences, remarks};
+use crate::config::declared::{Difference, MasterChange, differences, remarks};
 use crate::config::{MasterConfig, NoIncludes, Role, parse};
 
 use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::{Applied, Declared};
-use super::routes::{Admin, DryRun, refused};
+use super::routes::{Admin, DryRun, to_failure};
 
 /// Stands in for the file name in parse errors.
-const TEXT: &str = "the request";
+const SOURCE_NAME: &str = "the request";
 
 #[utoipa::path(
     post, path = "/v1/apply", operation_id = "apply",
@@ -36,14 +36,14 @@ pub(super) async fn apply(
     headers: HeaderMap,
     text: Result<bytes::Bytes, BytesRejection>,
 ) -> Response {
-    let asked = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
+    let parsed = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
         let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
-        let text = text.map_err(|rejected| bad(rejected.body_text()))?;
-        let text = crate::config::decode(text.to_vec()).map_err(bad)?;
-        Ok((masters(&admin, &text)?, dry_run))
+        let text = text.map_err(|rejected| bad_request(rejected.body_text()))?;
+        let text = crate::config::decode(text.to_vec()).map_err(bad_request)?;
+        Ok((parse_masters(&admin, &text)?, dry_run))
     });
-    let (declared, dry_run) = match asked {
-        Ok(asked) => asked,
+    let (declared, dry_run) = match parsed {
+        Ok(parsed) => parsed,
         Err(failure) => return failure.into_response(),
     };
     let state = admin.context.view.state.load_full();
@@ -52,12 +52,12 @@ pub(super) async fn apply(
         for (at, difference) in found.iter().enumerate() {
             let (operations, master) = (&admin.context.operations, difference.master.clone());
             let done = match difference.wanted.clone() {
-                Wanted::Monitor(address, options) => {
+                MasterChange::Monitor(address, options) => {
                     operations
                         .change(by.clone(), Write::Monitor(master, address, Box::new(options)))
                         .await
                 }
-                Wanted::Set(changes) => {
+                MasterChange::Set(changes) => {
                     operations
                         .change(by.clone(), Command::SetOptions { master, changes })
                         .await
@@ -65,7 +65,7 @@ pub(super) async fn apply(
             };
             if let Err(error) = done {
                 let done: Vec<&str> = found.iter().take(at).map(|done| done.master.as_str()).collect();
-                let mut failure = refused(&error);
+                let mut failure = to_failure(&error);
                 failure.1.error = format!(
                     "{}: {error} (changed before that: {})",
                     difference.master,
@@ -81,13 +81,13 @@ pub(super) async fn apply(
     }
     Json(Applied {
         applied: !dry_run,
-        masters: found.into_iter().map(shown).collect(),
+        masters: found.into_iter().map(to_declared).collect(),
         remarks: remarks(&declared, &state),
     })
     .into_response()
 }
 
-pub(super) fn shown(difference: Difference) -> Declared {
+pub(super) fn to_declared(difference: Difference) -> Declared {
     Declared {
         master: difference.master.to_string(),
         changes: difference.changes,
@@ -95,35 +95,35 @@ pub(super) fn shown(difference: Difference) -> Declared {
     }
 }
 
-fn bad(error: impl Into<String>) -> Failure {
+fn bad_request(error: impl Into<String>) -> Failure {
     let remedy = "correct the sentinel.conf lines; nothing was changed";
     Failure::new(StatusCode::BAD_REQUEST, error, remedy)
 }
 
 /// Parses the masters in `text`. Script options are subject to the same restrictions as in `SENTINEL SET`.
-fn masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
-    let config = parse(TEXT, text, &mut NoIncludes).map_err(|error| {
+fn parse_masters(admin: &Admin, text: &str) -> Result<Vec<MasterConfig>, Failure> {
+    let config = parse(SOURCE_NAME, text, &mut NoIncludes).map_err(|error| {
         let cause = crate::config::likely_cause(&error.raw).map(|cause| format!(" Likely cause: {cause}"));
-        bad(format!("{error}{}", cause.unwrap_or_default()))
+        bad_request(format!("{error}{}", cause.unwrap_or_default()))
     })?;
     if let Some(misread) = config.misread_numbers.first() {
-        return Err(bad(misread));
+        return Err(bad_request(misread));
     }
     let masters = config.masters;
     if masters.is_empty() {
-        return Err(bad("there is no 'sentinel monitor' line in the text"));
+        return Err(bad_request("there is no 'sentinel monitor' line in the text"));
     }
-    for option in masters.iter().flat_map(|master| &master.given) {
+    for option in masters.iter().flat_map(|master| &master.explicit_options) {
         if let Some(row) = option
             .row()
-            .filter(|row| matches!(row.takes, ValueKind::Script(_)))
+            .filter(|row| matches!(row.kind, ValueKind::Script(_)))
         {
             let pair = (row.name.to_owned(), option.value());
             admin
                 .context
                 .operations
                 .named_options([pair])
-                .map_err(|error| bad(error.to_string()))?;
+                .map_err(|error| bad_request(error.to_string()))?;
         }
     }
     Ok(masters)

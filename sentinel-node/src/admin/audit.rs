@@ -7,7 +7,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::commit::OptionChange;
-use sentinel_core::commit::audit::{Altered, Entry};
+use sentinel_core::commit::audit::{Entry, OptionDiff};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -58,7 +58,7 @@ pub struct AlteredOption {
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct AuditQuery {
     /// The most entries to return.
     limit: Option<usize>,
     /// Return entries with a higher index only.
@@ -79,14 +79,14 @@ impl From<&Entry> for Audited {
             request: author.request.clone(),
             sentinel: entry.by.sentinel.to_string(),
             master: entry.master.as_ref().map(ToString::to_string),
-            what: entry.what.clone(),
+            what: entry.summary.clone(),
             options: entry.options.iter().map(AlteredOption::from).collect(),
         }
     }
 }
 
-impl From<&Altered> for AlteredOption {
-    fn from(altered: &Altered) -> Self {
+impl From<&OptionDiff> for AlteredOption {
+    fn from(altered: &OptionDiff) -> Self {
         // For `rename-command`, the original command is shown as part of the option's name.
         let (option, value): (String, fn(&OptionChange) -> String) = match &altered.after {
             OptionChange::RenameCommand(old, _) => (format!("rename-command {old}"), |change| match change {
@@ -107,9 +107,9 @@ impl From<&Altered> for AlteredOption {
 }
 
 /// Returns the matching entries that follow `after`, or the latest ones if it is absent, oldest first.
-fn read(admin: &Admin, wanted: &Wanted, is_meant: impl Fn(&Entry) -> bool) -> Vec<Audited> {
+fn read(admin: &Admin, wanted: &AuditQuery, matches: impl Fn(&Entry) -> bool) -> Vec<Audited> {
     let state = admin.context.view.state.load();
-    let entries = state.audit.entries().filter(|entry| is_meant(entry));
+    let entries = state.audit.entries().filter(|entry| matches(entry));
     let limit = wanted.limit.unwrap_or(DEFAULT_ENTRIES);
     match wanted.after {
         Some(after) => {
@@ -128,12 +128,12 @@ fn read(admin: &Admin, wanted: &Wanted, is_meant: impl Fn(&Entry) -> bool) -> Ve
 #[utoipa::path(
     get, path = "/v1/audit", operation_id = "audit_list",
     summary = "The audit log, oldest first",
-    params(Wanted),
+    params(AuditQuery),
     responses((status = 200, body = Vec<Audited>))
 )]
 pub(super) async fn list(
     State(admin): State<Admin>,
-    query: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Response {
     match query {
         Ok(Query(wanted)) => Json(read(&admin, &wanted, |_| true)).into_response(),
@@ -145,13 +145,13 @@ pub(super) async fn list(
 #[utoipa::path(
     get, path = "/v1/masters/{name}/history", operation_id = "audit_history",
     summary = "Audited changes of a master's options",
-    params(("name" = String, Path), Wanted),
+    params(("name" = String, Path), AuditQuery),
     responses((status = 200, body = Vec<Audited>))
 )]
 pub(super) async fn history(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    query: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<AuditQuery>, QueryRejection>,
 ) -> Response {
     let wanted = match query {
         Ok(Query(wanted)) => wanted,

@@ -40,16 +40,16 @@ impl Surveyor {
 }
 
 /// Marks the surveyor as busy until dropped.
-struct Turn(Arc<Surveyor>);
+struct BusyGuard(Arc<Surveyor>);
 
-impl Turn {
-    fn take(surveyor: &Arc<Surveyor>) -> Option<Self> {
+impl BusyGuard {
+    fn try_acquire(surveyor: &Arc<Surveyor>) -> Option<Self> {
         let was_busy = surveyor.is_busy.swap(true, Ordering::AcqRel);
         (!was_busy).then(|| Self(Arc::clone(surveyor)))
     }
 }
 
-impl Drop for Turn {
+impl Drop for BusyGuard {
     fn drop(&mut self) {
         self.0.is_busy.store(false, Ordering::Release);
     }
@@ -98,7 +98,7 @@ pub(super) async fn one(State(admin): State<Admin>, Path(name): Path<String>) ->
 }
 
 async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
-    let Some(turn) = Turn::take(&admin.surveyor) else {
+    let Some(busy) = BusyGuard::try_acquire(&admin.surveyor) else {
         return Failure::new(
             StatusCode::CONFLICT,
             "another check is under way",
@@ -109,19 +109,19 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
     let context = &admin.context;
     let state = context.view.state.load_full();
     let mut findings = Vec::new();
-    let reached = (admin.sight)(Targets::Sentinels).await;
+    let reached = (admin.reachability)(Targets::Sentinels).await;
     for group in groups {
         let servers = group.servers();
-        let each = servers.map(|address| {
+        let surveys = servers.map(|address| {
             let myid = &context.view.myid;
-            let settings = LinkSettings::new(address.clone(), &group.options, myid, &turn.0.outgoing);
+            let settings = LinkSettings::new(address.clone(), &group.options, myid, &busy.0.outgoing);
             async move { survey(&settings, || context.clock.wall()).await }
         });
-        let sights = (admin.sight)(Targets::Servers(group.name.clone()));
-        let (surveyed, mut sights) = tokio::join!(join_all(each), sights);
+        let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
+        let (surveyed, mut reachability) = tokio::join!(join_all(surveys), reachability);
         let observers = state.members.iter().map(|(node, member)| Observer {
             address: member.address.clone(),
-            servers: sights.remove(node),
+            servers: reachability.remove(node),
             sentinels: reached.get(node).cloned(),
         });
         let observers: Vec<Observer> = observers.collect();

@@ -3,7 +3,7 @@
 use super::failure::Failure;
 use super::members;
 use super::model::{Health, Members, Removal};
-use super::routes::{Admin, DryRun, changed, refused};
+use super::routes::{Admin, DryRun, change_response, to_failure};
 use crate::changes::control::{MembersWrite, Write};
 use crate::config::Role;
 use axum::Extension;
@@ -19,7 +19,7 @@ use sentinel_proto::SentinelId;
     summary = "The sentinel cluster",
     responses((status = 200, body = Members))
 )]
-pub(super) async fn group(State(admin): State<Admin>) -> Response {
+pub(super) async fn list(State(admin): State<Admin>) -> Response {
     Json(members::members(&admin.context.view.members.load())).into_response()
 }
 
@@ -29,7 +29,7 @@ pub(super) async fn group(State(admin): State<Admin>) -> Response {
     description = "Needs a token with the role admin.",
     responses((status = 200, body = Health))
 )]
-pub(super) async fn found(
+pub(super) async fn bootstrap(
     State(admin): State<Admin>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
@@ -37,7 +37,7 @@ pub(super) async fn found(
     if let Err(failure) = admin.access.may_change(&headers, Role::Admin) {
         return failure.into_response();
     }
-    changed(
+    change_response(
         admin
             .context
             .operations
@@ -90,6 +90,6 @@ pub(super) async fn remove(
             prediction,
         })
         .into_response(),
-        Err(error) => refused(&error).into_response(),
+        Err(error) => to_failure(&error).into_response(),
     }
 }

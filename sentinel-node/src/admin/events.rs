@@ -31,7 +31,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct EventsQuery {
     /// The most entries to return.
     limit: Option<usize>,
     /// Return entries with a higher index only.
@@ -78,14 +78,14 @@ fn bad_query() -> Response {
 #[utoipa::path(
     get, path = "/v1/events", operation_id = "events_list",
     summary = "Recent events, oldest first",
-    params(Wanted),
+    params(EventsQuery),
     responses((status = 200, body = Vec<Event>))
 )]
 pub(super) async fn list(
     State(admin): State<Admin>,
-    query: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<EventsQuery>, QueryRejection>,
 ) -> Response {
-    let Ok(Query(Wanted { limit, after })) = query else {
+    let Ok(Query(EventsQuery { limit, after })) = query else {
         return bad_query();
     };
     Json(read(&admin.context.hub, after, limit.unwrap_or(DEFAULT_EVENTS)).await).into_response()
@@ -93,10 +93,10 @@ pub(super) async fn list(
 
 pub(super) async fn follow(
     State(admin): State<Admin>,
-    query: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<EventsQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(Query(Wanted { limit, after })) = query else {
+    let Ok(Query(EventsQuery { limit, after })) = query else {
         return bad_query();
     };
     let last = headers

@@ -19,13 +19,13 @@ use sentinel_core::commit::Rejection;
 use super::failure::Failure;
 use super::model::Health;
 use super::model::Prediction;
-use super::routes::{Admin, allowed, changed, refused};
+use super::routes::{Admin, authorized_master, change_response, to_failure};
 
 /// Parameters of a failover. A misspelt `dry_run` must not begin one.
 #[derive(Debug, Default, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wanted {
+pub(super) struct FailoverQuery {
     /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
@@ -40,7 +40,7 @@ pub(super) struct Wanted {
     coordinated: bool,
 }
 
-impl Wanted {
+impl FailoverQuery {
     fn kind(&self) -> Result<FailoverKind, Failure> {
         let contradiction = |error: &str, remedy: &str| Failure::new(StatusCode::BAD_REQUEST, error, remedy);
         match (&self.to, self.accept_loss, self.coordinated) {
@@ -55,14 +55,14 @@ impl Wanted {
             (None, false, true) => Ok(FailoverKind::Coordinated),
             (None, false, false) => Ok(FailoverKind::Plain),
             (Some(to), accept_loss, false) => Ok(FailoverKind::To {
-                target: address(to)?,
+                target: parse_address(to)?,
                 accept_loss,
             }),
         }
     }
 }
 
-pub(super) fn address(text: &str) -> Result<HostPort, Failure> {
+pub(super) fn parse_address(text: &str) -> Result<HostPort, Failure> {
     text.parse().map_err(|_| {
         Failure::new(
             StatusCode::BAD_REQUEST,
@@ -84,21 +84,21 @@ pub(super) fn bad_query(rejected: &QueryRejection) -> Failure {
     post, path = "/v1/masters/{name}/failover", operation_id = "orders_failover",
     summary = "Start a failover, or predict it with dry_run",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path), Wanted),
+    params(("name" = String, Path), FailoverQuery),
     responses((status = 200, body = FailoverAnswer))
 )]
 pub(super) async fn failover(
     State(admin): State<Admin>,
     Path(name): Path<String>,
     Extension(by): Extension<Attribution>,
-    query: Result<Query<Wanted>, QueryRejection>,
+    query: Result<Query<FailoverQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
+    let name = authorized_master(&admin, &name, &headers)?;
     let Query(wanted) = query.map_err(|rejected| bad_query(&rejected))?;
     let kind = wanted.kind()?;
     if !wanted.dry_run {
-        return Ok(changed(
+        return Ok(change_response(
             admin
                 .context
                 .operations
@@ -108,7 +108,7 @@ pub(super) async fn failover(
     }
     let prediction = predict(&admin, name, kind)
         .await
-        .map_err(|error| refused(&error))?;
+        .map_err(|error| to_failure(&error))?;
     Ok(Json(prediction).into_response())
 }
 
@@ -126,14 +126,14 @@ async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<
     let target = admin.context.control.would_promote(name.clone(), kind).await?;
     let explained = (admin.why)(Some(name)).await.and_then(|mut all| all.pop());
     let explained = explained.as_ref();
-    let loss_bytes = explained.and_then(|e| e.loss_if_asked(target.as_ref(), accepts_loss));
+    let loss_bytes = explained.and_then(|e| e.loss_if_requested(target.as_ref(), accepts_loss));
     let switch_ms = explained.and_then(|e| e.forecast.switch_ms);
     let (from, to) = (from.unwrap_or_default(), target.map(|target| target.to_string()));
-    let who = to.as_deref().unwrap_or("a replica that another sentinel chooses");
+    let successor = to.as_deref().unwrap_or("a replica that another sentinel chooses");
     let time = switch_ms.map_or_else(String::new, |ms| format!(" in about {ms} ms"));
     let loss = loss_text(loss_bytes);
     Ok(Prediction {
-        prediction: format!("{who} would take the place of {from}{time}, {loss}"),
+        prediction: format!("{successor} would take the place of {from}{time}, {loss}"),
         from,
         to,
         loss_bytes,
@@ -145,7 +145,7 @@ async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Truth {
+pub(super) struct AcceptLossQuery {
     /// The Redis server.
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: Option<String>,
@@ -158,24 +158,24 @@ pub(super) struct Truth {
     post, path = "/v1/masters/{name}/accept-loss", operation_id = "orders_give_up",
     summary = "Keep one server's data and discard conflicting writes",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path), Truth),
+    params(("name" = String, Path), AcceptLossQuery),
     responses((status = 200, body = FailoverAnswer))
 )]
-pub(super) async fn give_up(
+pub(super) async fn accept_loss(
     State(admin): State<Admin>,
     Path(name): Path<String>,
     Extension(by): Extension<Attribution>,
-    query: Result<Query<Truth>, QueryRejection>,
+    query: Result<Query<AcceptLossQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
-    let Query(truth) = query.map_err(|rejected| bad_query(&rejected))?;
-    let server = truth.server.as_deref().map(address).transpose()?;
-    if truth.dry_run {
+    let name = authorized_master(&admin, &name, &headers)?;
+    let Query(params) = query.map_err(|rejected| bad_query(&rejected))?;
+    let server = params.server.as_deref().map(parse_address).transpose()?;
+    if params.dry_run {
         let prediction = predict_kept(&admin, name, server).await;
-        return Ok(Json(prediction.map_err(|error| refused(&error))?).into_response());
+        return Ok(Json(prediction.map_err(|error| to_failure(&error))?).into_response());
     }
-    Ok(changed(
+    Ok(change_response(
         admin.context.operations.accept_loss(by, name, server).await,
     ))
 }
@@ -219,8 +219,8 @@ pub(super) async fn pause(
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
-    Ok(changed(admin.context.operations.pause(by, name).await))
+    let name = authorized_master(&admin, &name, &headers)?;
+    Ok(change_response(admin.context.operations.pause(by, name).await))
 }
 
 /// The parameters are options and their values, as in `SENTINEL SET`: all are changed, or none.
@@ -239,7 +239,7 @@ pub(super) async fn set(
     headers: HeaderMap,
     body: bytes::Bytes,
 ) -> Result<Response, Failure> {
-    let master = allowed(&admin, &name, &headers)?;
+    let master = authorized_master(&admin, &name, &headers)?;
     let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
     if pairs.is_empty() {
         pairs.extend(form_urlencoded::parse(&body).into_owned());
@@ -257,7 +257,9 @@ pub(super) async fn set(
         Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
     })?;
     let command = Command::SetOptions { master, changes };
-    Ok(changed(admin.context.operations.change(by, command).await))
+    Ok(change_response(
+        admin.context.operations.change(by, command).await,
+    ))
 }
 
 #[utoipa::path(
@@ -273,9 +275,11 @@ pub(super) async fn reset(
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let masters = vec![allowed(&admin, &name, &headers)?];
+    let masters = vec![authorized_master(&admin, &name, &headers)?];
     let command = Command::Reset { masters };
-    Ok(changed(admin.context.operations.change(by, command).await))
+    Ok(change_response(
+        admin.context.operations.change(by, command).await,
+    ))
 }
 
 #[utoipa::path(
@@ -291,7 +295,7 @@ pub(super) async fn resume(
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
+    let name = authorized_master(&admin, &name, &headers)?;
     let command = Command::Resume { master: name.clone() };
     match admin.context.operations.change(by, command).await {
         Err(ControlError::Rejected(Rejection::WrongPhase)) => Err(Failure::new(
@@ -299,7 +303,7 @@ pub(super) async fn resume(
             format!("{name} is not paused"),
             "there is nothing to resume",
         )),
-        result => Ok(changed(result)),
+        result => Ok(change_response(result)),
     }
 }
 

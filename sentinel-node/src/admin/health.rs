@@ -4,13 +4,13 @@ use sentinel_core::operators::Explanation;
 
 use crate::views::instances::Reader;
 
-use super::members::why_nothing_acts;
+use super::members::why_all_disabled;
 use super::model::Health;
 
 /// The reasons why clients should avoid this sentinel. Empty if it is ready.
-pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
+pub(super) fn unready_reasons(reader: &Reader<'_>) -> Vec<String> {
     let snapshot = reader.view.members.load();
-    let mut reasons = why_nothing_acts(&snapshot, reader.has_majority());
+    let mut reasons = why_all_disabled(&snapshot, reader.has_majority());
     // A sentinel that has not joined a cluster has no majority to lose.
     if snapshot.cluster_id != 0 {
         if !reader.has_majority() {
@@ -26,7 +26,7 @@ pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
         }
     }
     let unseen = reader
-        .listed()
+        .monitored_groups()
         .filter(|group| reader.instance(group, &group.address).is_none())
         .count();
     if unseen > 0 {
@@ -35,7 +35,7 @@ pub(super) fn not_ready(reader: &Reader<'_>) -> Vec<String> {
     reasons
 }
 
-pub(super) fn answer(reasons: Vec<String>) -> Health {
+pub(super) fn response(reasons: Vec<String>) -> Health {
     let status = if reasons.is_empty() { "ok" } else { "not ready" };
     Health {
         status: status.to_owned(),
@@ -45,11 +45,11 @@ pub(super) fn answer(reasons: Vec<String>) -> Health {
 }
 
 /// The most remarks to list. Further ones are only counted.
-const REMARKS: usize = 10;
+const MAX_REMARKS: usize = 10;
 
 /// Like `response`, with a remark for each master that cannot fail over. These do not affect readiness, or one master
 /// without a replica would take every sentinel out of service.
-pub(super) fn remarked(reasons: Vec<String>, explained: &[Explanation]) -> Health {
+pub(super) fn response_with_remarks(reasons: Vec<String>, explained: &[Explanation]) -> Health {
     let stuck = explained.iter().filter_map(|explained| {
         let obstacle = explained.obstacle.as_ref()?;
         Some(format!(
@@ -59,13 +59,13 @@ pub(super) fn remarked(reasons: Vec<String>, explained: &[Explanation]) -> Healt
         ))
     });
     let mut remarks: Vec<String> = stuck.collect();
-    let more = remarks.len().saturating_sub(REMARKS);
-    remarks.truncate(REMARKS);
+    let more = remarks.len().saturating_sub(MAX_REMARKS);
+    remarks.truncate(MAX_REMARKS);
     if more > 0 {
         remarks.push(format!("and {more} more: 'sentinel-node why' lists them"));
     }
     Health {
         remarks,
-        ..answer(reasons)
+        ..response(reasons)
     }
 }

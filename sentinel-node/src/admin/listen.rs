@@ -31,7 +31,7 @@ use super::routes::{Admin, router};
 use crate::deadlines::HTTP_HEADER;
 
 /// The limit on concurrent connections. Must stay below the 256 descriptors that are withheld from RESP clients.
-const CONNECTIONS: usize = 64;
+const MAX_CONNECTIONS: usize = 64;
 /// Real clients send less than 1 kB of headers.
 const HEADER_BYTES: usize = 16 * 1024;
 /// The maximum age of a connection, across all its requests. This cuts off slow readers and writers.
@@ -43,10 +43,10 @@ const EVICTION_WAIT: Duration = Duration::from_millis(5);
 /// Pause after `accept` failed (no descriptors left): long enough not to spin, short enough to recover.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The delay between attempts to bind a port that another process holds.
-const OPEN_PAUSE: Duration = Duration::from_secs(5);
+const BIND_RETRY: Duration = Duration::from_secs(5);
 
 /// The TLS configuration, which is replaced when its files change.
-type Rules = Arc<ArcSwap<ServerConfig>>;
+type SharedTlsConfig = Arc<ArcSwap<ServerConfig>>;
 
 /// Opens the listener.
 ///
@@ -62,11 +62,11 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener, String> {
 }
 
 /// Waits until another process has released the port, then calls [`serve`].
-pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Admin) {
+pub async fn serve_when_free(address: SocketAddr, tls: Option<SharedTlsConfig>, admin: Admin) {
     let stop = admin.context.stop.clone();
     let opened = async {
         loop {
-            tokio::time::sleep(OPEN_PAUSE).await;
+            tokio::time::sleep(BIND_RETRY).await;
             if let Ok(listener) = bind(address).await {
                 return listener;
             }
@@ -82,7 +82,7 @@ pub async fn serve_when_free(address: SocketAddr, tls: Option<Rules>, admin: Adm
 }
 
 /// Serves the admin API until shutdown. With `tls`, each new connection uses the latest TLS configuration.
-pub async fn serve(listener: TcpListener, tls: Option<Rules>, admin: Admin) {
+pub async fn serve(listener: TcpListener, tls: Option<SharedTlsConfig>, admin: Admin) {
     let stop = admin.context.stop.clone();
     serve_routes(listener, tls, router(admin), stop).await;
 }
@@ -90,31 +90,36 @@ pub async fn serve(listener: TcpListener, tls: Option<Rules>, admin: Admin) {
 /// Serves any routes within the limits of the admin port.
 pub(crate) async fn serve_routes(
     listener: TcpListener,
-    tls: Option<Rules>,
+    tls: Option<SharedTlsConfig>,
     app: Router,
     stop: tokio_util::sync::CancellationToken,
 ) {
-    let mut guests = ConnectionSlots::new(CONNECTIONS);
+    let mut slots = ConnectionSlots::new(MAX_CONNECTIONS);
     tokio::select! {
         () = stop.cancelled() => {}
-        () = accept(&listener, tls.as_ref(), &app, &mut guests) => {}
+        () = accept(&listener, tls.as_ref(), &app, &mut slots) => {}
     }
     // Connections must not outlive the listener.
-    guests.dismiss();
+    slots.evict_all();
 }
 
-async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guests: &mut ConnectionSlots) {
+async fn accept(
+    listener: &TcpListener,
+    tls: Option<&SharedTlsConfig>,
+    app: &Router,
+    slots: &mut ConnectionSlots,
+) {
     let mut failing = false;
     loop {
         match listener.accept().await {
             Ok((stream, from)) => {
                 failing = false;
-                let place = guests.place().await;
+                let slot = slots.acquire().await;
                 // A connection that refuses this option still works.
                 let _ = stream.set_nodelay(true);
-                match tls.map(|rules| TlsAcceptor::from(rules.load_full())) {
-                    None => tokio::spawn(connection(stream, from, app.clone(), place)),
-                    Some(acceptor) => tokio::spawn(secured(stream, acceptor, from, app.clone(), place)),
+                match tls.map(|config| TlsAcceptor::from(config.load_full())) {
+                    None => tokio::spawn(connection(stream, from, app.clone(), slot)),
+                    Some(acceptor) => tokio::spawn(tls_connection(stream, acceptor, from, app.clone(), slot)),
                 };
             }
             Err(error) => {
@@ -131,73 +136,79 @@ async fn accept(listener: &TcpListener, tls: Option<&Rules>, app: &Router, guest
 /// A connection slot, released on drop.
 struct Permit {
     /// Cancelled to evict the connection.
-    leave: Arc<CancellationToken>,
+    evicted: Arc<CancellationToken>,
     _permit: OwnedSemaphorePermit,
 }
 
 /// The connection slots and the open connections, oldest first.
 struct ConnectionSlots {
-    places: Arc<Semaphore>,
-    present: VecDeque<Weak<CancellationToken>>,
+    free: Arc<Semaphore>,
+    open: VecDeque<Weak<CancellationToken>>,
 }
 
 impl ConnectionSlots {
-    fn new(places: usize) -> Self {
+    fn new(capacity: usize) -> Self {
         Self {
-            places: Arc::new(Semaphore::new(places)),
-            present: VecDeque::new(),
+            free: Arc::new(Semaphore::new(capacity)),
+            open: VecDeque::new(),
         }
     }
 
     /// Acquires a slot, evicting the oldest connections if none is free.
-    async fn place(&mut self) -> Permit {
-        self.present.retain(|guest| guest.strong_count() > 0);
+    async fn acquire(&mut self) -> Permit {
+        self.open.retain(|token| token.strong_count() > 0);
         let permit = loop {
-            if let Ok(permit) = Arc::clone(&self.places).try_acquire_owned() {
+            if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 break permit;
             }
-            if let Some(first) = self.present.pop_front().and_then(|guest| guest.upgrade()) {
+            if let Some(first) = self.open.pop_front().and_then(|token| token.upgrade()) {
                 first.cancel();
             }
-            let freed = Arc::clone(&self.places).acquire_owned();
+            let freed = Arc::clone(&self.free).acquire_owned();
             if let Ok(Ok(permit)) = tokio::time::timeout(EVICTION_WAIT, freed).await {
                 break permit;
             }
         };
-        let leave = Arc::new(CancellationToken::new());
-        self.present.push_back(Arc::downgrade(&leave));
+        let evicted = Arc::new(CancellationToken::new());
+        self.open.push_back(Arc::downgrade(&evicted));
         Permit {
-            leave,
+            evicted,
             _permit: permit,
         }
     }
 
-    fn dismiss(&self) {
-        let present = self.present.iter().filter_map(Weak::upgrade);
-        present.for_each(|guest| guest.cancel());
+    fn evict_all(&self) {
+        let present = self.open.iter().filter_map(Weak::upgrade);
+        present.for_each(|token| token.cancel());
     }
 }
 
 /// Serves a TLS connection. It is closed without a response if the handshake times out or is interrupted by eviction.
-async fn secured(stream: TcpStream, acceptor: TlsAcceptor, from: SocketAddr, app: Router, place: Permit) {
+async fn tls_connection(
+    stream: TcpStream,
+    acceptor: TlsAcceptor,
+    from: SocketAddr,
+    app: Router,
+    slot: Permit,
+) {
     let handshake = tokio::time::timeout(HTTP_HEADER, acceptor.accept(stream));
     let accepted = tokio::select! {
         accepted = handshake => accepted,
-        () = place.leave.cancelled() => return,
+        () = slot.evicted.cancelled() => return,
     };
     if let Ok(Ok(stream)) = accepted {
-        connection(stream, from, app, place).await;
+        connection(stream, from, app, slot).await;
     }
 }
 
-async fn connection<S>(stream: S, from: SocketAddr, app: Router, place: Permit)
+async fn connection<S>(stream: S, from: SocketAddr, app: Router, slot: Permit)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (app, asked) = (TowerToHyperService::new(app), AtomicBool::new(false));
+    let (app, had_request) = (TowerToHyperService::new(app), AtomicBool::new(false));
     let service = service_fn(|mut request: Request<Incoming>| {
         request.extensions_mut().insert(from);
-        asked.store(true, Ordering::Relaxed);
+        had_request.store(true, Ordering::Relaxed);
         app.call(request)
     });
     let served = http1::Builder::new()
@@ -209,11 +220,11 @@ where
     tokio::select! {
         // An error means that the client disconnected or did not speak HTTP.
         _ = served.as_mut() => return,
-        () = place.leave.cancelled() => {}
+        () = slot.evicted.cancelled() => {}
         () = tokio::time::sleep(LIFETIME) => {}
     }
     // A connection that never sent a request has no response to finish.
-    if asked.load(Ordering::Relaxed) {
+    if had_request.load(Ordering::Relaxed) {
         served.as_mut().graceful_shutdown();
         let _ = tokio::time::timeout(GRACE, served).await;
     }
@@ -225,32 +236,32 @@ mod tests {
 
     #[tokio::test]
     async fn oldest_connection_is_evicted_at_the_limit() {
-        let mut guests = ConnectionSlots::new(2);
-        let (first, second) = (guests.place().await, guests.place().await);
-        let leave = Arc::clone(&first.leave);
+        let mut slots = ConnectionSlots::new(2);
+        let (first, second) = (slots.acquire().await, slots.acquire().await);
+        let evicted = Arc::clone(&first.evicted);
         // The first connection releases its slot when evicted.
         tokio::spawn(async move {
-            leave.cancelled().await;
+            evicted.cancelled().await;
             drop(first);
         });
-        let third = guests.place().await;
-        assert!(!second.leave.is_cancelled() && !third.leave.is_cancelled());
+        let third = slots.acquire().await;
+        assert!(!second.evicted.is_cancelled() && !third.evicted.is_cancelled());
         // The second connection ignores its eviction, so the third is evicted as well.
-        let leave = Arc::clone(&third.leave);
+        let evicted = Arc::clone(&third.evicted);
         tokio::spawn(async move {
-            leave.cancelled().await;
+            evicted.cancelled().await;
             drop(third);
         });
-        guests.place().await;
-        assert!(second.leave.is_cancelled());
+        slots.acquire().await;
+        assert!(second.evicted.is_cancelled());
     }
 
     #[tokio::test]
     async fn closed_connections_are_forgotten() {
-        let mut guests = ConnectionSlots::new(2);
+        let mut slots = ConnectionSlots::new(2);
         for _ in 0..10 {
-            guests.place().await;
+            slots.acquire().await;
         }
-        assert!(guests.present.len() <= 2);
+        assert!(slots.open.len() <= 2);
     }
 }

@@ -12,27 +12,27 @@ use sentinel_proto::reply::members::cluster_id_text;
 use super::model;
 
 /// The most masters that the readiness probe lists with a reason. Further ones are only counted.
-const LISTED_NAMES: usize = 10;
+const MAX_LISTED_MASTERS: usize = 10;
 
 /// The response to `GET /v1/members`.
 pub(super) fn members(snapshot: &ClusterSnapshot) -> model::Members {
     model::Members {
         cluster_id: (snapshot.cluster_id != 0).then(|| cluster_id_text(snapshot.cluster_id)),
-        names: snapshot.names.iter().map(name).collect(),
+        names: snapshot.masters.iter().map(master_entry).collect(),
         failures_tolerated: snapshot.failures_tolerated,
         reason: snapshot.reason.clone(),
         members: snapshot.members.iter().map(member).collect(),
     }
 }
 
-fn name(snapshot: &MasterSnapshot) -> model::MemberName {
+fn master_entry(snapshot: &MasterSnapshot) -> model::MemberName {
     model::MemberName {
         name: snapshot.name.to_string(),
         enabled: snapshot.enabled,
         suspended_for: other_cluster(snapshot),
         paused: is_paused(snapshot),
         redis_sentinels: snapshot.redis_sentinel,
-        reason: not_acting(Some(snapshot)),
+        reason: why_disabled(Some(snapshot)),
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) fn is_paused(snapshot: &MasterSnapshot) -> bool {
 /// Indexes the masters by name, for callers that look up many.
 pub(super) fn by_name(snapshot: &ClusterSnapshot) -> BTreeMap<&MasterName, &MasterSnapshot> {
     snapshot
-        .names
+        .masters
         .iter()
         .map(|snapshot| (&snapshot.name, snapshot))
         .collect()
@@ -78,13 +78,13 @@ pub(super) fn by_name(snapshot: &ClusterSnapshot) -> BTreeMap<&MasterName, &Mast
 
 /// What to do about an obstacle. Only membership knows why failover has not been enabled.
 pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: &Obstacle) -> String {
-    let own = snapshot.names.iter().find(|name| name.name == *master);
+    let own = snapshot.masters.iter().find(|name| name.name == *master);
     let reason = own
         .and_then(|name| name.reason.as_ref())
         .or(snapshot.reason.as_ref());
     match (obstacle, reason) {
         (
-            Obstacle::Held(Delay::NotEnabled(DisabledReason::Unjoined | DisabledReason::NotEnabled)),
+            Obstacle::Delayed(Delay::NotEnabled(DisabledReason::Unjoined | DisabledReason::NotEnabled)),
             Some(reason),
         ) => reason.clone(),
         _ => obstacle.remedy(master),
@@ -92,7 +92,7 @@ pub(super) fn remedy(snapshot: &ClusterSnapshot, master: &MasterName, obstacle: 
 }
 
 /// Why failover is disabled for a master, or `None` if it is enabled. A master without a snapshot was only just added.
-pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
+pub(super) fn why_disabled(name: Option<&MasterSnapshot>) -> Option<String> {
     let Some(name) = name else {
         return Some("not checked yet".to_owned());
     };
@@ -109,19 +109,19 @@ pub(super) fn not_acting(name: Option<&MasterSnapshot>) -> Option<String> {
 
 /// Why this sentinel can fail over no master at all; otherwise empty. A problem with some masters must not turn away
 /// the clients of others. `snapshot.reason` alone is not enough either, because it may concern a non-member.
-pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -> Vec<String> {
+pub(super) fn why_all_disabled(snapshot: &ClusterSnapshot, has_majority: bool) -> Vec<String> {
     if snapshot.cluster_id == 0 && snapshot.members.is_empty() {
         return vec!["the cluster is not known yet: this sentinel is starting".to_owned()];
     }
     let unjoined = snapshot.cluster_id == 0;
-    let ill = snapshot
+    let is_unhealthy = snapshot
         .members
         .iter()
         .any(|member| member.is_self && !member.healthy);
     // A pause is deliberate, so it does not affect readiness.
-    let mut names = snapshot.names.iter().filter(|name| !is_paused(name)).peekable();
-    let idle = names.peek().is_some() && names.all(|name| not_acting(Some(name)).is_some());
-    if has_majority && !unjoined && !ill && !idle {
+    let mut masters = snapshot.masters.iter().filter(|name| !is_paused(name)).peekable();
+    let all_disabled = masters.peek().is_some() && masters.all(|name| why_disabled(Some(name)).is_some());
+    if has_majority && !unjoined && !is_unhealthy && !all_disabled {
         return Vec::new();
     }
     let mut reasons = Vec::new();
@@ -129,13 +129,13 @@ pub(super) fn why_nothing_acts(snapshot: &ClusterSnapshot, has_majority: bool) -
         reasons.push("this sentinel has not joined a cluster, and does not reconfigure Redis".to_owned());
     }
     reasons.extend(snapshot.reason.clone());
-    let of_names = snapshot.names.iter().filter_map(|name| {
-        let why = not_acting(Some(name))?;
+    let per_master = snapshot.masters.iter().filter_map(|name| {
+        let why = why_disabled(Some(name))?;
         (snapshot.reason.as_ref() != Some(&why)).then(|| format!("{}: {why}", name.name))
     });
-    let of_names: Vec<String> = of_names.collect();
-    let more = of_names.len().saturating_sub(LISTED_NAMES);
-    reasons.extend(of_names.into_iter().take(LISTED_NAMES));
+    let per_master: Vec<String> = per_master.collect();
+    let more = per_master.len().saturating_sub(MAX_LISTED_MASTERS);
+    reasons.extend(per_master.into_iter().take(MAX_LISTED_MASTERS));
     if more > 0 {
         reasons.push(format!("and {more} more: 'sentinel-node members' lists them"));
     }

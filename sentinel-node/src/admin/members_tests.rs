@@ -11,7 +11,7 @@ fn master(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn of_name(name: &str) -> MasterSnapshot {
+fn master_snapshot(name: &str) -> MasterSnapshot {
     MasterSnapshot {
         name: master(name),
         enabled: true,
@@ -21,7 +21,7 @@ fn of_name(name: &str) -> MasterSnapshot {
     }
 }
 
-fn this(role: Role) -> MemberSnapshot {
+fn own_member(role: Role) -> MemberSnapshot {
     MemberSnapshot {
         measured: Default::default(),
         node: Some(NodeId(1)),
@@ -39,14 +39,14 @@ fn this(role: Role) -> MemberSnapshot {
     }
 }
 
-fn acting() -> ClusterSnapshot {
+fn enabled_cluster() -> ClusterSnapshot {
     ClusterSnapshot {
         is_forming: false,
-        is_needed: false,
+        is_needed_for_change: false,
         warnings: Vec::new(),
         cluster_id: 255,
-        members: vec![this(Role::Voter)],
-        names: vec![of_name("m"), of_name("n")],
+        members: vec![own_member(Role::Voter)],
+        masters: vec![master_snapshot("m"), master_snapshot("n")],
         failures_tolerated: 1,
         reason: None,
     }
@@ -54,7 +54,7 @@ fn acting() -> ClusterSnapshot {
 
 #[test]
 fn members_json_round_trips() {
-    let mut snapshot = acting();
+    let mut snapshot = enabled_cluster();
     snapshot.members.push(MemberSnapshot {
         measured: Default::default(),
         node: None,
@@ -70,8 +70,8 @@ fn members_json_round_trips() {
         stable_ms: None,
         version: None,
     });
-    snapshot.names[1].suspended_for = Some(0xaa);
-    snapshot.names[1].redis_sentinel = 2;
+    snapshot.masters[1].suspended_for = Some(0xaa);
+    snapshot.masters[1].redis_sentinel = 2;
     let written = members(&snapshot);
     let value = serde_json::to_value(&written).unwrap();
     let read: model::Members = serde_json::from_value(value.clone()).unwrap();
@@ -101,60 +101,66 @@ fn members_json_round_trips() {
 
 #[test]
 fn disabled_failover_always_has_a_reason() {
-    assert_eq!(not_acting(Some(&of_name("m"))), None);
+    assert_eq!(why_disabled(Some(&master_snapshot("m"))), None);
     let not_enabled = MasterSnapshot {
         enabled: false,
-        ..of_name("m")
+        ..master_snapshot("m")
     };
     assert_eq!(
-        not_acting(Some(&not_enabled)).as_deref(),
+        why_disabled(Some(&not_enabled)).as_deref(),
         Some("failover is not enabled yet")
     );
     let explained = MasterSnapshot {
         reason: Some("start the others".to_owned()),
         ..not_enabled
     };
-    assert_eq!(not_acting(Some(&explained)).as_deref(), Some("start the others"));
-    assert!(not_acting(None).is_some());
+    assert_eq!(
+        why_disabled(Some(&explained)).as_deref(),
+        Some("start the others")
+    );
+    assert!(why_disabled(None).is_some());
 }
 
 #[test]
 fn node_is_ready_if_failover_is_enabled_for_any_master() {
     let none: Vec<String> = Vec::new();
-    assert_eq!(why_nothing_acts(&acting(), true), none);
+    assert_eq!(why_all_disabled(&enabled_cluster(), true), none);
 
-    let mut one_suspended = acting();
-    one_suspended.names[1].suspended_for = Some(1);
+    let mut one_suspended = enabled_cluster();
+    one_suspended.masters[1].suspended_for = Some(1);
     one_suspended.reason = Some("the sentinel at a:1 does not let this one in".to_owned());
     assert_eq!(
-        why_nothing_acts(&one_suspended, true),
+        why_all_disabled(&one_suspended, true),
         none,
         "the other name is acted on"
     );
 
-    let mut lost = acting();
+    let mut lost = enabled_cluster();
     lost.reason = Some("no majority: not connected are a:1".to_owned());
     assert_eq!(
-        why_nothing_acts(&lost, false),
+        why_all_disabled(&lost, false),
         ["no majority: not connected are a:1"]
     );
 
-    let mut ill = acting();
-    ill.members[0].healthy = false;
-    ill.reason = Some("its data directory is a copy".to_owned());
-    assert_eq!(why_nothing_acts(&ill, true), ["its data directory is a copy"]);
+    let mut unhealthy = enabled_cluster();
+    unhealthy.members[0].healthy = false;
+    unhealthy.reason = Some("its data directory is a copy".to_owned());
+    assert_eq!(
+        why_all_disabled(&unhealthy, true),
+        ["its data directory is a copy"]
+    );
 
-    let mut not_enabled = acting();
-    for snapshot in &mut not_enabled.names {
+    let mut not_enabled = enabled_cluster();
+    for snapshot in &mut not_enabled.masters {
         snapshot.enabled = false;
     }
-    not_enabled.names[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
+    not_enabled.masters[0].reason = Some("1 voter(s), the quorum is 2".to_owned());
     assert_eq!(
-        why_nothing_acts(&not_enabled, true),
+        why_all_disabled(&not_enabled, true),
         ["m: 1 voter(s), the quorum is 2", "n: failover is not enabled yet"]
     );
     assert_eq!(
-        why_nothing_acts(&ClusterSnapshot::default(), true),
+        why_all_disabled(&ClusterSnapshot::default(), true),
         ["the cluster is not known yet: this sentinel is starting"]
     );
 }
@@ -164,29 +170,29 @@ fn unjoined_node_deduplicates_and_limits_its_reasons() {
     let general = "no other sentinel was met: start the others";
     let mut unjoined = ClusterSnapshot {
         is_forming: false,
-        is_needed: false,
+        is_needed_for_change: false,
         warnings: Vec::new(),
         cluster_id: 0,
-        members: vec![this(Role::Unjoined)],
-        names: vec![of_name("m")],
+        members: vec![own_member(Role::Unjoined)],
+        masters: vec![master_snapshot("m")],
         failures_tolerated: 0,
         reason: Some(general.to_owned()),
     };
-    unjoined.names[0].enabled = false;
-    unjoined.names[0].reason = Some(general.to_owned());
-    let reasons = why_nothing_acts(&unjoined, false);
+    unjoined.masters[0].enabled = false;
+    unjoined.masters[0].reason = Some(general.to_owned());
+    let reasons = why_all_disabled(&unjoined, false);
     assert!(
         reasons.len() == 2 && reasons[0].starts_with("this sentinel has not joined"),
         "{reasons:?}"
     );
     assert_eq!(reasons[1], general);
-    let many = (0..2 * LISTED_NAMES).map(|number| MasterSnapshot {
+    let many = (0..2 * MAX_LISTED_MASTERS).map(|number| MasterSnapshot {
         enabled: false,
-        ..of_name(&format!("m{number}"))
+        ..master_snapshot(&format!("m{number}"))
     });
-    unjoined.names = many.collect();
-    let reasons = why_nothing_acts(&unjoined, false);
-    assert_eq!(reasons.len(), 3 + LISTED_NAMES);
+    unjoined.masters = many.collect();
+    let reasons = why_all_disabled(&unjoined, false);
+    assert_eq!(reasons.len(), 3 + MAX_LISTED_MASTERS);
     assert_eq!(
         reasons.last().unwrap(),
         "and 10 more: 'sentinel-node members' lists them"

@@ -30,8 +30,8 @@ pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanat
     downtimes(&mut page, reader, context.clock.wall());
     servers::write(&mut page, reader);
     failovers::write(&mut page, reader, explained);
-    exporter::write(page.under("redis_sentinel"), reader);
-    process::write(page.under("process"));
+    exporter::write(page.with_prefix("redis_sentinel"), reader);
+    process::write(page.with_prefix("process"));
     page.text()
 }
 
@@ -148,16 +148,16 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     let groups = || reader.state.groups.values();
     page.family("master_downtime", "gauge", "The master is in downtime.");
     for group in groups() {
-        let rests = group.downtime(&group.address, now).is_some();
+        let in_downtime = group.downtime(&group.address, now).is_some();
         page.sample(
             "master_downtime",
             &[("master", group.name.as_str())],
-            u64::from(rests),
+            u64::from(in_downtime),
         );
     }
     page.family("instance_downtime", "gauge", "The server is in downtime.");
     for group in groups() {
-        for (server, _) in group.resting(now) {
+        for (server, _) in group.in_downtime(now) {
             // Prometheus renames the `instance` label, so `server` repeats it. `instance` is kept for existing queries.
             let server = server.to_string();
             let labels = [
@@ -223,7 +223,7 @@ fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
     );
     let mut family = |name: &str, help: &str, value: fn(&MasterSnapshot) -> u64| {
         page.family(name, "gauge", help);
-        for snapshot in &snapshot.names {
+        for snapshot in &snapshot.masters {
             page.sample(name, &[("master", snapshot.name.as_str())], value(snapshot));
         }
     };

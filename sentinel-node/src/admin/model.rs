@@ -367,7 +367,7 @@ pub struct MemberName {
 impl MemberName {
     /// Whether this cluster currently fails over and repairs the master.
     #[must_use]
-    pub fn is_acted_on(&self) -> bool {
+    pub fn is_failover_enabled(&self) -> bool {
         self.enabled && self.suspended_for.is_none() && self.reason.is_none()
     }
 }

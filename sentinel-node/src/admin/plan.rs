@@ -6,14 +6,14 @@ use sentinel_core::decide::groups::Timeline;
 use super::model;
 
 /// Converts an open or finished plan, merging in the steps that this sentinel has `observed` locally.
-pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
+pub(super) fn plan(plan: &Plan, state: &State, observed: &Timeline) -> model::Plan {
     let mut steps: Vec<_> = plan
         .timeline
         .iter()
         .map(|(step, at)| (step.name(), *at))
         .collect();
     // Insert rather than sort: the log's order is correct even if its proposers' clocks disagree.
-    for (name, at) in seen.steps(plan.failover_epoch) {
+    for (name, at) in observed.steps(plan.failover_epoch) {
         let before = steps.iter().take_while(|(_, other)| *other <= at).count();
         steps.insert(before, (name, at));
     }
@@ -65,9 +65,9 @@ pub(super) fn plan(plan: &Plan, state: &State, seen: &Timeline) -> model::Plan {
     }
 }
 
-pub(super) fn closed(closed: &ClosedPlan, state: &State, seen: &Timeline) -> model::ClosedPlan {
+pub(super) fn closed(closed: &ClosedPlan, state: &State, observed: &Timeline) -> model::ClosedPlan {
     model::ClosedPlan {
-        plan: plan(&closed.plan, state, seen),
+        plan: plan(&closed.plan, state, observed),
         outcome: closed.outcome.name().to_owned(),
         loss_bound_bytes: closed.loss_bound_bytes,
     }

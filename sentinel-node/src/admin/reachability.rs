@@ -2,7 +2,7 @@
 
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_proto::peer::{Seen, Targets};
+use sentinel_proto::peer::{TargetStatus, Targets};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -31,7 +31,7 @@ struct Target {
     s_down_ms: Option<u64>,
 }
 
-fn target(seen: &Seen) -> Target {
+fn target(seen: &TargetStatus) -> Target {
     Target {
         address: seen.address.to_string(),
         evidence: seen.class.name().to_owned(),
@@ -50,13 +50,13 @@ pub(super) async fn matrix(State(admin): State<Admin>, Path(name): Path<String>)
     let Some(group) = state.groups.get(name.as_str()) else {
         return Failure::no_such_master(&name).into_response();
     };
-    let sights = (admin.sight)(Targets::Servers(group.name.clone())).await;
+    let reports = (admin.reachability)(Targets::Servers(group.name.clone())).await;
     let rows = state.members.iter().map(|(node, member)| Observer {
         sentinel: member.myid.to_string(),
         address: member.address.to_string(),
-        servers: sights
+        servers: reports
             .get(node)
-            .map(|sight| sight.seen.iter().map(target).collect()),
+            .map(|report| report.results.iter().map(target).collect()),
     });
     Json(rows.collect::<Vec<_>>()).into_response()
 }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::failure::Failure;
-use super::routes::{Admin, DryRun, refused};
+use super::routes::{Admin, DryRun, to_failure};
 use crate::changes::control::{MembersWrite, Write};
 use crate::config::{self, Role};
 
@@ -41,7 +41,7 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
     let is_admin = admin.access.may_change(&headers, Role::Admin).is_ok();
     let (state, parameters) = (
         admin.context.view.state.load(),
-        admin.context.parameters.load().shown(crate::log::level()),
+        admin.context.parameters.load().entries(crate::log::level()),
     );
     let text = config::export(&state, &parameters, is_admin);
     Json(Export {
@@ -78,6 +78,6 @@ pub(super) async fn recover(
         .await;
     Ok(Json(Recovery {
         recovered: !dry_run,
-        prediction: written.map_err(|error| refused(&error))?,
+        prediction: written.map_err(|error| to_failure(&error))?,
     }))
 }

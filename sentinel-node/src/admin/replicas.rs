@@ -9,10 +9,10 @@ use sentinel_core::commit::Attribution;
 use sentinel_proto::HostPort;
 use serde::Deserialize;
 
-use super::failover::{address, bad_query};
+use super::failover::{bad_query, parse_address};
 use super::failure::Failure;
 use super::model::Health;
-use super::routes::{Admin, allowed, changed};
+use super::routes::{Admin, authorized_master, change_response};
 
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -24,7 +24,7 @@ pub(super) struct Replica {
 }
 
 fn server(query: Result<Query<Replica>, QueryRejection>) -> Result<HostPort, Failure> {
-    address(&query.map_err(|rejected| bad_query(&rejected))?.server)
+    parse_address(&query.map_err(|rejected| bad_query(&rejected))?.server)
 }
 
 #[utoipa::path(
@@ -43,8 +43,8 @@ pub(super) async fn add(
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
-    Ok(changed(
+    let name = authorized_master(&admin, &name, &headers)?;
+    Ok(change_response(
         admin
             .context
             .operations
@@ -69,8 +69,8 @@ pub(super) async fn destroy(
     query: Result<Query<Replica>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let name = allowed(&admin, &name, &headers)?;
-    Ok(changed(
+    let name = authorized_master(&admin, &name, &headers)?;
+    Ok(change_response(
         admin
             .context
             .operations

@@ -28,7 +28,7 @@ use super::{health, snapshot};
 const EPOCH_HEADER: &str = "sentinel-config-epoch";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Question {
+enum HealthCheck {
     Primary,
     Replica,
     ReadOnly,
@@ -38,7 +38,7 @@ enum Question {
 /// What this sentinel knows of the server.
 #[derive(Debug, Clone, Copy, Default)]
 #[allow(clippy::struct_excessive_bools)] // Independent inputs of the decision table in `judge`.
-struct Known {
+struct ServerState {
     /// The server is the committed master.
     is_master: bool,
     /// `sentinel stale-reads` allows this sentinel to report the master's address.
@@ -54,54 +54,54 @@ struct Known {
 }
 
 /// Implements the table in the module header. The error is the reason for a 503.
-fn judge(question: Question, known: Known, most_lag: Option<u64>) -> Result<(), &'static str> {
-    let primary = match known {
-        Known { is_master: false, .. } => Err("it is not the master"),
-        Known {
+fn judge(check: HealthCheck, state: ServerState, max_lag: Option<u64>) -> Result<(), &'static str> {
+    let primary = match state {
+        ServerState { is_master: false, .. } => Err("it is not the master"),
+        ServerState {
             is_current: false, ..
         } => Err("it was the master, but this sentinel has lost contact with the majority"),
-        Known { is_odown: true, .. } => Err("it is the master, and objectively down"),
+        ServerState { is_odown: true, .. } => Err("it is the master, and objectively down"),
         _ => Ok(()),
     };
-    let replica = match known {
-        Known { is_master: true, .. } => Err("it is the master"),
-        Known { is_alive: false, .. } => Err("it does not answer"),
-        Known {
+    let replica = match state {
+        ServerState { is_master: true, .. } => Err("it is the master"),
+        ServerState { is_alive: false, .. } => Err("it does not answer"),
+        ServerState {
             is_attached: false, ..
         } => Err("it has no link to the master"),
-        _ => match (most_lag, known.lag) {
-            (Some(most), Some(lag)) if lag > most => Err("it is too far behind the master"),
+        _ => match (max_lag, state.lag) {
+            (Some(limit), Some(lag)) if lag > limit => Err("it is too far behind the master"),
             (Some(_), None) => Err("its replication lag is unknown"),
             _ => Ok(()),
         },
     };
-    match question {
-        Question::Primary => primary,
-        Question::Replica => replica,
-        Question::ReadOnly if known.is_master => primary,
-        Question::ReadOnly => replica,
-        Question::Alive if known.is_alive => Ok(()),
-        Question::Alive => Err("it does not answer"),
+    match check {
+        HealthCheck::Primary => primary,
+        HealthCheck::Replica => replica,
+        HealthCheck::ReadOnly if state.is_master => primary,
+        HealthCheck::ReadOnly => replica,
+        HealthCheck::Alive if state.is_alive => Ok(()),
+        HealthCheck::Alive => Err("it does not answer"),
     }
 }
 
-fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known> {
-    let same = |other: &HostPort| reader.view.names.same(other, server);
+fn server_state(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<ServerState> {
+    let same = |other: &HostPort| reader.view.resolver.same(other, server);
     let is_master = same(&group.address);
     let address = match is_master {
         true => &group.address,
         false => group.replicas.keys().find(|replica| same(replica))?,
     };
-    let seen = reader.replication(group, address);
-    Some(Known {
+    let replication = reader.replication(group, address);
+    Some(ServerState {
         is_master,
         is_current: reader.may_route(group),
         is_odown: reader
             .group_view(group)
             .is_some_and(|observations| observations.odown_since.is_some()),
-        is_alive: seen.is_alive,
-        is_attached: seen.is_attached,
-        lag: seen.lag,
+        is_alive: replication.is_alive,
+        is_attached: replication.is_attached,
+        lag: replication.lag,
     })
 }
 
@@ -109,20 +109,20 @@ fn known(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option<Known>
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Most {
+pub(super) struct LagQuery {
     /// The largest acceptable lag, in bytes.
     #[param(format = "uint64")]
     lag: Option<u64>,
 }
 
-type Asked = (
+type Extractors = (
     State<Admin>,
     Path<(String, String)>,
-    Result<Query<Most>, QueryRejection>,
+    Result<Query<LagQuery>, QueryRejection>,
 );
 
-fn answer(question: Question, (State(admin), Path((name, server)), query): Asked) -> Response {
-    let Ok(Query(most)) = query else {
+fn answer(check: HealthCheck, (State(admin), Path((name, server)), query): Extractors) -> Response {
+    let Ok(Query(limit)) = query else {
         let failure = Failure::new(
             StatusCode::BAD_REQUEST,
             "the only valid parameter is lag=BYTES",
@@ -137,8 +137,8 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
     let found = server
         .parse()
         .ok()
-        .and_then(|server| known(&reader, group, &server));
-    let Some(known) = found else {
+        .and_then(|server| server_state(&reader, group, &server));
+    let Some(state) = found else {
         let failure = Failure::new(
             StatusCode::NOT_FOUND,
             format!("'{server}' is not a server of {name}"),
@@ -146,14 +146,14 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
         );
         return failure.into_response();
     };
-    let verdict = judge(question, known, most.lag).err();
+    let verdict = judge(check, state, limit.lag).err();
     let status = match verdict {
         None => StatusCode::OK,
         Some(_) => StatusCode::SERVICE_UNAVAILABLE,
     };
     let header = [(EPOCH_HEADER, group.config_epoch.to_string())];
     let reasons = verdict.map(str::to_owned).into_iter().collect();
-    (status, header, Json(health::answer(reasons))).into_response()
+    (status, header, Json(health::response(reasons))).into_response()
 }
 
 #[utoipa::path(
@@ -165,37 +165,37 @@ fn answer(question: Question, (State(admin), Path((name, server)), query): Asked
 pub(super) async fn primary(
     admin: State<Admin>,
     path: Path<(String, String)>,
-    query: Result<Query<Most>, QueryRejection>,
+    query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Response {
-    answer(Question::Primary, (admin, path, query))
+    answer(HealthCheck::Primary, (admin, path, query))
 }
 
 #[utoipa::path(
     get, path = "/replica/{master}/{server}", operation_id = "roles_replica",
     summary = "200 if the server is a connected replica",
-    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), Most),
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), LagQuery),
     responses((status = 200, body = Health), (status = 503, body = Health))
 )]
 pub(super) async fn replica(
     admin: State<Admin>,
     path: Path<(String, String)>,
-    query: Result<Query<Most>, QueryRejection>,
+    query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Response {
-    answer(Question::Replica, (admin, path, query))
+    answer(HealthCheck::Replica, (admin, path, query))
 }
 
 #[utoipa::path(
     get, path = "/read-only/{master}/{server}", operation_id = "roles_read_only",
     summary = "200 if the server is the master or a connected replica",
-    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), Most),
+    params(("master" = String, Path), ("server" = String, Path, pattern = "^.+:[0-9]{1,5}$"), LagQuery),
     responses((status = 200, body = Health), (status = 503, body = Health))
 )]
 pub(super) async fn read_only(
     admin: State<Admin>,
     path: Path<(String, String)>,
-    query: Result<Query<Most>, QueryRejection>,
+    query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Response {
-    answer(Question::ReadOnly, (admin, path, query))
+    answer(HealthCheck::ReadOnly, (admin, path, query))
 }
 
 #[utoipa::path(
@@ -207,16 +207,16 @@ pub(super) async fn read_only(
 pub(super) async fn alive(
     admin: State<Admin>,
     path: Path<(String, String)>,
-    query: Result<Query<Most>, QueryRejection>,
+    query: Result<Query<LagQuery>, QueryRejection>,
 ) -> Response {
-    answer(Question::Alive, (admin, path, query))
+    answer(HealthCheck::Alive, (admin, path, query))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const MASTER: Known = Known {
+    const MASTER: ServerState = ServerState {
         is_master: true,
         is_current: true,
         is_odown: false,
@@ -224,32 +224,32 @@ mod tests {
         is_attached: false,
         lag: Some(0),
     };
-    const REPLICA: Known = Known {
+    const REPLICA: ServerState = ServerState {
         is_master: false,
         is_attached: true,
         lag: Some(100),
         ..MASTER
     };
 
-    fn yes(known: Known, most: Option<u64>) -> String {
+    fn passed_checks(state: ServerState, limit: Option<u64>) -> String {
         let all = [
-            (Question::Primary, 'p'),
-            (Question::Replica, 'r'),
-            (Question::ReadOnly, 'o'),
-            (Question::Alive, 'a'),
+            (HealthCheck::Primary, 'p'),
+            (HealthCheck::Replica, 'r'),
+            (HealthCheck::ReadOnly, 'o'),
+            (HealthCheck::Alive, 'a'),
         ];
-        let yes = all
+        let passed = all
             .into_iter()
-            .filter(|(question, _)| judge(*question, known, most).is_ok());
-        yes.map(|(_, letter)| letter).collect()
+            .filter(|(check, _)| judge(*check, state, limit).is_ok());
+        passed.map(|(_, letter)| letter).collect()
     }
 
     #[test]
     fn checks_depend_on_role_health_and_lag() {
-        for (known, most, expected) in [
+        for (state, limit, expected) in [
             (MASTER, None, "poa"),
             (
-                Known {
+                ServerState {
                     is_current: false,
                     ..MASTER
                 },
@@ -257,7 +257,7 @@ mod tests {
                 "a",
             ),
             (
-                Known {
+                ServerState {
                     is_odown: true,
                     ..MASTER
                 },
@@ -265,7 +265,7 @@ mod tests {
                 "a",
             ),
             (
-                Known {
+                ServerState {
                     is_alive: false,
                     ..MASTER
                 },
@@ -275,10 +275,10 @@ mod tests {
             (REPLICA, None, "roa"),
             (REPLICA, Some(100), "roa"),
             (REPLICA, Some(99), "a"),
-            (Known { lag: None, ..REPLICA }, Some(99), "a"),
-            (Known { lag: None, ..REPLICA }, None, "roa"),
+            (ServerState { lag: None, ..REPLICA }, Some(99), "a"),
+            (ServerState { lag: None, ..REPLICA }, None, "roa"),
             (
-                Known {
+                ServerState {
                     is_attached: false,
                     ..REPLICA
                 },
@@ -286,7 +286,7 @@ mod tests {
                 "a",
             ),
             (
-                Known {
+                ServerState {
                     is_alive: false,
                     ..REPLICA
                 },
@@ -295,7 +295,7 @@ mod tests {
             ),
             // A sentinel without a majority can still observe replication.
             (
-                Known {
+                ServerState {
                     is_current: false,
                     ..REPLICA
                 },
@@ -303,7 +303,7 @@ mod tests {
                 "roa",
             ),
         ] {
-            assert_eq!(yes(known, most), expected, "{known:?} {most:?}");
+            assert_eq!(passed_checks(state, limit), expected, "{state:?} {limit:?}");
         }
     }
 
@@ -311,7 +311,7 @@ mod tests {
     fn no_server_passes_as_both_master_and_replica() {
         for bits in 0..32u8 {
             let has = |bit: u8| bits & (1 << bit) != 0;
-            let known = Known {
+            let state = ServerState {
                 is_master: has(0),
                 is_current: has(1),
                 is_odown: has(2),
@@ -319,12 +319,12 @@ mod tests {
                 is_attached: has(4),
                 lag: None,
             };
-            let yes = yes(known, None);
-            assert!(!(yes.contains('p') && yes.contains('r')), "{known:?}");
+            let passed = passed_checks(state, None);
+            assert!(!(passed.contains('p') && passed.contains('r')), "{state:?}");
             assert_eq!(
-                yes.contains('o'),
-                yes.contains('p') || yes.contains('r'),
-                "{known:?}"
+                passed.contains('o'),
+                passed.contains('p') || passed.contains('r'),
+                "{state:?}"
             );
         }
     }

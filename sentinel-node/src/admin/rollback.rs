@@ -9,19 +9,19 @@ use sentinel_core::commit::rollback::{NoRollback, options_before};
 use sentinel_core::commit::{Attribution, Command};
 use serde::Deserialize;
 
-use crate::config::declared::{Difference, Wanted};
+use crate::config::declared::{Difference, MasterChange};
 
-use super::apply::shown;
+use super::apply::to_declared;
 use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::Applied;
-use super::routes::{Admin, allowed, refused};
+use super::routes::{Admin, authorized_master, to_failure};
 
 /// A misspelt `dry_run` must not change anything.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Back {
+pub(super) struct RollbackQuery {
     /// The index of the audit entry.
     #[param(format = "uint64")]
     before: u64,
@@ -34,31 +34,36 @@ pub(super) struct Back {
     post, path = "/v1/masters/{name}/rollback", operation_id = "rollback",
     summary = "Restore the options from before an audit entry",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path), Back),
+    params(("name" = String, Path), RollbackQuery),
     responses((status = 200, body = Applied))
 )]
 pub(super) async fn rollback(
     State(admin): State<Admin>,
     Path(name): Path<String>,
-    query: Result<Query<Back>, QueryRejection>,
+    query: Result<Query<RollbackQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Response {
-    let asked = allowed(&admin, &name, &headers).and_then(|name| {
-        let Query(back) = query.map_err(|rejected| bad_query(&rejected))?;
+    let parsed = authorized_master(&admin, &name, &headers).and_then(|name| {
+        let Query(params) = query.map_err(|rejected| bad_query(&rejected))?;
         let state = admin.context.view.state.load();
-        let way = options_before(&state, &name, back.before).map_err(|why| no_way(&name, &why))?;
-        Ok((name, way, back.dry_run))
+        let restored =
+            options_before(&state, &name, params.before).map_err(|why| rollback_failure(&name, &why))?;
+        Ok((name, restored, params.dry_run))
     });
-    let (name, way, dry_run) = match asked {
-        Ok(asked) => asked,
+    let (name, restored, dry_run) = match parsed {
+        Ok(parsed) => parsed,
         Err(failure) => return failure.into_response(),
     };
-    let changed: Vec<_> = way.options.into_iter().map(|o| (o.before, o.after)).collect();
+    let changed: Vec<_> = restored
+        .options
+        .into_iter()
+        .map(|o| (o.before, o.after))
+        .collect();
     let mut masters = Vec::new();
     if !changed.is_empty() {
         let difference = Difference::of_options(&name, changed);
-        if let (Wanted::Set(changes), false) = (&difference.wanted, dry_run) {
+        if let (MasterChange::Set(changes), false) = (&difference.wanted, dry_run) {
             let set = admin.context.operations.change(
                 by,
                 Command::SetOptions {
@@ -67,12 +72,12 @@ pub(super) async fn rollback(
                 },
             );
             if let Err(error) = set.await {
-                return refused(&error).into_response();
+                return to_failure(&error).into_response();
             }
         }
-        masters.push(shown(difference));
+        masters.push(to_declared(difference));
     }
-    let forgotten = way.forgotten.and_then(|option| option.row()).map(|row| {
+    let forgotten = restored.lost_secret.and_then(|option| option.row()).map(|row| {
         let option = row.name;
         format!(
             "{option} is unchanged because the audit log stores no passwords. To restore it: SENTINEL SET \
@@ -87,7 +92,7 @@ pub(super) async fn rollback(
     .into_response()
 }
 
-fn no_way(name: &sentinel_proto::MasterName, why: &NoRollback) -> Failure {
+fn rollback_failure(name: &sentinel_proto::MasterName, why: &NoRollback) -> Failure {
     match why {
         NoRollback::NoSuchMaster => Failure::no_such_master(name.as_str()),
         other => Failure::new(

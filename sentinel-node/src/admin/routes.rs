@@ -46,11 +46,11 @@ pub struct Admin {
     /// Explains whether each master can fail over.
     pub why: WhyPort,
     /// Asks every sentinel which servers or peers it can reach.
-    pub sight: ReachabilityPort,
+    pub reachability: ReachabilityPort,
     /// Queries the Redis servers for `/v1/check`.
     pub surveyor: Arc<Surveyor>,
     /// Metrics recorded through the `metrics` crate, if a recorder is installed.
-    pub recorded: Option<PrometheusHandle>,
+    pub recorder: Option<PrometheusHandle>,
 }
 
 /// The JSON API, which may need a token.
@@ -64,14 +64,14 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(reachability::matrix))
         .routes(routes!(check::all))
         .routes(routes!(check::one))
-        .routes(routes!(cluster::group))
+        .routes(routes!(cluster::list))
         .routes(routes!(audit::list))
         .routes(routes!(audit::history))
         .routes(routes!(status::raft))
         .routes(routes!(events::list))
         .routes(routes!(servers::boot_role))
         .routes(routes!(failover::failover))
-        .routes(routes!(failover::give_up))
+        .routes(routes!(failover::accept_loss))
         .routes(routes!(failover::reset))
         .routes(routes!(failover::set))
         .routes(routes!(rollback::rollback))
@@ -82,7 +82,7 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
         .routes(routes!(servers::drain))
         .routes(routes!(servers::downtime))
         .routes(routes!(apply::apply))
-        .routes(routes!(cluster::found))
+        .routes(routes!(cluster::bootstrap))
         .routes(routes!(cluster::remove))
         .routes(routes!(recovery::recover))
         .routes(routes!(recovery::export))
@@ -124,7 +124,7 @@ pub(super) fn router(admin: Admin) -> Router {
         .fallback(unknown)
         .method_not_allowed_fallback(wrong_method)
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
-        .layer(middleware::from_fn(without_large_body))
+        .layer(middleware::from_fn(reject_large_body))
         .with_state(admin)
 }
 
@@ -145,13 +145,13 @@ async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> 
         return response;
     }
     let author = author(&admin, &request);
-    let what = format!("{} {}", request.method(), told(request.uri()));
+    let request_line = format!("{} {}", request.method(), redacted_uri(request.uri()));
     let attribution = admin.context.attribution(author.clone());
     request.extensions_mut().insert(attribution);
     let response = next.run(request).await;
     if !author.name.is_empty() {
         tracing::info!(
-            "Admin request of '{}': {what}: {}",
+            "Admin request of '{}': {request_line}: {}",
             author.name,
             response.status()
         );
@@ -161,7 +161,7 @@ async fn guard(State(admin): State<Admin>, mut request: Request, next: Next) -> 
 
 /// Identifies the sender for the audit log. Without a valid token the name is empty, and the handler refuses the change.
 fn author(admin: &Admin, request: &Request) -> Author {
-    let token = admin.access.who(request.headers());
+    let token = admin.access.authenticate(request.headers());
     let from = request.extensions().get::<SocketAddr>();
     Author {
         name: token.map(|token| token.name.clone()).unwrap_or_default(),
@@ -172,13 +172,13 @@ fn author(admin: &Admin, request: &Request) -> Author {
 }
 
 /// A request's path and parameters for the log, without passwords.
-fn told(uri: &Uri) -> String {
+fn redacted_uri(uri: &Uri) -> String {
     let Ok(Query(pairs)) = Query::<Vec<(String, String)>>::try_from_uri(uri) else {
         return uri.path().to_owned();
     };
     let is_secret = |name: &str| {
         let row = option_named(&name.to_ascii_lowercase());
-        row.is_some_and(|row| matches!(row.takes, ValueKind::Secret(_)))
+        row.is_some_and(|row| matches!(row.kind, ValueKind::Secret(_)))
     };
     let pair = |(name, value): &(String, String)| match is_secret(name) {
         true => format!(" {name:?}=******"),
@@ -189,7 +189,7 @@ fn told(uri: &Uri) -> String {
 }
 
 /// Refuses an excessive `Content-Length` at once. `DefaultBodyLimit` limits bodies that declare no length.
-async fn without_large_body(request: Request, next: Next) -> Response {
+async fn reject_large_body(request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH);
     let length = announced.and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     if length.is_some_and(|length| length > MAX_BODY_BYTES) {
@@ -214,7 +214,11 @@ pub(super) struct DryRun {
 }
 
 /// Checks that the token has at least the operator role, then that the master exists.
-pub(super) fn allowed(admin: &Admin, name: &str, headers: &HeaderMap) -> Result<MasterName, Failure> {
+pub(super) fn authorized_master(
+    admin: &Admin,
+    name: &str,
+    headers: &HeaderMap,
+) -> Result<MasterName, Failure> {
     admin.access.may_change(headers, Role::Operator)?;
     admin
         .context
@@ -223,14 +227,14 @@ pub(super) fn allowed(admin: &Admin, name: &str, headers: &HeaderMap) -> Result<
         .ok_or_else(|| Failure::no_such_master(name))
 }
 
-pub(super) fn changed(result: Result<(), ControlError>) -> Response {
+pub(super) fn change_response(result: Result<(), ControlError>) -> Response {
     match result {
-        Ok(()) => Json(health::answer(Vec::new())).into_response(),
-        Err(error) => refused(&error).into_response(),
+        Ok(()) => Json(health::response(Vec::new())).into_response(),
+        Err(error) => to_failure(&error).into_response(),
     }
 }
 
-pub(super) fn refused(error: &ControlError) -> Failure {
+pub(super) fn to_failure(error: &ControlError) -> Failure {
     let (status, remedy) = match error {
         ControlError::Rejected(_) => (
             StatusCode::CONFLICT,
@@ -283,9 +287,9 @@ mod tests {
     #[test]
     fn no_password_is_logged_however_it_is_spelled() {
         let uri = "/v1/masters/m/options?AUTH%2Dpass=hunter2&auth-user=a%0Ab";
-        let told = told(&uri.parse().unwrap());
+        let logged = redacted_uri(&uri.parse().unwrap());
         assert_eq!(
-            told,
+            logged,
             "/v1/masters/m/options \"AUTH-pass\"=****** \"auth-user\"=\"a\\nb\""
         );
     }

@@ -6,7 +6,7 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
-use sentinel_core::clients::boot_role::{BootRole, Starting};
+use sentinel_core::clients::boot_role::{BootRole, StartingServer};
 use sentinel_core::commit::Attribution;
 use sentinel_proto::HostPort;
 use serde::{Deserialize, Serialize};
@@ -16,10 +16,10 @@ use crate::changes::control::ControlError;
 use crate::config::Role;
 use crate::operations::BootAnswer;
 
-use super::failover::{address, bad_query};
+use super::failover::{bad_query, parse_address};
 use super::failure::Failure;
 use super::model::Health;
-use super::routes::{Admin, changed, refused};
+use super::routes::{Admin, change_response, to_failure};
 
 /// `GET /v1/boot-role`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -56,7 +56,7 @@ pub struct Drain {
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Starts {
+pub(super) struct BootRoleQuery {
     /// The Redis server.
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
@@ -73,29 +73,29 @@ pub(super) struct Starts {
 #[utoipa::path(
     get, path = "/v1/boot-role", operation_id = "servers_boot_role",
     summary = "The role that a server should start with",
-    params(Starts),
+    params(BootRoleQuery),
     responses((status = 200, body = Boot))
 )]
 pub(super) async fn boot_role(
     State(admin): State<Admin>,
-    query: Result<Query<Starts>, QueryRejection>,
+    query: Result<Query<BootRoleQuery>, QueryRejection>,
 ) -> Result<Response, Failure> {
-    let Query(starts) = query.map_err(|rejected| bad_query(&rejected))?;
-    let starting = Starting {
-        server: &address(&starts.server)?,
-        has_data: starts.data,
-        waited_ms: starts.waited,
+    let Query(params) = query.map_err(|rejected| bad_query(&rejected))?;
+    let starting = StartingServer {
+        server: &parse_address(&params.server)?,
+        has_data: params.data,
+        waited_ms: params.waited,
     };
-    let told = admin
+    let answer = admin
         .context
         .operations
-        .boot_role(starting, starts.master.as_deref())
+        .boot_role(starting, params.master.as_deref())
         .await;
-    Ok(Json(boot(told.map_err(|error| failure(&error))?)).into_response())
+    Ok(Json(boot(answer.map_err(|error| failure(&error))?)).into_response())
 }
 
-fn boot(told: BootAnswer) -> Boot {
-    let (role, of, reason) = match told.role {
+fn boot(answer: BootAnswer) -> Boot {
+    let (role, of, reason) = match answer.role {
         BootRole::Master => ("master", None, None),
         BootRole::ReplicaOf(of) => ("replica", Some(of), None),
         BootRole::Wait(why) => ("wait", None, Some(why.to_string())),
@@ -106,12 +106,12 @@ fn boot(told: BootAnswer) -> Boot {
         (None, Some(_)) => None,
     };
     Boot {
-        master: told.master.to_string(),
+        master: answer.master.to_string(),
         role: role.to_owned(),
         of: of.map(|of| of.to_string()),
         line,
         reason,
-        needs_adding: told.needs_adding,
+        needs_adding: answer.needs_adding,
     }
 }
 
@@ -119,7 +119,7 @@ fn boot(told: BootAnswer) -> Boot {
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Stops {
+pub(super) struct DrainQuery {
     /// The Redis server.
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
@@ -132,21 +132,21 @@ pub(super) struct Stops {
     post, path = "/v1/drain", operation_id = "servers_drain",
     summary = "Move the master role off a server and report whether it can stop",
     description = "Needs a token with the role operator.",
-    params(Stops),
+    params(DrainQuery),
     responses((status = 200, body = Drain))
 )]
 pub(super) async fn drain(
     State(admin): State<Admin>,
-    query: Result<Query<Stops>, QueryRejection>,
+    query: Result<Query<DrainQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     admin.access.may_change(&headers, Role::Operator)?;
-    let Query(stops) = query.map_err(|rejected| bad_query(&rejected))?;
+    let Query(params) = query.map_err(|rejected| bad_query(&rejected))?;
     let drained = admin
         .context
         .operations
-        .drain(by, &address(&stops.server)?, stops.dry_run)
+        .drain(by, &parse_address(&params.server)?, params.dry_run)
         .await;
     let (master, state) = drained.map_err(|error| failure(&error))?;
     let answer = Drain {
@@ -162,7 +162,7 @@ pub(super) async fn drain(
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Work {
+pub(super) struct DowntimeQuery {
     /// The Redis server.
     #[param(pattern = "^.+:[0-9]{1,5}$")]
     server: String,
@@ -178,24 +178,24 @@ pub(super) struct Work {
     post, path = "/v1/downtime", operation_id = "servers_downtime",
     summary = "Start or end a maintenance window for a server",
     description = "Needs a token with the role operator.",
-    params(Work),
+    params(DowntimeQuery),
     responses((status = 200, body = Health))
 )]
 pub(super) async fn downtime(
     State(admin): State<Admin>,
-    query: Result<Query<Work>, QueryRejection>,
+    query: Result<Query<DowntimeQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     admin.access.may_change(&headers, Role::Operator)?;
-    let Query(work) = query.map_err(|rejected| bad_query(&rejected))?;
+    let Query(params) = query.map_err(|rejected| bad_query(&rejected))?;
     let done = admin
         .context
         .operations
-        .downtime(by, &address(&work.server)?, work.seconds, work.reason)
+        .downtime(by, &parse_address(&params.server)?, params.seconds, params.reason)
         .await;
     done.map_err(|error| failure(&error))?;
-    Ok(changed(Ok(())))
+    Ok(change_response(Ok(())))
 }
 
 fn failure(error: &ControlError) -> Failure {
@@ -205,6 +205,6 @@ fn failure(error: &ControlError) -> Failure {
             text,
             "'sentinel-node status' shows the servers, and whether failover is enabled",
         ),
-        other => refused(other),
+        other => to_failure(other),
     }
 }

@@ -107,7 +107,7 @@ fn summary(
     let attached = |address: &&HostPort| {
         reader.instance(group, address).is_some_and(|view| {
             let follows = view.follows.as_ref();
-            let attached = follows.is_some_and(|master| reader.view.names.same(master, &group.address));
+            let attached = follows.is_some_and(|master| reader.view.resolver.same(master, &group.address));
             view.master_link_up && view.sdown_since.is_none() && attached
         })
     };
@@ -134,13 +134,13 @@ fn summary(
         enabled: name.is_some_and(|name| name.enabled),
         suspended_for: name.and_then(members::other_cluster),
         paused: name.is_some_and(members::is_paused),
-        not_acting: members::not_acting(name),
+        not_acting: members::why_disabled(name),
         downtimes: downtimes(group, now),
     }
 }
 
 fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {
-    let downtimes = group.resting(now).map(|(server, downtime)| model::Downtime {
+    let downtimes = group.in_downtime(now).map(|(server, downtime)| model::Downtime {
         server: server.to_string(),
         until: downtime.until.0,
         reason: downtime.reason.clone(),
@@ -151,8 +151,8 @@ fn downtimes(group: &Group, now: WallTime) -> Vec<model::Downtime> {
 
 fn all_options(options: &GroupOptions) -> BTreeMap<String, String> {
     let entry = |row: &OptionRow| {
-        let value = row.of(options).value();
-        let is_secret = matches!(row.takes, ValueKind::Secret(_)) && !value.is_empty();
+        let value = row.value_in(options).value();
+        let is_secret = matches!(row.kind, ValueKind::Secret(_)) && !value.is_empty();
         let displayed = if is_secret { "******".to_owned() } else { value };
         (row.name.to_owned(), displayed)
     };
@@ -165,11 +165,14 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
     let line = info::line(reader, group);
     let options = &group.options;
     let snapshot = reader.view.members.load();
-    let snapshot = snapshot.names.iter().find(|snapshot| snapshot.name == group.name);
+    let snapshot = snapshot
+        .masters
+        .iter()
+        .find(|snapshot| snapshot.name == group.name);
     let observations = reader.group_view(group).unwrap_or_default();
     Some(model::Master {
         summary: summary(reader, group, &line, snapshot, now),
-        hold: observations.hold.clone(),
+        hold: observations.delay_reason.clone(),
         options: model::Options {
             odown_quorum: options.odown_quorum,
             down_after_ms: options.down_after_ms,
@@ -184,7 +187,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
         instances: instances(reader, group),
         opinions: opinions(reader, group),
         lineage: model::Lineage {
-            replication_ids: group.lineage.line.ids().map(ToString::to_string).collect(),
+            replication_ids: group.lineage.chain.ids().map(ToString::to_string).collect(),
             config_files: config_files(group),
             servers: recorded_servers(group),
             held_ms: group.lineage.held_ms,
@@ -292,13 +295,18 @@ pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion
         return Vec::new();
     };
     // Unchanged opinions of a healthy master are only confirmed by a digest, so their age counts from the last confirmation.
-    let confirmed = reader.view.confirmed.load();
+    let confirmed = reader.view.opinions_confirmed.load();
     let opinions = observations.opinions.iter().map(|(node, (opinion, at))| {
-        let again = confirmed.get(node).filter(|_| opinion.is_calm());
-        (node, opinion, at, again.map_or(0, |again| again.ms_since(*at)))
+        let confirmed_at = confirmed.get(node).filter(|_| opinion.is_healthy());
+        (
+            node,
+            opinion,
+            at,
+            confirmed_at.map_or(0, |confirmed_at| confirmed_at.ms_since(*at)),
+        )
     });
     opinions
-        .map(|(node, opinion, at, stood_ms)| model::Opinion {
+        .map(|(node, opinion, at, unchanged_ms)| model::Opinion {
             sentinel: reader
                 .state
                 .members
@@ -307,11 +315,11 @@ pub(super) fn opinions(reader: &Reader<'_>, group: &Group) -> Vec<model::Opinion
             down: opinion.down,
             address: opinion.address.to_string(),
             evidence: opinion.class.name().to_owned(),
-            evidence_ms: opinion.class_age_ms.saturating_add(stood_ms),
+            evidence_ms: opinion.class_age_ms.saturating_add(unchanged_ms),
             silent_ms: opinion.silent_ms,
             refused_count: opinion.refused_count,
             promotable_replicas: opinion.promotable_replicas,
-            age_ms: reader.now.ms_since(at.plus(stood_ms)),
+            age_ms: reader.now.ms_since(at.plus(unchanged_ms)),
         })
         .collect()
 }

@@ -14,7 +14,10 @@ use axum::response::{IntoResponse, Json, Response};
     responses((status = 200, body = Status))
 )]
 pub(super) async fn status(State(admin): State<Admin>, headers: HeaderMap) -> Response {
-    let role = admin.access.who(&headers).map(|token| token.role.to_string());
+    let role = admin
+        .access
+        .authenticate(&headers)
+        .map(|token| token.role.to_string());
     Json(snapshot::status(&admin.context, role)).into_response()
 }
 
@@ -57,7 +60,7 @@ pub(super) async fn raft(State(admin): State<Admin>) -> Response {
     responses((status = 200, body = Health), (status = 503, body = Health))
 )]
 pub(super) async fn healthz() -> Response {
-    Json(health::answer(Vec::new())).into_response()
+    Json(health::response(Vec::new())).into_response()
 }
 
 #[utoipa::path(
@@ -66,7 +69,7 @@ pub(super) async fn healthz() -> Response {
     responses((status = 200, body = Health), (status = 503, body = Health))
 )]
 pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Response {
-    let reasons = health::not_ready(&snapshot::reader(&admin.context));
+    let reasons = health::unready_reasons(&snapshot::reader(&admin.context));
     let status = if reasons.is_empty() {
         StatusCode::OK
     } else {
@@ -77,14 +80,14 @@ pub(super) async fn readyz(State(admin): State<Admin>, headers: HeaderMap) -> Re
         Ok(()) => (admin.why)(None).await.unwrap_or_default(),
         Err(_) => Vec::new(),
     };
-    (status, Json(health::remarked(reasons, &explained))).into_response()
+    (status, Json(health::response_with_remarks(reasons, &explained))).into_response()
 }
 
 pub(super) async fn prometheus(State(admin): State<Admin>) -> Response {
     // If this times out, the other metrics are still useful.
     let explained = (admin.why)(None).await.unwrap_or_default();
     let mut page = metrics::page(&admin.context, &snapshot::reader(&admin.context), &explained);
-    if let Some(recorded) = &admin.recorded {
+    if let Some(recorded) = &admin.recorder {
         admin
             .context
             .view

@@ -199,7 +199,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
             why.summary.push_str(OVERLOADED);
         }
         let name = explained.master.as_str();
-        if members.names.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinel > 0) {
+        if members.masters.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinel > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
         why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {

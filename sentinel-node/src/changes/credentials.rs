@@ -10,12 +10,12 @@ use tokio::time::timeout;
 use crate::acl::AclSettings;
 use crate::config::{Parameters, policy};
 
-const FACT: &str = "runtime-credentials";
+const STORAGE_KEY: &str = "runtime-credentials";
 const USER: &[u8] = b"sentinel-user";
 const PASSWORD: &[u8] = b"sentinel-pass";
 const ACL_USER: &[u8] = b"user ";
 /// Capacity of the save queue. Further saves are refused with a warning.
-const QUEUE: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 type Save = (Credentials, oneshot::Sender<Result<(), String>>);
 
@@ -32,7 +32,7 @@ impl CredentialStore {
     ) -> anyhow::Result<Self> {
         let file = credentials(&acl.users, parameters);
         let source = facts.clone();
-        let stored = match spawn_blocking(move || source.get(FACT)).await? {
+        let stored = match spawn_blocking(move || source.get(STORAGE_KEY)).await? {
             Ok(None) => Ok(Vec::new()),
             Ok(Some(bytes)) => serde_json::from_slice(&bytes).map_err(anyhow::Error::from),
             Err(error) => Err(error.into()),
@@ -60,7 +60,7 @@ impl CredentialStore {
             );
             apply(&restored.credentials, acl, parameters).map_err(anyhow::Error::msg)?;
         }
-        let (sender, saves) = mpsc::channel(QUEUE);
+        let (sender, saves) = mpsc::channel(QUEUE_CAPACITY);
         if had_changes {
             // A discarded change must not return when its line is edited again.
             let _ = sender.try_send((restored.credentials, oneshot::channel().0));
@@ -115,7 +115,7 @@ fn apply(
         .iter()
         .filter(|(subject, _)| subject.starts_with(ACL_USER));
     let lines: Vec<&[u8]> = users.map(|(_, line)| line.as_slice()).collect();
-    acl.restored = Some(load(FACT, &lines.join(&b'\n'), &policy(acl.all_channels))?);
+    acl.restored = Some(load(STORAGE_KEY, &lines.join(&b'\n'), &policy(acl.all_channels))?);
     Ok(())
 }
 
@@ -125,12 +125,12 @@ async fn write(facts: LocalFacts, file: Credentials, mut saves: mpsc::Receiver<S
         let put = move || -> anyhow::Result<()> {
             let bytes = serde_json::to_vec(&changes)?;
             if facts
-                .get(FACT)
+                .get(STORAGE_KEY)
                 .is_ok_and(|stored| stored.as_deref().unwrap_or(b"[]") == bytes)
             {
                 return Ok(());
             }
-            Ok(facts.put(FACT, &bytes)?)
+            Ok(facts.put(STORAGE_KEY, &bytes)?)
         };
         let written = spawn_blocking(put)
             .await

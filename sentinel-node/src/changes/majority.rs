@@ -19,7 +19,7 @@ use crate::clock::Moment;
 use crate::deadlines::MAJORITY_CHECK;
 
 /// The length of the lease, measured from the request.
-const COUNTS_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
+const LEASE: Duration = Duration::from_millis(LEASE_MS / 2);
 
 /// A handle to this node's lease, which all clones share.
 #[derive(Clone)]
@@ -43,16 +43,16 @@ impl MajorityCheck {
     }
 
     /// Extends the lease: a majority has confirmed or committed a request made at `requested_at`, and this node has applied it.
-    pub fn heard(&self, asked: Moment) {
-        heard(&self.until, asked);
+    pub fn extend_lease(&self, requested_at: Moment) {
+        extend_lease(&self.until, requested_at);
     }
 
     /// Renews the lease ahead of upcoming commands. A failure is ignored, because the first command checks again.
     pub async fn renew(&self) {
-        let asked = Moment::now();
-        let answer = tokio::time::timeout(COUNTS_FOR, self.raft.confirm_authority(MAJORITY_CHECK));
+        let requested_at = Moment::now();
+        let answer = tokio::time::timeout(LEASE, self.raft.confirm_authority(MAJORITY_CHECK));
         if let Ok(Authority::Granted { .. }) = answer.await {
-            self.heard(asked);
+            self.extend_lease(requested_at);
         }
     }
 
@@ -64,7 +64,7 @@ impl MajorityCheck {
         let mut until = self.until.subscribe();
         tokio::select! {
             biased;
-            Ok(_) = until.wait_for(counts) => Ok(()),
+            Ok(_) = until.wait_for(is_valid) => Ok(()),
             answer = self.confirm_afresh() => answer,
         }
     }
@@ -74,25 +74,25 @@ impl MajorityCheck {
     /// # Errors
     /// The reason why no majority was confirmed.
     pub async fn confirm_afresh(&self) -> Result<(), String> {
-        let asked = Moment::now();
+        let requested_at = Moment::now();
         match self.raft.confirm_authority(MAJORITY_CHECK).await {
             Authority::Denied(why) => Err(why),
             Authority::Granted { .. } => {
-                self.heard(asked);
+                self.extend_lease(requested_at);
                 Ok(())
             }
         }
     }
 }
 
-fn heard(until: &watch::Sender<Option<Moment>>, asked: Moment) {
-    let new = Some(asked.plus(COUNTS_FOR));
-    if counts(&new) {
+fn extend_lease(until: &watch::Sender<Option<Moment>>, requested_at: Moment) {
+    let new = Some(requested_at.plus(LEASE));
+    if is_valid(&new) {
         until.send_replace(new);
     }
 }
 
-fn counts(until: &Option<Moment>) -> bool {
+fn is_valid(until: &Option<Moment>) -> bool {
     until.is_some_and(|until| until.is_future())
 }
 
@@ -103,10 +103,10 @@ mod tests {
     #[tokio::test]
     async fn the_lease_is_measured_from_the_request_and_expires() {
         let until = watch::Sender::default();
-        let is_supported = || counts(&until.borrow());
+        let is_supported = || is_valid(&until.borrow());
         assert!(!is_supported());
-        let asked = Moment::now();
-        heard(&until, asked);
+        let requested_at = Moment::now();
+        extend_lease(&until, requested_at);
         let over = async {
             while is_supported() {
                 tokio::task::yield_now().await;
@@ -114,7 +114,7 @@ mod tests {
         };
         let over = tokio::time::timeout(Duration::from_secs(10), over).await;
         assert!(over.is_ok(), "it counts for ever");
-        heard(&until, asked);
+        extend_lease(&until, requested_at);
         assert!(!is_supported(), "it counts from the answer");
     }
 }

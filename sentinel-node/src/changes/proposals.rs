@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use crate::actors::quorum::ProposePort;
 use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write, attributed};
 use crate::changes::majority::MajorityCheck;
-use crate::changes::reset::{GonePort, forget_replicas};
+use crate::changes::reset::{GoneReplicasPort, forget_replicas};
 use crate::changes::sync::{self, SurveyPort};
 use crate::clock::{Moment, SharedClock};
 use crate::deadlines::{NO_MAJORITY, RESET_REPLY, TASK, WRITE_VISIBLE};
@@ -47,7 +47,7 @@ pub type ForcedChoicePort = Arc<dyn Fn(FailoverRequest) -> Answer<ForcedChoice> 
 /// Takes the crashes armed by `SENTINEL SIMULATE-FAILURE`.
 pub type SimulatePort = Arc<dyn Fn(Vec<SimulatedFailure>) + Send + Sync>;
 /// Receives hellos from Redis Sentinels.
-pub type HeardPort = Arc<dyn Fn(Hello) + Send + Sync>;
+pub type HelloPort = Arc<dyn Fn(Hello) + Send + Sync>;
 /// Changes the cluster's membership.
 pub type MembersPort = Arc<dyn Fn(Attribution, MembersWrite) -> Answer<String> + Send + Sync>;
 
@@ -67,29 +67,29 @@ pub struct Proposals {
     /// Takes simulated crashes.
     pub simulate: SimulatePort,
     /// Receives hellos from Redis Sentinels.
-    pub heard: HeardPort,
+    pub hellos: HelloPort,
     /// Changes the cluster's membership.
     pub members: MembersPort,
     /// Asks the servers before `durability sync` is enabled or a replica is declared destroyed.
     pub survey: SurveyPort,
     /// Asks the servers which replicas are gone, after `SENTINEL RESET`.
-    pub gone: GonePort,
+    pub gone_replicas: GoneReplicasPort,
 }
 
 /// Creates the actors' `ProposePort`. It can run on their thread, because they never cancel a proposal.
 #[must_use]
 pub fn propose_port(raft: RaftHandle, majority: MajorityCheck) -> ProposePort {
     Arc::new(move |command| {
-        let (raft, majority, asked) = (raft.clone(), majority.clone(), Moment::now());
+        let (raft, majority, requested_at) = (raft.clone(), majority.clone(), Moment::now());
         Box::pin(async move {
-            let index = answer(raft.propose(command, NO_MAJORITY).await).ok()?;
-            majority.heard(asked);
+            let index = to_result(raft.propose(command, NO_MAJORITY).await).ok()?;
+            majority.extend_lease(requested_at);
             Some(index)
         })
     })
 }
 
-async fn within<T>(
+async fn with_timeout<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, ControlError>>,
 ) -> Result<T, ControlError> {
@@ -98,14 +98,14 @@ async fn within<T>(
 }
 
 /// Proposes a command, and returns the index at which it was applied.
-async fn ask(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
+async fn propose(raft: &RaftHandle, command: Command) -> Result<u64, ControlError> {
     let cluster_id = raft.cluster_id();
     let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
     if matches!(proposal, Proposal::NoMajority(_)) && raft.cluster_id_after_exchange().await != cluster_id {
         // The request arrived while this sentinel was joining or leaving a cluster, so retry once.
         proposal = raft.propose(command, NO_MAJORITY).await;
     }
-    match answer(proposal) {
+    match to_result(proposal) {
         Err(ControlError::NoMajority(missing)) => {
             Err(ControlError::NoMajority(with_addresses(missing, &raft.state())))
         }
@@ -123,14 +123,14 @@ fn with_addresses(text: String, state: &State) -> String {
 }
 
 /// The client's view of a proposal's answer.
-fn answer(proposal: Proposal) -> Result<u64, ControlError> {
+fn to_result(proposal: Proposal) -> Result<u64, ControlError> {
     match proposal {
-        Proposal::Yes { index } => Ok(index),
-        Proposal::No(Rejection::PlanOpen) => Err(ControlError::InProgress),
-        Proposal::No(why @ (Rejection::NotEnabled | Rejection::Dissolved)) => {
+        Proposal::Applied { index } => Ok(index),
+        Proposal::Rejected(Rejection::PlanOpen) => Err(ControlError::InProgress),
+        Proposal::Rejected(why @ (Rejection::NotEnabled | Rejection::Dissolved)) => {
             Err(ControlError::NoMajority(why.to_string()))
         }
-        Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),
+        Proposal::Rejected(rejection) => Err(ControlError::Rejected(rejection)),
         Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
         Proposal::Unknown(why) => Err(ControlError::Unknown(why)),
     }
@@ -146,8 +146,8 @@ impl Proposals {
         Box::pin(async move { task.await.map_err(|e| ControlError::Unknown(e.to_string()))? })
     }
 
-    async fn carry_out(mut self, by: Attribution, write: Write) -> Result<String, ControlError> {
-        let mut words = String::new();
+    async fn execute(mut self, by: Attribution, write: Write) -> Result<String, ControlError> {
+        let mut message = String::new();
         match write {
             Write::Commit(command) => match *command {
                 Command::Reset { masters } => self.reset(by, masters).await?,
@@ -155,11 +155,13 @@ impl Proposals {
                     let enable = sync::admit(&self.raft.state(), &self.survey, &command).await?;
                     self.commit(by, command).await?;
                     if let Some(enable) = enable {
-                        ask(&self.raft, enable).await?;
+                        propose(&self.raft, enable).await?;
                     }
                 }
             },
-            Write::Members(write @ MembersWrite::Recover { .. }) => words = (self.members)(by, write).await?,
+            Write::Members(write @ MembersWrite::Recover { .. }) => {
+                message = (self.members)(by, write).await?
+            }
             Write::Monitor(master, address, options) => {
                 let monitor = Command::Monitor {
                     master: master.clone(),
@@ -170,17 +172,19 @@ impl Proposals {
                 sync::admit(&self.raft.state(), &self.survey, &monitor).await?;
                 self.commit(by, monitor).await?;
                 // The master is in no configuration file, so every sentinel monitors it.
-                ask(&self.raft, Command::MonitorByAll { master }).await?;
+                propose(&self.raft, Command::MonitorByAll { master }).await?;
             }
             // Reply at once: under SIMULATE-FAILURE, the sentinel may crash as soon as its actors see the failover.
             Write::Failover(master, kind) => {
-                within(TASK, self.failover(by, requested(master, kind))).await?;
-                return Ok(words);
+                with_timeout(TASK, self.failover(by, failover_request(master, kind))).await?;
+                return Ok(message);
             }
             Write::Override(master, target) => {
-                within(TASK, self.failover(by, overriding(master, target))).await?
+                with_timeout(TASK, self.failover(by, accept_loss_request(master, target))).await?
             }
-            Write::Members(write) => words = within(TASK, self.on_main((self.members)(by, write))).await?,
+            Write::Members(write) => {
+                message = with_timeout(TASK, self.on_main((self.members)(by, write))).await?
+            }
         }
         // The view shows an entry a moment after the log has applied it.
         let applied = self.raft.state().last_applied;
@@ -189,11 +193,11 @@ impl Proposals {
             self.published_index.wait_for(|index| *index >= applied),
         )
         .await;
-        Ok(words)
+        Ok(message)
     }
 
     async fn commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
-        ask(&self.raft, attributed(&self.raft.state(), by, command))
+        propose(&self.raft, attributed(&self.raft.state(), by, command))
             .await
             .map(drop)
     }
@@ -209,7 +213,7 @@ impl Proposals {
         if groups.is_empty() {
             return Ok(());
         }
-        let forget = forget_replicas(self.raft.clone(), Arc::clone(&self.gone), groups, by.at);
+        let forget = forget_replicas(self.raft.clone(), Arc::clone(&self.gone_replicas), groups, by.at);
         let forgetting = tokio::spawn(forget);
         if state.members.len() > 1
             && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
@@ -234,7 +238,7 @@ impl Proposals {
                 // Sentinel's log line for this command: after the checks, before the events.
                 tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
             }
-            match ask(&self.raft, attributed(&state, by.clone(), command)).await {
+            match propose(&self.raft, attributed(&state, by.clone(), command)).await {
                 // Another failover took the epoch, or the master changed, so retry.
                 Err(ControlError::Rejected(Rejection::Stale(_))) => {}
                 other => return other.map(|_| ()),
@@ -246,7 +250,7 @@ impl Proposals {
     }
 
     /// Runs all of a failover's checks without starting it.
-    async fn try_dry(self, requested: FailoverRequest) -> Result<Option<HostPort>, ControlError> {
+    async fn dry_run(self, requested: FailoverRequest) -> Result<Option<HostPort>, ControlError> {
         let chosen = (self.forced_choice)(requested).await?;
         let (state, at) = (self.raft.state(), self.clock.wall());
         request::open(&state, &chosen.requested, chosen.failover_leader, at).map_err(ControlError::from)?;
@@ -254,7 +258,7 @@ impl Proposals {
     }
 }
 
-fn requested(master: MasterName, kind: FailoverKind) -> FailoverRequest {
+fn failover_request(master: MasterName, kind: FailoverKind) -> FailoverRequest {
     let coordinated = kind == FailoverKind::Coordinated;
     let (target, accept_loss) = match kind {
         FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
@@ -268,7 +272,7 @@ fn requested(master: MasterName, kind: FailoverKind) -> FailoverRequest {
     }
 }
 
-fn overriding(master: MasterName, target: Option<HostPort>) -> FailoverRequest {
+fn accept_loss_request(master: MasterName, target: Option<HostPort>) -> FailoverRequest {
     FailoverRequest {
         master,
         target,
@@ -279,15 +283,15 @@ fn overriding(master: MasterName, target: Option<HostPort>) -> FailoverRequest {
 
 impl Control for Proposals {
     fn write(&self, by: Attribution, write: Write) -> Answer<String> {
-        self.on_main(self.clone().carry_out(by, write))
+        self.on_main(self.clone().execute(by, write))
     }
 
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
-        self.on_main(self.clone().try_dry(requested(master, kind)))
+        self.on_main(self.clone().dry_run(failover_request(master, kind)))
     }
 
     fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {
-        self.on_main(self.clone().try_dry(overriding(master, None)))
+        self.on_main(self.clone().dry_run(accept_loss_request(master, None)))
     }
 
     fn simulate(&self, failures: Vec<SimulatedFailure>) {
@@ -295,7 +299,7 @@ impl Control for Proposals {
     }
 
     fn heard(&self, hello: Hello) {
-        (self.heard)(hello);
+        (self.hellos)(hello);
     }
 
     fn raft_status(&self) -> Vec<(&'static str, String)> {

@@ -21,9 +21,9 @@ impl Proposals {
 }
 
 /// No peer can be reached.
-struct Cut;
+struct Partitioned;
 
-impl Transport for Cut {
+impl Transport for Partitioned {
     fn call(
         &self,
         _: NodeId,
@@ -50,9 +50,9 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
     let (tx, mut applied) = mpsc::channel::<Applied>(16);
     tokio::spawn(async move { while applied.recv().await.is_some() {} });
     let settings = RaftSettings::default();
-    let opened = RaftHandle::open(dir, settings, Arc::new(Cut), tx, State::default()).await;
+    let opened = RaftHandle::open(dir, settings, Arc::new(Partitioned), tx, State::default()).await;
     let (raft, _) = opened.unwrap();
-    let member = Member::unproven(SentinelId::from_bytes([9; 20]), at(26_379));
+    let member = Member::without_key(SentinelId::from_bytes([9; 20]), at(26_379));
     let bootstrapping = raft.bootstrap(7, 7, move |node, settings| {
         bootstrapped(&settings, 7, node, &member)
     });
@@ -74,9 +74,9 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
         published_index: watch::channel(u64::MAX).1,
         forced_choice: choosing(me, None),
         simulate: Arc::new(drop),
-        heard: Arc::new(drop),
+        hellos: Arc::new(drop),
         survey: Arc::new(|_| Box::pin(async { Vec::new() })),
-        gone: Arc::new(|_| Box::pin(async { Vec::new() })),
+        gone_replicas: Arc::new(|_| Box::pin(async { Vec::new() })),
         members: Arc::new(|_, _| Box::pin(async { Err(ControlError::InProgress) })),
     };
     (handle, raft, me, root)
@@ -112,7 +112,7 @@ async fn as_actor(raft: &RaftHandle, command: Command) -> Option<u64> {
     propose_port(raft.clone(), MajorityCheck::new(raft.clone()))(command).await
 }
 
-async fn led(raft: &RaftHandle) {
+async fn wait_for_leader(raft: &RaftHandle) {
     let mut status = raft.watch();
     let led = status.wait_for(|s| s.raft_leader.is_some() && s.has_majority);
     tokio::time::timeout(Duration::from_secs(10), led)
@@ -121,7 +121,7 @@ async fn led(raft: &RaftHandle) {
         .unwrap();
 }
 
-async fn enabled(handle: &Proposals) {
+async fn enable_failover(handle: &Proposals) {
     let enable_failover = Command::EnableFailover { master: name() };
     assert_eq!(handle.change(by(), enable_failover.into()).await, Ok(()));
 }
@@ -129,7 +129,7 @@ async fn enabled(handle: &Proposals) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
     let (handle, raft, me, _root) = node(&[]).await;
-    led(&raft).await;
+    wait_for_leader(&raft).await;
     assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     assert_eq!(
         handle.change(by(), monitor(7000)).await,
@@ -168,7 +168,7 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
         handle.change(by(), failover(name())).await,
         Err(ControlError::NoMajority(_))
     ));
-    enabled(&handle).await;
+    enable_failover(&handle).await;
     assert_eq!(handle.change(by(), failover(name())).await, Ok(()));
     let plan = raft.state().groups[&name()].plan.clone().expect("open");
     assert_eq!(
@@ -191,11 +191,11 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_are_attributed_once_all_members_support_it() {
     let (handle, raft, _, _root) = node(&[]).await;
-    led(&raft).await;
+    wait_for_leader(&raft).await;
     assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
     assert_eq!(raft.state().audit.entries().count(), 0);
-    let understand = Command::RaiseLogVersion { version: LOG_VERSION };
-    assert!(as_actor(&raft, understand).await.is_some());
+    let raise_version = Command::RaiseLogVersion { version: LOG_VERSION };
+    assert!(as_actor(&raft, raise_version).await.is_some());
     assert_eq!(handle.change(by(), remove()).await, Ok(()));
     let state = raft.state();
     let last = state.audit.entries().next_back().expect("an entry");
@@ -215,7 +215,7 @@ async fn a_write_without_a_majority_fails_within_two_seconds() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_choice_of_a_forced_failover_comes_from_its_port() {
     let (handle, raft, me, _root) = node(&[]).await;
-    led(&raft).await;
+    wait_for_leader(&raft).await;
     let member = Command::SetMember {
         node: me,
         myid: SentinelId::from_bytes([1; 20]),
@@ -230,7 +230,7 @@ async fn the_choice_of_a_forced_failover_comes_from_its_port() {
         at: WallTime(1),
     };
     assert_eq!(handle.change(by(), add.into()).await, Ok(()));
-    enabled(&handle).await;
+    enable_failover(&handle).await;
     let handle = Proposals {
         forced_choice: choosing(me, Some(at(6381))),
         ..handle
@@ -305,14 +305,14 @@ fn by() -> Attribution {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn membership_writes_are_forwarded_and_continue_after_a_timeout() {
     let (mut handle, _raft, _, _root) = node(&[]).await;
-    let (words, mut said) = mpsc::unbounded_channel();
+    let (sender, mut forwarded) = mpsc::unbounded_channel();
     let go_on = Arc::new(Notify::new());
     let awaited = Arc::clone(&go_on);
     handle.members = Arc::new(move |_, write| {
-        let (words, awaited) = (words.clone(), Arc::clone(&awaited));
+        let (sender, awaited) = (sender.clone(), Arc::clone(&awaited));
         Box::pin(async move {
             awaited.notified().await;
-            let _ = words.send(write);
+            let _ = sender.send(write);
             Ok("after this, ...".to_owned())
         })
     });
@@ -323,10 +323,10 @@ async fn membership_writes_are_forwarded_and_continue_after_a_timeout() {
     go_on.notify_one();
     let removed = handle.write(by(), Write::Members(remove.clone())).await;
     assert_eq!(removed, Ok("after this, ...".to_owned()));
-    assert_eq!(said.recv().await, Some(remove));
+    assert_eq!(forwarded.recv().await, Some(remove));
     let late = handle.write(by(), Write::Members(MembersWrite::Bootstrap)).await;
     assert!(matches!(late, Err(ControlError::Unknown(_))), "{late:?}");
     go_on.notify_one();
-    let goes_on = tokio::time::timeout(Duration::from_secs(20), said.recv()).await;
+    let goes_on = tokio::time::timeout(Duration::from_secs(20), forwarded.recv()).await;
     assert_eq!(goes_on.unwrap(), Some(MembersWrite::Bootstrap));
 }

@@ -18,16 +18,16 @@ use crate::views::view::NodeView;
 const GROUPS_AT_ONCE: usize = 32;
 
 /// Asks a group's servers which of its replicas are gone.
-pub type GonePort = Arc<dyn Fn(Arc<Group>) -> BoxFuture<'static, Vec<HostPort>> + Send + Sync>;
+pub type GoneReplicasPort = Arc<dyn Fn(Arc<Group>) -> BoxFuture<'static, Vec<HostPort>> + Send + Sync>;
 
 /// The port that asks real servers, over connections of its own.
 #[must_use]
-pub fn gone_port(view: &Arc<NodeView>, outgoing: &Outgoing) -> GonePort {
+pub fn gone_replicas_port(view: &Arc<NodeView>, outgoing: &Outgoing) -> GoneReplicasPort {
     let (view, outgoing) = (Arc::clone(view), outgoing.clone());
-    Arc::new(move |group| Box::pin(gone(group, Arc::clone(&view), outgoing.clone())))
+    Arc::new(move |group| Box::pin(gone_replicas(group, Arc::clone(&view), outgoing.clone())))
 }
 
-async fn gone(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec<HostPort> {
+async fn gone_replicas(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec<HostPort> {
     let ask = async |server: &HostPort| {
         replication(&LinkSettings::new(
             server.clone(),
@@ -40,7 +40,7 @@ async fn gone(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec
     let Some(master) = ask(&group.address).await else {
         return Vec::new();
     };
-    let names = view.names.names();
+    let names = view.resolver.names();
     let unlisted = unlisted_replicas(&group, &master, &names);
     let reports = join_all(unlisted.iter().map(&ask)).await;
     let gone = unlisted.into_iter().zip(reports).filter(|(_, report)| {
@@ -52,13 +52,18 @@ async fn gone(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec
 }
 
 /// Removes the replicas that are gone, once `Reset` is committed. `groups` are snapshots from before that entry.
-pub(super) async fn forget_replicas(raft: RaftHandle, gone: GonePort, groups: Vec<Arc<Group>>, at: WallTime) {
+pub(super) async fn forget_replicas(
+    raft: RaftHandle,
+    gone: GoneReplicasPort,
+    groups: Vec<Arc<Group>>,
+    at: WallTime,
+) {
     stream::iter(groups)
         .for_each_concurrent(GROUPS_AT_ONCE, |group| forget_in(&raft, &gone, group, at))
         .await;
 }
 
-async fn forget_in(raft: &RaftHandle, gone: &GonePort, group: Arc<Group>, at: WallTime) {
+async fn forget_in(raft: &RaftHandle, gone: &GoneReplicasPort, group: Arc<Group>, at: WallTime) {
     let (master, address) = (group.name.clone(), group.address.clone());
     let gone = gone(Arc::clone(&group)).await;
     let Some(current) = raft.state().groups.get(&master).cloned() else {

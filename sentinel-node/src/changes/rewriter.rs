@@ -6,7 +6,7 @@ use tokio::time::timeout;
 use crate::config::Config;
 
 /// Capacity of the request queue. Further requests are refused.
-const REQUESTS: usize = 64;
+const QUEUE_CAPACITY: usize = 64;
 
 /// A request to write the file now.
 pub(crate) struct Request {
@@ -33,15 +33,15 @@ impl std::fmt::Debug for Request {
 pub struct Requests(pub(crate) mpsc::Receiver<Request>);
 
 /// Marks a data directory that was created with `rewrite-config auto` as the default.
-const AUTO_FACT: &str = "rewrite-auto";
+const AUTO_KEY: &str = "rewrite-auto";
 
 /// Whether the file is rewritten. Blocks on the disk.
 ///
 /// Under `auto`, the file must be writable, the data directory must not come from an earlier release, and the setup must
 /// look like Redis Sentinel's: the file has `sentinel myid`, or the program was started as a drop-in replacement.
-pub(crate) fn is_wanted(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
+pub(crate) fn should_rewrite(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
     let sentinel = &config.sentinel;
-    let is_new_directory = is_first_start || facts.get(AUTO_FACT).is_ok_and(|fact| fact.is_some());
+    let is_new_directory = is_first_start || facts.get(AUTO_KEY).is_ok_and(|fact| fact.is_some());
     sentinel.rewrite_config.unwrap_or_else(|| {
         is_new_directory
             && (sentinel.myid.is_some() || sentinel.is_drop_in)
@@ -51,7 +51,7 @@ pub(crate) fn is_wanted(config: &Config, facts: &raft_store::LocalFacts, is_firs
 
 /// Records that a new data directory is not one of an earlier release. Blocks on the disk.
 pub(crate) fn mark_new_directory(facts: &raft_store::LocalFacts) {
-    if let Err(why) = facts.put(AUTO_FACT, b"") {
+    if let Err(why) = facts.put(AUTO_KEY, b"") {
         tracing::warn!("after a restart, 'sentinel rewrite-config auto' will not rewrite the file: {why}");
     }
 }
@@ -63,7 +63,7 @@ impl Rewriter {
         if !is_wanted {
             return (Self::default(), None);
         }
-        let (requests, receiver) = mpsc::channel(REQUESTS);
+        let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let rewriter = Self {
             requests: Some(requests),
         };
@@ -90,9 +90,9 @@ impl Rewriter {
             return true;
         };
         let (done, answer) = oneshot::channel();
-        let asked = requests.try_send(Request { force, done }).is_ok();
+        let is_queued = requests.try_send(Request { force, done }).is_ok();
         match timeout(crate::deadlines::TASK, answer).await {
-            Ok(Ok(saved)) if asked => saved,
+            Ok(Ok(saved)) if is_queued => saved,
             _ => {
                 tracing::warn!(
                     "WARNING: Sentinel was not able to save the new configuration on disk!!!: the file \

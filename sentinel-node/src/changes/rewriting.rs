@@ -23,21 +23,21 @@ use tokio::time::sleep;
 
 use crate::acl::Acl;
 use crate::changes::rewriter::{Request, Requests};
-use crate::changes::seeding::Remembered;
+use crate::changes::seeding::StoredLines;
 use crate::config::{
-    Config, Own, Parameters, Rewritten, os_text, present_text, replace, rewritten, was_edited,
+    Config, LocalSettings, Parameters, Rewritten, decode_or_recover, os_text, replace, rewritten, was_edited,
 };
 use crate::views::view::NodeView;
 
 /// Entries that come in quick succession are written together.
-const PAUSE: Duration = Duration::from_millis(250);
+const BATCH_DELAY: Duration = Duration::from_millis(250);
 /// The interval between retries of a failed write.
 const RETRY: Duration = Duration::from_secs(5);
 /// A write fails if another program interrupts it more often than this.
-const RESTARTS: u8 = 3;
+const MAX_RESTARTS: u8 = 3;
 
 /// The data from which the file is generated.
-pub struct Source {
+pub struct RewriteSource {
     /// The file as it was at start.
     pub(crate) config: Config,
     /// Provides the applied state. The view lags slightly, so a file generated from it could lack a newly imported master.
@@ -60,21 +60,21 @@ enum Outcome {
 
 /// The state that the task keeps between writes.
 struct Writer {
-    source: Arc<Source>,
+    source: Arc<RewriteSource>,
     /// The file as this process last read or wrote it.
-    known: Arc<str>,
-    said_edited: bool,
+    last_text: Arc<str>,
+    warned_of_edit: bool,
     failed: bool,
 }
 
-impl Source {
+impl RewriteSource {
     /// Runs until the process ends. Call it after the file has been imported.
     pub async fn run(self, requests: Requests) {
-        let known = Arc::from(self.config.main_text.as_str());
+        let last_text = Arc::from(self.config.main_text.as_str());
         let mut writer = Writer {
             source: Arc::new(self),
-            known,
-            said_edited: false,
+            last_text,
+            warned_of_edit: false,
             failed: false,
         };
         let mut requests = requests.0;
@@ -98,7 +98,7 @@ impl Source {
                     }
                     // A new master is written at once, because start scripts read it from the file.
                     let switched = status.wait_for(|_| has_switched(&writer.source.raft.state(), &written));
-                    let _ = tokio::time::timeout(PAUSE, switched).await;
+                    let _ = tokio::time::timeout(BATCH_DELAY, switched).await;
                     status.borrow_and_update();
                     let state = writer.source.raft.state();
                     // The status also changes for entries in flight, and for other nodes' progress.
@@ -115,44 +115,50 @@ impl Source {
     }
 
     /// Writes the file, and returns its new text. Starts over up to `restarts` times if the file changes meanwhile.
-    fn write(&self, known: &str, force: bool, asked: bool, restarts: u8) -> (Outcome, Option<Rewritten>) {
+    fn write(
+        &self,
+        last_text: &str,
+        force: bool,
+        is_explicit: bool,
+        restarts: u8,
+    ) -> (Outcome, Option<Rewritten>) {
         let path = &self.config.path;
         let on_disk = match std::fs::read(path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return (Outcome::Failed(os_text(&error)), None),
         };
-        let present = match present_text(&on_disk) {
+        let present = match decode_or_recover(&on_disk) {
             // Restore the last known text of a deleted or emptied file.
-            Ok(text) if text.trim().is_empty() => known.to_owned(),
+            Ok(text) if text.trim().is_empty() => last_text.to_owned(),
             Ok(text) => text,
             Err(why) => return (Outcome::Failed(why), None),
         };
-        let remembered = Remembered::new(&self.facts);
+        let remembered = StoredLines::new(&self.facts);
         let is_regenerated = || {
             remembered
                 .operator_lines()
-                .is_some_and(|lines| crate::config::is_regenerated(&self.config, known, &present, &lines))
+                .is_some_and(|lines| crate::config::is_regenerated(&self.config, last_text, &present, &lines))
         };
-        if !force && was_edited(known, &present) && !is_regenerated() {
+        if !force && was_edited(last_text, &present) && !is_regenerated() {
             return (Outcome::Edited, None);
         }
         let new = match self.text(&present) {
             Ok(new) => new,
             Err(why) => return (Outcome::Failed(why), None),
         };
-        if new.text.as_bytes() == on_disk && !asked {
+        if new.text.as_bytes() == on_disk && !is_explicit {
             return (Outcome::Unchanged, Some(new));
         }
         let written = remembered
             .keep_operator_lines()
-            .and_then(|()| remembered.announce(&new.seed_lines))
+            .and_then(|()| remembered.store_pending(&new.seed_lines))
             .map(|()| replace(path, &on_disk, &new.text));
         if restarts > 0
             && matches!(&written, Ok(Err(error)) if error.kind() == std::io::ErrorKind::Interrupted)
         {
-            remembered.take_back();
-            return self.write(known, force, asked, restarts - 1);
+            remembered.discard_pending();
+            return self.write(last_text, force, is_explicit, restarts - 1);
         }
         match written.and_then(|replaced| replaced.map_err(|error| os_text(&error))) {
             Ok(()) => {
@@ -160,7 +166,7 @@ impl Source {
                 (Outcome::Saved, Some(new))
             }
             Err(why) => {
-                remembered.take_back();
+                remembered.discard_pending();
                 (Outcome::Failed(why), None)
             }
         }
@@ -168,9 +174,9 @@ impl Source {
 
     fn text(&self, present: &str) -> Result<Rewritten, String> {
         let (config, view) = (&self.config, &self.view);
-        let parameters = (self.parameters)().shown(crate::log::level());
+        let parameters = (self.parameters)().entries(crate::log::level());
         let users = self.acl.config_lines();
-        let own = Own {
+        let own = LocalSettings {
             node: view.node(),
             myid: &view.myid,
             dir: &config.dir,
@@ -205,23 +211,25 @@ fn is_switching(state: &State) -> bool {
 
 impl Writer {
     /// Returns false if the write failed. An explicitly requested write happens even if the text is unchanged.
-    async fn write(&mut self, force: bool, asked: bool) -> bool {
-        let (source, known) = (Arc::clone(&self.source), Arc::clone(&self.known));
-        let written = tokio::task::spawn_blocking(move || source.write(&known, force, asked, RESTARTS)).await;
+    async fn write(&mut self, force: bool, is_explicit: bool) -> bool {
+        let (source, last_text) = (Arc::clone(&self.source), Arc::clone(&self.last_text));
+        let written =
+            tokio::task::spawn_blocking(move || source.write(&last_text, force, is_explicit, MAX_RESTARTS))
+                .await;
         let (outcome, new) = written.unwrap_or_else(|error| (Outcome::Failed(error.to_string()), None));
         if let Some(new) = new {
-            self.known = Arc::from(new.text);
+            self.last_text = Arc::from(new.text);
         }
         let failed_before = std::mem::replace(&mut self.failed, matches!(outcome, Outcome::Failed(_)));
         match outcome {
             Outcome::Saved => {
-                self.said_edited = false;
+                self.warned_of_edit = false;
                 tracing::info!("Sentinel new configuration saved on disk");
             }
             Outcome::Unchanged => {}
-            Outcome::Edited if self.said_edited => {}
+            Outcome::Edited if self.warned_of_edit => {}
             Outcome::Edited => {
-                self.said_edited = true;
+                self.warned_of_edit = true;
                 tracing::warn!(
                     "{} was edited while this sentinel was running: it is not rewritten until the next \
                      start or SENTINEL FLUSHCONFIG",
@@ -230,7 +238,7 @@ impl Writer {
             }
             Outcome::Failed(why) => {
                 // Do not repeat the warning on every retry.
-                if asked || !failed_before {
+                if is_explicit || !failed_before {
                     tracing::warn!(
                         "WARNING: Sentinel was not able to save the new configuration on disk!!!: {why}"
                     );

@@ -11,7 +11,7 @@ use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
 use crate::changes::control::attributed;
-use crate::changes::withheld::{AGAIN_AFTER, Withheld, corrected_login, few_at_once, withhold};
+use crate::changes::withheld::{RECHECK_INTERVAL, WithheldEdit, corrected_login, run_bounded, withhold};
 use crate::clock::SharedClock;
 use crate::config::{MasterConfig, seed};
 use crate::dns::Resolver;
@@ -22,13 +22,13 @@ use crate::redis::survey::is_master;
 use crate::config::authorship::{Comparison, compare, nearer};
 
 /// The lines as this node last applied or wrote them.
-const FACT: &str = "config-lines";
+const APPLIED_KEY: &str = "config-lines";
 /// The lines that this node is about to write, or has written.
-const NEXT: &str = "config-lines-next";
+const PENDING_KEY: &str = "config-lines-next";
 /// The lines of the first start, once they have changed.
-const FIRST: &str = "config-lines-first";
+const FIRST_KEY: &str = "config-lines-first";
 /// The lines as the operator wrote them. It exists once this node has rewritten the file.
-const OPERATOR: &str = "config-lines-operator";
+const OPERATOR_KEY: &str = "config-lines-operator";
 /// The delay after a failed attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How often to check for a log version that supports `durability sync`. A new or upgraded cluster needs a moment to commit it.
@@ -42,13 +42,15 @@ pub async fn run(
     (myid, outgoing): (&SentinelId, &Outgoing),
     clock: &SharedClock,
     by: impl Fn() -> Attribution,
-) -> Vec<Withheld> {
-    let (names, masters) = (outgoing.names(), &config.masters);
+) -> Vec<WithheldEdit> {
+    let (resolver, masters) = (outgoing.resolver(), &config.masters);
     let Comparison {
         before: remembered,
         operator,
-    } = recall(config, facts).await;
-    masters.iter().for_each(|master| names.want(&master.address.host));
+    } = load_baseline(config, facts).await;
+    masters
+        .iter()
+        .for_each(|master| resolver.prefetch(&master.address.host));
     let mut warned = Vec::new();
     let masters = &mut readable_by_all(masters, raft).await;
     let mut withheld = Vec::new();
@@ -68,7 +70,7 @@ pub async fn run(
         }
         let state = raft.state();
         withheld.extend(withhold(masters, remembered.as_deref(), &state, (myid, outgoing)).await);
-        let canonicalized = canonicalized(masters, remembered.as_deref(), &state, names);
+        let canonicalized = canonicalized(masters, remembered.as_deref(), &state, resolver);
         let mut seeding = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
         if seeding.disputed.is_empty() {
             warn(&seeding.warnings, &mut warned);
@@ -93,16 +95,16 @@ pub async fn run(
     }
     // Another node's file may have been applied first, so warn about values that differ.
     let state = raft.state();
-    let canonicalized = canonicalized(masters, remembered.as_deref(), &state, names);
+    let canonicalized = canonicalized(masters, remembered.as_deref(), &state, resolver);
     let differences = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
-    remember(facts, seed::to_lines(masters), operator).await;
+    store_applied(facts, seed::to_lines(masters), operator).await;
     withheld
 }
 
 /// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
 pub async fn apply_withheld(
-    mut edits: Vec<Withheld>,
+    mut edits: Vec<WithheldEdit>,
     facts: Option<LocalFacts>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
@@ -114,17 +116,17 @@ pub async fn apply_withheld(
         );
     }
     while !edits.is_empty() {
-        tokio::time::sleep(AGAIN_AFTER).await;
-        let each = edits
-            .iter()
-            .map(|edit| async { Some(propose_all(vec![edit.if_safe(raft, via).await?], raft, &by).await) });
-        few_at_once(each.collect()).await;
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        let each = edits.iter().map(|edit| async {
+            Some(propose_all(vec![edit.command_if_safe(raft, via).await?], raft, &by).await)
+        });
+        run_bounded(each.collect()).await;
         let state = raft.state();
         let ended: Vec<_> = edits
-            .extract_if(.., |edit| edit.waits_for(&state).is_none())
+            .extract_if(.., |edit| edit.pending_group(&state).is_none())
             .collect();
         if let Some(facts) = facts.as_ref().filter(|_| !ended.is_empty()) {
-            remember_edits(facts, ended).await;
+            store_edits(facts, ended).await;
         }
     }
 }
@@ -137,26 +139,26 @@ pub async fn correct_logins(
     by: impl Fn() -> Attribution,
 ) {
     while !masters.is_empty() {
-        tokio::time::sleep(AGAIN_AFTER).await;
+        tokio::time::sleep(RECHECK_INTERVAL).await;
         let state = raft.state();
         let each = masters
             .iter()
             .map(|master| async { Some((master.clone(), corrected_login(master, &state, via).await?)) });
-        let (open, corrections): (Vec<_>, Vec<_>) = few_at_once(each.collect()).await.into_iter().unzip();
+        let (open, corrections): (Vec<_>, Vec<_>) = run_bounded(each.collect()).await.into_iter().unzip();
         propose_all(corrections.into_iter().flatten().collect(), raft, &by).await;
         masters = open;
     }
 }
 
 /// Records finished edits as applied. Otherwise the next start would take them for new edits, and revert a later `SENTINEL SET`.
-async fn remember_edits(facts: &LocalFacts, edits: Vec<Withheld>) -> Option<()> {
+async fn store_edits(facts: &LocalFacts, edits: Vec<WithheldEdit>) -> Option<()> {
     let source = facts.clone();
-    let lines = tokio::task::spawn_blocking(move || Remembered::new(&source).get(FACT))
+    let lines = tokio::task::spawn_blocking(move || StoredLines::new(&source).get(APPLIED_KEY))
         .await
         .ok()??;
     let mut masters = seed::from_lines(&lines)?;
     edits.iter().for_each(|edit| edit.record(&mut masters));
-    remember(facts, seed::to_lines(&masters), None).await;
+    store_applied(facts, seed::to_lines(&masters), None).await;
     Some(())
 }
 
@@ -166,12 +168,12 @@ fn canonicalized(
     masters: &[MasterConfig],
     remembered: Option<&str>,
     state: &State,
-    names: &Resolver,
+    resolver: &Resolver,
 ) -> Vec<MasterConfig> {
     let mut masters = masters.to_vec();
     for master in masters.iter_mut().filter(|_| remembered.is_none()) {
         let group = state.groups.get(&master.name);
-        if let Some(group) = group.filter(|group| names.same(&group.address, &master.address)) {
+        if let Some(group) = group.filter(|group| resolver.same(&group.address, &master.address)) {
             master.address = group.address.clone();
         }
     }
@@ -183,7 +185,7 @@ async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<Mas
     let mut masters = masters.to_vec();
     wait_for_majority(raft).await;
     for _ in 0..VERSION_TRIES {
-        if raft.state().takes_durability() || !masters.iter().any(|master| master.options.is_sync) {
+        if raft.state().supports_durability() || !masters.iter().any(|master| master.options.is_sync) {
             return masters;
         }
         tokio::time::sleep(RETRY_AFTER).await;
@@ -195,7 +197,7 @@ async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<Mas
     for master in &mut masters {
         master.options.is_sync = false;
         master
-            .given
+            .explicit_options
             .retain(|change| change.row().is_none_or(|row| row.name != "durability"));
     }
     masters
@@ -213,7 +215,7 @@ async fn wait_for_majority(raft: &RaftHandle) {
 /// Proposes the commands in order. Returns false if they must be computed again.
 async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Attribution) -> bool {
     for command in commands {
-        let what = describe(&command);
+        let description = describe(&command);
         let is_import = matches!(command, Command::Import { .. });
         // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
         // an operator's change.
@@ -223,13 +225,15 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
             false => command,
         };
         match raft.propose(command, crate::deadlines::NO_MAJORITY).await {
-            Proposal::Yes { .. } if is_import => tracing::info!("imported {what}"),
-            Proposal::Yes { .. } => {}
+            Proposal::Applied { .. } if is_import => tracing::info!("imported {description}"),
+            Proposal::Applied { .. } => {}
             // Lost a race against another node's file: the next round compares and warns.
-            Proposal::No(Rejection::DuplicateMaster) => return false,
-            Proposal::No(reason) => tracing::warn!("{what} in the configuration file was refused: {reason}"),
+            Proposal::Rejected(Rejection::DuplicateMaster) => return false,
+            Proposal::Rejected(reason) => {
+                tracing::warn!("{description} in the configuration file was refused: {reason}")
+            }
             Proposal::NoMajority(why) | Proposal::Unknown(why) => {
-                tracing::debug!("{what} in the configuration file cannot be applied yet: {why}");
+                tracing::debug!("{description} in the configuration file cannot be applied yet: {why}");
                 return false;
             }
         }
@@ -265,15 +269,15 @@ fn warn(warnings: &[String], warned: &mut Vec<String>) {
     }
 }
 
-async fn recall(config: &crate::config::Config, facts: &LocalFacts) -> Comparison {
+async fn load_baseline(config: &crate::config::Config, facts: &LocalFacts) -> Comparison {
     let (facts, lines) = (facts.clone(), seed::to_lines(&config.masters));
     let is_explicit = config.sentinel.rewrite_config == Some(true);
     let read = tokio::task::spawn_blocking(move || {
-        let remembered = Remembered::new(&facts);
+        let remembered = StoredLines::new(&facts);
         compare(
             &lines,
-            remembered.recall(&lines),
-            remembered.get(OPERATOR),
+            remembered.baseline(&lines),
+            remembered.get(OPERATOR_KEY),
             is_explicit,
         )
     })
@@ -281,12 +285,12 @@ async fn recall(config: &crate::config::Config, facts: &LocalFacts) -> Compariso
     read.unwrap_or_default()
 }
 
-async fn remember(facts: &LocalFacts, lines: String, operator: Option<String>) {
+async fn store_applied(facts: &LocalFacts, lines: String, operator: Option<String>) {
     let facts = facts.clone();
     let written = tokio::task::spawn_blocking(move || {
-        let remembered = Remembered::new(&facts);
-        let kept = operator.map_or(Ok(()), |operator| remembered.put(OPERATOR, &operator));
-        if let Err(why) = kept.and_then(|()| remembered.announce(&lines)) {
+        let remembered = StoredLines::new(&facts);
+        let kept = operator.map_or(Ok(()), |operator| remembered.put(OPERATOR_KEY, &operator));
+        if let Err(why) = kept.and_then(|()| remembered.store_pending(&lines)) {
             tracing::warn!("cannot record the applied configuration: {why}");
         }
         remembered.store(&lines);
@@ -298,18 +302,18 @@ async fn remember(facts: &LocalFacts, lines: String, operator: Option<String>) {
 /// The stored copies of the file's per-master lines. They are recorded both before and after a rewrite, because a crash in
 /// between may leave either version in the file. All methods block on the disk.
 #[derive(Debug)]
-pub(crate) struct Remembered<'a> {
+pub(crate) struct StoredLines<'a> {
     facts: &'a LocalFacts,
 }
 
-impl<'a> Remembered<'a> {
+impl<'a> StoredLines<'a> {
     pub(crate) fn new(facts: &'a LocalFacts) -> Self {
         Self { facts }
     }
 
     /// The baseline for detecting edits: the stored version from which the file's `lines` derive.
-    fn recall(&self, lines: &str) -> Option<String> {
-        match (self.get(FACT), self.get(NEXT)) {
+    fn baseline(&self, lines: &str) -> Option<String> {
+        match (self.get(APPLIED_KEY), self.get(PENDING_KEY)) {
             (Some(last), Some(next)) => Some(nearer(lines, last, next)),
             (last, next) => last.or(next),
         }
@@ -318,58 +322,58 @@ impl<'a> Remembered<'a> {
     /// Each master's options as this sentinel first read them. The local state that it used before joining a cluster started from
     /// these, whatever the file says now.
     pub(crate) fn first_options(&self, current: &[MasterConfig]) -> BTreeMap<MasterName, GroupOptions> {
-        let earlier = [FACT, FIRST]
+        let earlier = [APPLIED_KEY, FIRST_KEY]
             .into_iter()
-            .filter_map(|fact| seed::from_lines(&self.get(fact)?));
+            .filter_map(|key| seed::from_lines(&self.get(key)?));
         let oldest_last = current.iter().cloned().chain(earlier.flatten());
         oldest_last.map(|master| (master.name, master.options)).collect()
     }
 
     /// The operator's own lines.
     pub(crate) fn operator_lines(&self) -> Option<String> {
-        self.get(OPERATOR).or_else(|| self.get(FACT))
+        self.get(OPERATOR_KEY).or_else(|| self.get(APPLIED_KEY))
     }
 
     /// Sets the operator's lines aside before this node first writes its own.
     pub(crate) fn keep_operator_lines(&self) -> Result<(), String> {
         self.operator_lines()
-            .map_or(Ok(()), |lines| self.put(OPERATOR, &lines))
+            .map_or(Ok(()), |lines| self.put(OPERATOR_KEY, &lines))
     }
 
     /// Records lines that are about to be written.
-    pub(crate) fn announce(&self, lines: &str) -> Result<(), String> {
-        self.put(NEXT, lines)
+    pub(crate) fn store_pending(&self, lines: &str) -> Result<(), String> {
+        self.put(PENDING_KEY, lines)
     }
 
     /// Records lines that were applied or written.
     pub(crate) fn store(&self, lines: &str) {
         let first = self
-            .get(FACT)
-            .filter(|last| last != lines && self.get(FIRST).is_none());
-        let kept = first.map_or(Ok(()), |first| self.put(FIRST, &first));
-        if let Err(why) = kept.and_then(|()| self.put(FACT, lines)) {
+            .get(APPLIED_KEY)
+            .filter(|last| last != lines && self.get(FIRST_KEY).is_none());
+        let kept = first.map_or(Ok(()), |first| self.put(FIRST_KEY, &first));
+        if let Err(why) = kept.and_then(|()| self.put(APPLIED_KEY, lines)) {
             tracing::warn!("cannot record the applied configuration: {why}");
         }
     }
 
     /// Undoes `store_pending` after a failed write.
-    pub(crate) fn take_back(&self) {
-        if let Some(last) = self.get(FACT) {
+    pub(crate) fn discard_pending(&self) {
+        if let Some(last) = self.get(APPLIED_KEY) {
             // A failure is harmless, because the next start compares with both versions.
-            let _ = self.announce(&last);
+            let _ = self.store_pending(&last);
         }
     }
 
-    fn put(&self, fact: &str, lines: &str) -> Result<(), String> {
-        if self.get(fact).is_some_and(|present| present == lines) {
+    fn put(&self, key: &str, lines: &str) -> Result<(), String> {
+        if self.get(key).is_some_and(|present| present == lines) {
             return Ok(());
         }
-        let written = self.facts.put(fact, lines.as_bytes());
+        let written = self.facts.put(key, lines.as_bytes());
         written.map_err(|error| error.to_string())
     }
 
-    fn get(&self, fact: &str) -> Option<String> {
-        match self.facts.get(fact) {
+    fn get(&self, key: &str) -> Option<String> {
+        match self.facts.get(key) {
             Ok(bytes) => bytes.and_then(|bytes| String::from_utf8(bytes).ok()),
             Err(error) => {
                 tracing::warn!("cannot read the previously applied configuration: {error}");

@@ -19,7 +19,7 @@ use crate::actors::messages::ToQuorum;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// A group whose guarantee is in force and that had no problems is surveyed once in this many rounds.
-const ROUNDS_IN_FORCE: u8 = 5;
+const ROUNDS_PER_SURVEY: u8 = 5;
 const GROUPS_AT_ONCE: usize = 8;
 
 /// Surveys a group: reads the settings and state of each of its servers over a new connection.
@@ -38,9 +38,9 @@ pub(super) async fn admit(
 }
 
 /// Puts `durability sync` in force for groups that request it, once they are suitable, and reports settings that void it.
-pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
+pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
     let mut troubled = BTreeSet::new();
-    for round in (0..ROUNDS_IN_FORCE).cycle() {
+    for round in (0..ROUNDS_PER_SURVEY).cycle() {
         tokio::time::sleep(ROUND).await;
         let due: Vec<Arc<Group>> = raft
             .state()
@@ -71,7 +71,7 @@ async fn review(
     let (surveyed, name) = (survey(&group).await, &group.name);
     let (found, enable) = requests::review_sync(&raft.state(), &group, &surveyed);
     if let Some(command) = enable
-        && let Proposal::Yes { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
+        && let Proposal::Applied { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
     {
         tracing::info!("{name}: durability sync is in force");
     }

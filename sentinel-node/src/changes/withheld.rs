@@ -22,7 +22,7 @@ use crate::redis::link::LinkSettings;
 use crate::redis::survey::{accepts_login, is_master};
 
 /// The pause between two tests of an edit.
-pub(super) const AGAIN_AFTER: Duration = Duration::from_secs(2);
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Each server gets two connections. Without a limit, a large file could exhaust the descriptors, or the servers' `maxclients`.
 const GROUPS_AT_ONCE: usize = 16;
 
@@ -65,12 +65,12 @@ impl Edit {
                 odown_quorum != before.options.odown_quorum && odown_quorum > group.options.odown_quorum;
             edits.extend(is_raised.then_some(Self::OdownQuorum(odown_quorum)));
         }
-        edits.retain(|edit| edit.as_in(group) != *edit);
+        edits.retain(|edit| edit.value_in(group) != *edit);
         edits
     }
 
     /// The group's value of the same setting.
-    fn as_in(&self, group: &Group) -> Self {
+    fn value_in(&self, group: &Group) -> Self {
         match self {
             Self::Login(_) => Self::Login(login(&group.options)),
             Self::Address(_) => Self::Address(group.address.clone()),
@@ -83,9 +83,13 @@ impl Edit {
         match self {
             Self::Login(_) => {
                 (to.options.auth_user, to.options.auth_pass) = login(&from.options);
-                to.given.retain(|change| !is_login(change));
-                to.given
-                    .extend(from.given.iter().filter(|change| is_login(change)).cloned());
+                to.explicit_options.retain(|change| !is_login(change));
+                to.explicit_options.extend(
+                    from.explicit_options
+                        .iter()
+                        .filter(|change| is_login(change))
+                        .cloned(),
+                );
             }
             Self::Address(_) => to.address = from.address.clone(),
             Self::OdownQuorum(_) => to.options.odown_quorum = from.options.odown_quorum,
@@ -108,7 +112,9 @@ impl Edit {
                 (!is_ambiguous || group.address.is_loopback())
                     && is_master(&LinkSettings::new(address.clone(), &group.options, via.0, via.1)).await
             }
-            Self::OdownQuorum(odown_quorum) => state.watchers(&group.name).count() >= *odown_quorum as usize,
+            Self::OdownQuorum(odown_quorum) => {
+                state.monitoring_members(&group.name).count() >= *odown_quorum as usize
+            }
         }
     }
 
@@ -132,7 +138,7 @@ impl Edit {
 }
 
 /// An edit that is delayed until it is safe.
-pub struct Withheld {
+pub struct WithheldEdit {
     /// The master's configuration as written in the file.
     master: MasterConfig,
     committed: Edit,
@@ -161,7 +167,7 @@ pub(super) async fn withhold(
     remembered: Option<&str>,
     state: &State,
     via: (&SentinelId, &Outgoing),
-) -> Vec<Withheld> {
+) -> Vec<WithheldEdit> {
     let remembered = remembered.and_then(seed::from_lines).unwrap_or_default();
     // This sentinel opens no failover until its file is applied, so silent servers must not delay that for long.
     let deadline = tokio::time::sleep(crate::deadlines::TASK).deadline();
@@ -174,16 +180,16 @@ pub(super) async fn withhold(
                 tracing::warn!("{}", edited.warning(group));
                 let as_written = master.clone();
                 edited.copy(before, master);
-                withheld.push(Withheld {
+                withheld.push(WithheldEdit {
                     master: as_written,
-                    committed: edited.as_in(group),
+                    committed: edited.value_in(group),
                     edited,
                 });
             }
         }
         Some(withheld)
     });
-    few_at_once(each.collect()).await.into_iter().flatten().collect()
+    run_bounded(each.collect()).await.into_iter().flatten().collect()
 }
 
 /// Replaces committed credentials that no server accepts with this file's, because the first sentinel to import its file may
@@ -225,7 +231,7 @@ pub(super) async fn corrected_login(
 }
 
 /// Runs checks that connect to the servers of one group each, and returns what they find.
-pub(super) async fn few_at_once<T>(checks: Vec<impl Future<Output = Option<T>>>) -> Vec<T> {
+pub(super) async fn run_bounded<T>(checks: Vec<impl Future<Output = Option<T>>>) -> Vec<T> {
     stream::iter(checks)
         .buffer_unordered(GROUPS_AT_ONCE)
         .filter_map(std::future::ready)
@@ -233,19 +239,23 @@ pub(super) async fn few_at_once<T>(checks: Vec<impl Future<Output = Option<T>>>)
         .await
 }
 
-impl Withheld {
+impl WithheldEdit {
     /// The group, until this edit or a later change has replaced its value.
-    pub(super) fn waits_for<'a>(&self, state: &'a State) -> Option<&'a Group> {
+    pub(super) fn pending_group<'a>(&self, state: &'a State) -> Option<&'a Group> {
         let group = state.groups.get(&self.master.name)?;
-        (self.edited.as_in(group) == self.committed).then_some(group)
+        (self.edited.value_in(group) == self.committed).then_some(group)
     }
 
     /// The command that applies the edit, if it is safe now.
-    pub(super) async fn if_safe(&self, raft: &RaftHandle, via: (&SentinelId, &Outgoing)) -> Option<Command> {
+    pub(super) async fn command_if_safe(
+        &self,
+        raft: &RaftHandle,
+        via: (&SentinelId, &Outgoing),
+    ) -> Option<Command> {
         let (state, master) = (raft.state(), self.master.name.clone());
-        let group = self.waits_for(&state)?;
+        let group = self.pending_group(&state)?;
         let is_safe = self.edited.is_safe(group, &state, true, via).await;
-        (is_safe && self.waits_for(&raft.state()).is_some()).then(|| match self.edited.clone() {
+        (is_safe && self.pending_group(&raft.state()).is_some()).then(|| match self.edited.clone() {
             Edit::Login(edited) => Command::SetOptions {
                 master,
                 changes: changes(edited),

@@ -8,7 +8,7 @@ use crate::admin::model::Applied;
 
 use super::http::Client;
 use super::output::{failed, json, print};
-use super::progress::meanwhile;
+use super::progress::with_progress;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct ApplyArgs {
@@ -19,7 +19,7 @@ pub(super) struct ApplyArgs {
     dry_run: bool,
 }
 
-const SAME: &str = "The configuration already matches the file.";
+const NO_CHANGES: &str = "The configuration already matches the file.";
 
 /// Exits with 0 if the masters now match the file, 2 if a dry run found differences, and 1 if the request was refused.
 pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
@@ -28,24 +28,24 @@ pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
         Err(error) => return failed(&format!("cannot apply {}: {error}", args.file.display())),
     };
     let path = format!("/v1/apply?dry_run={}", args.dry_run);
-    match meanwhile("committing", || client.post_text::<Applied>(&path, &text)) {
-        Ok(applied) => report(&applied, client.json, SAME),
+    match with_progress("committing", || client.post_text::<Applied>(&path, &text)) {
+        Ok(applied) => report(&applied, client.json, NO_CHANGES),
         Err(text) => failed(&text),
     }
 }
 
 /// Prints the actual or predicted changes, or `no_changes` if there are none, and returns the exit status.
-pub(super) fn report(applied: &Applied, as_json: bool, same: &str) -> ExitCode {
+pub(super) fn report(applied: &Applied, as_json: bool, no_changes: &str) -> ExitCode {
     print(&if as_json {
         json(applied)
     } else {
-        page(applied, same)
+        page(applied, no_changes)
     });
     let differs = !applied.applied && !applied.masters.is_empty();
     ExitCode::from(if differs { 2 } else { 0 })
 }
 
-fn page(applied: &Applied, same: &str) -> String {
+fn page(applied: &Applied, no_changes: &str) -> String {
     let mut page = String::new();
     let mut line = |text: &str| {
         let _ = writeln!(page, "{text}");
@@ -62,7 +62,7 @@ fn page(applied: &Applied, same: &str) -> String {
         .iter()
         .for_each(|remark| line(&format!("note: {remark}")));
     match (applied.masters.is_empty(), applied.applied) {
-        (true, _) => line(same),
+        (true, _) => line(no_changes),
         (false, false) => line("Nothing was changed: this was a dry run."),
         (false, true) => {
             line("Done. To undo it, with redis-cli:");
@@ -90,10 +90,10 @@ mod tests {
             remarks: vec![],
         };
         let done = "m:\n  quorum 2 -> 3\nDone. To undo it, with redis-cli:\n  SENTINEL SET m quorum 2\n";
-        assert_eq!(page(&applied, SAME), done);
+        assert_eq!(page(&applied, NO_CHANGES), done);
         applied.masters.clear();
         assert_eq!(
-            page(&applied, SAME),
+            page(&applied, NO_CHANGES),
             "The configuration already matches the file.\n"
         );
     }

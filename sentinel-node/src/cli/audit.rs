@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use crate::admin::audit::Audited;
 
-use super::events::local;
-use super::http::{Client, encoded};
+use super::events::local_time;
+use super::http::{Client, url_encode};
 use super::output::{failed, print};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -28,7 +28,7 @@ pub(super) struct AuditArgs {
 pub(super) fn audit(client: &Client, args: &AuditArgs) -> ExitCode {
     let mut path = match &args.master {
         None => "/v1/audit".to_owned(),
-        Some(master) => format!("/v1/masters/{}/history", encoded(master.as_str())),
+        Some(master) => format!("/v1/masters/{}/history", url_encode(master.as_str())),
     };
     path.push_str(&format!("?limit={}", args.limit));
     if let Some(after) = args.after {
@@ -61,7 +61,7 @@ fn entry(audited: &Audited) -> String {
     let mut text = format!(
         "{} {} {}{}{}: {}\n",
         audited.index,
-        local(audited.at),
+        local_time(audited.at),
         audited.by,
         role.unwrap_or_default(),
         from.unwrap_or_default(),

@@ -8,7 +8,7 @@ use crate::admin::check::Finding;
 
 use super::http::Client;
 use super::output::{failed, json, print};
-use super::per_master::of_each;
+use super::per_master::get_per_master;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct CheckArgs {
@@ -19,7 +19,7 @@ pub(super) struct CheckArgs {
 
 /// Exits with 0 if there are no findings, 3 if there is only advice, 2 for a fault, and 1 if the request fails.
 pub(super) fn check(client: &Client, args: &CheckArgs) -> ExitCode {
-    let findings = match of_each::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
+    let findings = match get_per_master::<Vec<Finding>>(client, args.master.as_ref(), "/check") {
         Ok(findings) => findings.concat(),
         Err(text) => return failed(&text),
     };

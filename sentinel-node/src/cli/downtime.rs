@@ -8,9 +8,9 @@ use sentinel_proto::HostPort;
 use crate::admin::model::{Downtime, Health, MasterSummary};
 use crate::clock::{Clock as _, SystemClock};
 
-use super::events::local;
-use super::http::{Client, encoded};
-use super::output::{failed, json, print, said};
+use super::events::local_time;
+use super::http::{Client, url_encode};
+use super::output::{failed, json, print, print_message};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct DowntimeArgs {
@@ -42,9 +42,9 @@ pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
              2026-03-01T12:30), or 0 to end the downtime"
         ));
     };
-    let (server, reason) = (encoded(&server.to_string()), encoded(&args.reason));
+    let (server, reason) = (url_encode(&server.to_string()), url_encode(&args.reason));
     let path = format!("/v1/downtime?server={server}&seconds={seconds}&reason={reason}");
-    said(
+    print_message(
         client,
         client.post::<Health>(&path).map(|_| match seconds {
             0 => "The downtime has ended.\n".to_owned(),
@@ -93,7 +93,7 @@ fn page(all: &[&Downtime]) -> String {
 
 /// Formats one downtime. `status` and `topology` use this too.
 pub(super) fn line(downtime: &Downtime) -> String {
-    let until = local(downtime.until);
+    let until = local_time(downtime.until);
     // Drop the milliseconds.
     let until = until.split('.').next().unwrap_or_default();
     let reason = match downtime.reason.as_str() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::admin::model::{Event, Master};
 
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
 use super::render::finished;
 use crate::clock::pause;
@@ -40,11 +40,11 @@ pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
         None => format!("/v1/events?limit={}", args.limit),
     };
     let line = if client.json { json_line } else { line };
-    let mut is_away = false;
+    let mut is_unreachable = false;
     loop {
         match client.get::<Vec<Event>>(&path) {
             Ok(events) => {
-                is_away = false;
+                is_unreachable = false;
                 if !print(&events.iter().map(line).collect::<String>()) {
                     // The reader has closed the pipe.
                     return ExitCode::SUCCESS;
@@ -54,9 +54,9 @@ pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
                 }
             }
             Err(text) if !args.follow => return failed(&text),
-            Err(text) if !is_away => {
+            Err(text) if !is_unreachable => {
                 eprintln!("{text}");
-                is_away = true;
+                is_unreachable = true;
             }
             Err(_) => {}
         }
@@ -72,7 +72,7 @@ fn json_line(event: &Event) -> String {
 }
 
 fn line(event: &Event) -> String {
-    let (index, at) = (event.index, local(event.at));
+    let (index, at) = (event.index, local_time(event.at));
     format!(
         "{index} {at} {} {}\n",
         event.name,
@@ -81,12 +81,16 @@ fn line(event: &Event) -> String {
 }
 
 /// Formats Unix milliseconds as the local time of day.
-pub(super) fn clock(ms: u64) -> String {
-    local(ms).split(' ').next_back().unwrap_or_default().to_owned()
+pub(super) fn time_of_day(ms: u64) -> String {
+    local_time(ms)
+        .split(' ')
+        .next_back()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// Formats Unix milliseconds as the local date and time.
-pub(super) fn local(ms: u64) -> String {
+pub(super) fn local_time(ms: u64) -> String {
     let ms = i64::try_from(ms).unwrap_or(i64::MAX);
     let at = chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default();
     at.with_timezone(&chrono::Local)
@@ -96,7 +100,7 @@ pub(super) fn local(ms: u64) -> String {
 
 /// Prints the failovers of a master, oldest first.
 pub(super) fn history(client: &Client, args: &HistoryArgs) -> ExitCode {
-    let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
+    let path = format!("/v1/masters/{}", url_encode(args.master.as_str()));
     match client.get::<Master>(&path) {
         Ok(master) if client.json => {
             print(&json(&master.history));
@@ -108,7 +112,7 @@ pub(super) fn history(client: &Client, args: &HistoryArgs) -> ExitCode {
         }
         Ok(master) => {
             let each = master.history.iter().rev().map(|closed| {
-                let began = closed.plan.started_at.map_or_else(|| "?".to_owned(), local);
+                let began = closed.plan.started_at.map_or_else(|| "?".to_owned(), local_time);
                 format!("{began}\n{}", finished("failover", closed))
             });
             print(&each.collect::<String>());

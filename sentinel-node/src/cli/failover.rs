@@ -7,9 +7,9 @@ use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
 
-use super::http::{Client, encoded};
-use super::output::{failed, json, print, said};
-use super::progress::waiting;
+use super::http::{Client, url_encode};
+use super::output::{failed, json, print, print_message};
+use super::progress::show_progress;
 use super::render::last_plan;
 use crate::clock::pause;
 
@@ -52,13 +52,13 @@ pub(super) struct FailoverArgs {
 }
 
 /// How long to poll for the end of a failover.
-const PATIENCE: Duration = Duration::from_secs(30);
-const PERIOD: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Prints the prediction, starts the failover and waits for it. Exits with 0 if it completed, 2 if it had another outcome
 /// or is still running, and 1 if it was refused.
 pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
-    match client.post::<Prediction>(&order(args, true)) {
+    match client.post::<Prediction>(&request_path(args, true)) {
         Ok(predicted) if client.json => args.dry_run && print(&json(&predicted)),
         Ok(predicted) => print(&format!("{}.\n", predicted.prediction)),
         Err(text) => return failed(&text),
@@ -66,7 +66,7 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     if args.dry_run {
         return ExitCode::SUCCESS;
     }
-    let closed = match begin(client, args, |_| {}) {
+    let closed = match start_and_wait(client, args, |_| {}) {
         Ok(closed) => closed,
         Err(text) => return failed(&text),
     };
@@ -85,14 +85,14 @@ pub(super) fn path(master: &MasterName) -> String {
 }
 
 pub(super) fn path_of(master: &str) -> String {
-    format!("/v1/masters/{}", encoded(master))
+    format!("/v1/masters/{}", url_encode(master))
 }
 
 /// The path and query of a failover request.
-pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
+pub(super) fn request_path(args: &FailoverArgs, dry_run: bool) -> String {
     let mut query = Vec::new();
     if let Some(to) = &args.to {
-        query.push(format!("to={}", encoded(&to.to_string())));
+        query.push(format!("to={}", url_encode(&to.to_string())));
     }
     for (is_set, name) in [
         (args.accept_loss, "accept_loss=true"),
@@ -110,17 +110,17 @@ pub(super) fn order(args: &FailoverArgs, dry_run: bool) -> String {
 ///
 /// # Errors
 /// The sentinel refused the failover or could not be reached.
-pub(super) fn begin(
+pub(super) fn start_and_wait(
     client: &Client,
     args: &FailoverArgs,
-    mut seen: impl FnMut(&Plan),
+    mut on_progress: impl FnMut(&Plan),
 ) -> Result<Option<ClosedPlan>, String> {
     let last = |master: &Master| master.history.first().map(|closed| closed.plan.failover_epoch);
     let path = path(&args.master);
     let before = last(&client.get(&path)?);
-    let progress = waiting("failing over");
-    client.post::<Health>(&order(args, false))?;
-    Ok(within(|| {
+    let progress = show_progress("failing over");
+    client.post::<Health>(&request_path(args, false))?;
+    Ok(poll_until(|| {
         // The sentinel may be briefly busy, so a failed poll is retried.
         let master: Master = client.get(&path).ok()?;
         let is_over = last(&master) != before;
@@ -130,18 +130,18 @@ pub(super) fn begin(
             .map(|closed| &closed.plan)
             .or(master.plan.as_ref())
         {
-            progress.suspend(|| seen(plan));
+            progress.suspend(|| on_progress(plan));
         }
         closed
     }))
 }
 
 /// Polls until `check` returns a value, for at most `POLL_TIMEOUT`.
-pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
-    let until = crate::clock::Moment::now().plus(PATIENCE);
+pub(super) fn poll_until<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
+    let until = crate::clock::Moment::now().plus(POLL_TIMEOUT);
     while until.is_future() {
-        pause(PERIOD);
-        if let Some(found) = look() {
+        pause(POLL_INTERVAL);
+        if let Some(found) = check() {
             return Some(found);
         }
     }
@@ -150,9 +150,11 @@ pub(super) fn within<T>(mut look: impl FnMut() -> Option<T>) -> Option<T> {
 
 /// Prints which server's data is kept, then has the conflicting writes on other servers discarded.
 pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
-    let path = format!("/v1/masters/{}/accept-loss?", encoded(args.master.as_str()));
+    let path = format!("/v1/masters/{}/accept-loss?", url_encode(args.master.as_str()));
     let request = |server: &Option<String>, dry_run: bool| {
-        let server = server.iter().map(|server| format!("server={}", encoded(server)));
+        let server = server
+            .iter()
+            .map(|server| format!("server={}", url_encode(server)));
         let query: Vec<String> = server.chain(dry_run.then(|| "dry_run=true".to_owned())).collect();
         format!("{path}{}", query.join("&"))
     };
@@ -174,21 +176,21 @@ pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
     if let Some(kept) = kept.as_ref().filter(|_| !client.json) {
         print(&format!("Chose {kept}.\n"));
     }
-    let whose = kept.as_deref().unwrap_or("the master or its successor");
+    let kept_name = kept.as_deref().unwrap_or("the master or its successor");
     let done = client.post::<Health>(&request(&kept, false));
-    said(
+    print_message(
         client,
         done.map(|_| {
-            format!("Keeping the data of {whose}. Conflicting writes on other servers are discarded.\n")
+            format!("Keeping the data of {kept_name}. Conflicting writes on other servers are discarded.\n")
         }),
     )
 }
 
 /// Stops failovers and repairs of a master until it is resumed.
-pub(super) fn paused(client: &Client, args: &PauseArgs) -> ExitCode {
+pub(super) fn pause_master(client: &Client, args: &PauseArgs) -> ExitCode {
     let name = args.master.as_str();
-    let done = client.post::<Health>(&format!("/v1/masters/{}/pause", encoded(name)));
-    said(
+    let done = client.post::<Health>(&format!("/v1/masters/{}/pause", url_encode(name)));
+    print_message(
         client,
         done.map(|_| {
             format!("{name} is paused: no failover or repair until 'sentinel-node resume {name}'.\n")

@@ -114,7 +114,7 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| os_text(&error))?;
-        let answer = runtime.block_on(ask(&target, ca, &request, limit));
+        let answer = runtime.block_on(send_to_any(&target, ca, &request, limit));
         // A name lookup cannot be cancelled, and must not outlast the limit.
         runtime.shutdown_background();
         let (head, body) = answer?.into_parts();
@@ -130,15 +130,15 @@ impl Client {
 }
 
 /// Tries each address of the target's host until a sentinel with a majority answers. If none does, returns the first answer.
-async fn ask(
+async fn send_to_any(
     target: &Target,
     ca: Option<PathBuf>,
     request: &Request<Full<Bytes>>,
     limit: Duration,
 ) -> Result<Response<Bytes>, String> {
-    let (address, mut late) = (&target.address, pin!(sleep(limit)));
+    let (address, mut deadline) = (&target.address, pin!(sleep(limit)));
     let is_change = request.method() == Method::POST;
-    let doubt = if is_change {
+    let caveat = if is_change {
         " The change may have been applied: check with 'sentinel-node audit'."
     } else {
         ""
@@ -151,13 +151,13 @@ async fn ask(
     };
     let mut untried: Vec<SocketAddr> = tokio::select! {
         found = lookup_host(address) => found.map_err(unreachable)?.collect(),
-        () = &mut late => return Err(unreachable(std::io::ErrorKind::TimedOut.into())),
+        () = &mut deadline => return Err(unreachable(std::io::ErrorKind::TimedOut.into())),
     };
     let mut first = None;
     loop {
         let connected = tokio::select! {
             connected = connect_any(&untried) => connected.and_then(|stream| Ok((stream.peer_addr()?, stream))),
-            () = &mut late => Err(std::io::ErrorKind::TimedOut.into()),
+            () = &mut deadline => Err(std::io::ErrorKind::TimedOut.into()),
         };
         let (peer, stream) = match connected {
             Ok(connected) => connected,
@@ -166,11 +166,11 @@ async fn ask(
         untried.retain(|other| *other != peer);
         let reply = tokio::select! {
             reply = exchange(stream, &target.host, ca.clone(), request.clone()) => reply,
-            () = &mut late => Err("timed out".into()),
+            () = &mut deadline => Err("timed out".into()),
         };
         let reply = match reply {
             Ok(reply) => reply,
-            Err(error) => return first.filter(|_| !is_change).ok_or_else(|| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{doubt}")),
+            Err(error) => return first.filter(|_| !is_change).ok_or_else(|| format!("no HTTP answer from {address}: {error}. Check that this is the admin port; with 'admin-tls yes' it needs --tls.{caveat}")),
         };
         // A change that was answered with 503 was not applied.
         if reply.status() != StatusCode::SERVICE_UNAVAILABLE
@@ -195,7 +195,7 @@ async fn exchange(
     let stream = match ca {
         None => Stream::Tcp(stream),
         Some(ca) => {
-            let connector = TlsConnector::from(tls::asking(&ca).map_err(|error| error.reason)?);
+            let connector = TlsConnector::from(tls::anonymous_client(&ca).map_err(|error| error.reason)?);
             // A host name is sent as SNI, by which a reverse proxy may route.
             let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr()?.ip().into());
             Stream::Tls(Box::new(connector.connect(name, stream).await?.into()))
@@ -211,7 +211,7 @@ async fn exchange(
 }
 
 /// Percent-encodes a path segment or query value.
-pub(super) fn encoded(name: &str) -> String {
+pub(super) fn url_encode(name: &str) -> String {
     let mut out = String::new();
     for byte in name.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {

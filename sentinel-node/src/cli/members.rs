@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use crate::admin::model::{Health, Members, Removal};
 
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::members_page;
-use super::output::{failed, print, said};
-use super::progress::meanwhile;
+use super::output::{failed, print, print_message};
+use super::progress::with_progress;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct ResumeArgs {
@@ -30,7 +30,7 @@ pub(super) struct RemoveArgs {
 /// Prints the cluster. Exits with 0 if every master can fail over, 2 if one cannot, and 1 if the request fails.
 pub(super) fn members(client: &Client) -> ExitCode {
     let path = "/v1/members";
-    let asked = client.get::<serde_json::Value>(path).and_then(|value| {
+    let result = client.get::<serde_json::Value>(path).and_then(|value| {
         let members: Members = serde_json::from_value(value.clone())
             .map_err(|error| format!("{path}: unexpected JSON: {error}"))?;
         let obstacles = super::why::obstacles(client).unwrap_or_else(|error| error + "\n");
@@ -38,21 +38,24 @@ pub(super) fn members(client: &Client) -> ExitCode {
             true => format!("{value:#}\n"),
             false => members_page::page(&members) + &obstacles,
         };
-        Ok((text, members_page::acts(&members) && obstacles.is_empty()))
+        Ok((
+            text,
+            members_page::is_failover_enabled(&members) && obstacles.is_empty(),
+        ))
     });
-    match asked {
-        Ok((text, acts)) => {
+    match result {
+        Ok((text, is_healthy)) => {
             print(&text);
-            ExitCode::from(if acts { 0 } else { 2 })
+            ExitCode::from(if is_healthy { 0 } else { 2 })
         }
         Err(text) => failed(&text),
     }
 }
 
 /// Bootstraps a cluster from the sentinel at `--admin`.
-pub(super) fn found(client: &Client) -> ExitCode {
-    let done = meanwhile("founding", || client.post::<Health>("/v1/members/found"));
-    said(
+pub(super) fn bootstrap(client: &Client) -> ExitCode {
+    let done = with_progress("founding", || client.post::<Health>("/v1/members/found"));
+    print_message(
         client,
         done.map(|_| "The cluster is bootstrapped; 'sentinel-node members' shows it.\n".to_owned()),
     )
@@ -61,8 +64,8 @@ pub(super) fn found(client: &Client) -> ExitCode {
 /// Ends a master's pause or suspension.
 pub(super) fn resume(client: &Client, args: &ResumeArgs) -> ExitCode {
     let name = args.master.as_str();
-    let done = client.post::<Health>(&format!("/v1/masters/{}/resume", encoded(name)));
-    said(client, done.map(|_| format!("Resumed {name}.\n")))
+    let done = client.post::<Health>(&format!("/v1/masters/{}/resume", url_encode(name)));
+    print_message(client, done.map(|_| format!("Resumed {name}.\n")))
 }
 
 fn id_prefix(text: &str) -> Result<String, &'static str> {
@@ -93,10 +96,10 @@ pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
         Err(text) => return failed(&text),
     };
     if client.json {
-        return super::output::answered(client.post(&format!("{path}?dry_run={}", args.dry_run)));
+        return super::output::print_json(client.post(&format!("{path}?dry_run={}", args.dry_run)));
     }
     let removal = |query: &str| {
-        meanwhile("waiting for the cluster", || {
+        with_progress("waiting for the cluster", || {
             client.post::<Removal>(&format!("{path}{query}"))
         })
     };
@@ -109,7 +112,7 @@ pub(super) fn remove(client: &Client, args: &RemoveArgs) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     // The cluster may have changed since the dry run.
-    said(
+    print_message(
         client,
         removal("").map(|done| match done.prediction == before {
             true => "Removed.\n".to_owned(),

@@ -5,11 +5,11 @@ use crate::admin::model::{Member, MemberName, Members};
 use super::render::{ago, duration, row, table};
 
 /// The most masters to list in one table cell. Further ones are only counted.
-const NAMES_IN_A_CELL: usize = 3;
+const MASTERS_PER_CELL: usize = 3;
 
 /// Whether the sentinel has joined a cluster and failover is enabled for every master.
-pub(super) fn acts(members: &Members) -> bool {
-    members.cluster_id.is_some() && members.names.iter().all(MemberName::is_acted_on)
+pub(super) fn is_failover_enabled(members: &Members) -> bool {
+    members.cluster_id.is_some() && members.names.iter().all(MemberName::is_failover_enabled)
 }
 
 pub(super) fn page(members: &Members) -> String {
@@ -17,7 +17,7 @@ pub(super) fn page(members: &Members) -> String {
     out.push_str(&table(&sentinels(members)));
     if !members.names.is_empty() {
         out.push('\n');
-        out.push_str(&table(&names(members)));
+        out.push_str(&table(&masters(members)));
     }
     let reasons = reasons(members);
     if !reasons.is_empty() {
@@ -106,7 +106,7 @@ fn monitors(member: &Member) -> String {
     let listed: Vec<&str> = member
         .monitors
         .iter()
-        .take(NAMES_IN_A_CELL)
+        .take(MASTERS_PER_CELL)
         .map(String::as_str)
         .collect();
     match member.monitors.len().saturating_sub(listed.len()) {
@@ -116,12 +116,12 @@ fn monitors(member: &Member) -> String {
     }
 }
 
-fn names(members: &Members) -> Vec<Vec<String>> {
+fn masters(members: &Members) -> Vec<Vec<String>> {
     let mut rows = vec![row(["MASTER", "FAILOVER", "REDIS SENTINELS"])];
     for name in &members.names {
         let failover = match &name.suspended_for {
             Some(cluster_id) => format!("suspended for {cluster_id}"),
-            None if name.is_acted_on() => "enabled".to_owned(),
+            None if name.is_failover_enabled() => "enabled".to_owned(),
             None => "NOT ENABLED".to_owned(),
         };
         rows.push(row([&name.name, &failover, &name.redis_sentinels.to_string()]));
@@ -132,11 +132,11 @@ fn names(members: &Members) -> Vec<Vec<String>> {
 /// Lists the cluster-wide reason, then each master's reason if it differs. Every reason includes its remedy.
 fn reasons(members: &Members) -> String {
     let general = members.reason.iter().map(|reason| format!("{reason}\n"));
-    let of_names = members.names.iter().filter_map(|name| {
+    let per_master = members.names.iter().filter_map(|name| {
         let reason = name.reason.as_ref()?;
         (members.reason.as_ref() != Some(reason)).then(|| format!("{}: {reason}\n", name.name))
     });
-    general.chain(of_names).collect()
+    general.chain(per_master).collect()
 }
 
 #[cfg(test)]
@@ -173,7 +173,7 @@ mod tests {
         }
     }
 
-    fn group() -> Members {
+    fn cluster() -> Members {
         let this = Member {
             this: true,
             raft_leader: true,
@@ -184,7 +184,7 @@ mod tests {
             monitors: ["a", "b", "c", "d", "e"].map(str::to_owned).into(),
             ..member(1, "voter")
         };
-        let away = Member {
+        let unreachable = Member {
             round_trip_us: None,
             fsync_us: None,
             healthy: false,
@@ -196,13 +196,13 @@ mod tests {
             names: vec![name("m")],
             failures_tolerated: 1,
             reason: None,
-            members: vec![this, member(2, "voter"), away],
+            members: vec![this, member(2, "voter"), unreachable],
         }
     }
 
     #[test]
     fn working_cluster_renders_as_two_tables() {
-        let page = page(&group());
+        let page = page(&cluster());
         let id = |number: &str| number.repeat(20);
         let expected = [
             "cluster 00000000000000ff, 3 voters, 1 failure is tolerated",
@@ -226,12 +226,12 @@ mod tests {
             "",
         ];
         assert_eq!(page, expected.join("\n"));
-        assert!(acts(&group()));
+        assert!(is_failover_enabled(&cluster()));
     }
 
     #[test]
     fn reasons_follow_the_tables_without_duplicates() {
-        let mut members = group();
+        let mut members = cluster();
         members.reason = Some("no majority: start them".to_owned());
         let not_enabled = MemberName {
             enabled: false,
@@ -245,7 +245,7 @@ mod tests {
         };
         members.names.extend([not_enabled, suspended]);
         let page = page(&members);
-        assert!(!acts(&members));
+        assert!(!is_failover_enabled(&members));
         for expected in [
             "\nn       NOT ENABLED ",
             "\ns       suspended for 00000000000000aa ",
@@ -281,7 +281,7 @@ mod tests {
             members: vec![this, expected],
         };
         let page = page(&members);
-        assert!(!acts(&members));
+        assert!(!is_failover_enabled(&members));
         assert!(page.starts_with("this sentinel has not joined"), "{page}");
         assert!(
             page.contains("\n-  ") && page.contains("  expected  down  "),

@@ -7,8 +7,8 @@ use sentinel_proto::MasterName;
 
 use crate::admin::model::Health;
 
-use super::http::{Client, encoded};
-use super::output::said;
+use super::http::{Client, url_encode};
+use super::output::print_message;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct SetArgs {
@@ -49,14 +49,14 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
     let options = args.options.iter();
     let pairs: Vec<String> = options
-        .map(|(option, value)| format!("{}={}", encoded(option), encoded(value)))
+        .map(|(option, value)| format!("{}={}", url_encode(option), url_encode(value)))
         .collect();
-    let path = format!("/v1/masters/{}/options", encoded(args.master.as_str()));
+    let path = format!("/v1/masters/{}/options", url_encode(args.master.as_str()));
     let done = client.post_text::<Health>(&path, &pairs.join("&"));
-    said(
+    print_message(
         client,
         done.map(|_| {
-            let why = client.get(&format!("/v1/masters/{}/why", encoded(args.master.as_str())));
+            let why = client.get(&format!("/v1/masters/{}/why", url_encode(args.master.as_str())));
             if let Some(obstacle) = why.ok().as_ref().and_then(super::why::obstacle) {
                 eprint!("Warning: {obstacle}");
             }
@@ -75,8 +75,8 @@ pub(super) fn auto(client: &Client, args: &AutoArgs) -> ExitCode {
         ),
     };
     let name = args.master.as_str();
-    let path = format!("/v1/masters/{}/options?auto-failover={value}", encoded(name));
-    said(
+    let path = format!("/v1/masters/{}/options?auto-failover={value}", url_encode(name));
+    print_message(
         client,
         client.post::<Health>(&path).map(|_| format!("{name} {text}.\n")),
     )

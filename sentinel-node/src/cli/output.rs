@@ -17,7 +17,7 @@ pub(super) fn json(value: &impl serde::Serialize) -> String {
 }
 
 /// Reports a command whose only result is a message.
-pub(super) fn said(client: &Client, result: Result<String, String>) -> ExitCode {
+pub(super) fn print_message(client: &Client, result: Result<String, String>) -> ExitCode {
     match result {
         Ok(text) if client.json => print(&json(
             &serde_json::json!({"status": "ok", "message": text.trim_end()}),
@@ -34,7 +34,7 @@ pub(super) fn failed(text: &str) -> ExitCode {
 }
 
 /// Prints the sentinel's answer as JSON.
-pub(super) fn answered(answer: Result<serde_json::Value, String>) -> ExitCode {
+pub(super) fn print_json(answer: Result<serde_json::Value, String>) -> ExitCode {
     answer
         .map(|answer| print(&json(&answer)))
         .map_or_else(|text| failed(&text), |_| ExitCode::SUCCESS)

@@ -5,19 +5,19 @@ use serde::de::DeserializeOwned;
 
 use super::failover::path_of;
 use super::http::Client;
-use super::progress::waiting;
+use super::progress::show_progress;
 use crate::admin::model::MasterSummary;
 
 /// Gets `/v1/masters/{name}{rest}` for the master `only`, or for every master.
 ///
 /// # Errors
 /// Returns a message for the user when a request fails.
-pub(super) fn of_each<T: DeserializeOwned>(
+pub(super) fn get_per_master<T: DeserializeOwned>(
     client: &Client,
     only: Option<&MasterName>,
     rest: &str,
 ) -> Result<Vec<T>, String> {
-    let progress = waiting("querying masters");
+    let progress = show_progress("querying masters");
     let names = match only {
         Some(name) => vec![name.to_string()],
         None => {

@@ -8,14 +8,14 @@ const SHOWN_AFTER: Duration = Duration::from_secs(1);
 const DRAWN_EVERY: Duration = Duration::from_millis(200);
 
 /// Shows progress until the result is dropped. Other output must go through [`ProgressBar::suspend`] until then.
-pub(super) fn waiting(what: &str) -> ProgressBar {
-    let what = what.to_owned();
+pub(super) fn show_progress(label: &str) -> ProgressBar {
+    let label = label.to_owned();
     let line = move |state: &ProgressState, out: &mut dyn std::fmt::Write| {
         if state.elapsed() >= SHOWN_AFTER {
             let count = state.len().map(|all| format!(" {} of {all},", state.pos()));
             let _ = write!(
                 out,
-                "{what}:{} {} s",
+                "{label}:{} {} s",
                 count.unwrap_or_default(),
                 state.elapsed().as_secs()
             );
@@ -30,7 +30,7 @@ pub(super) fn waiting(what: &str) -> ProgressBar {
 }
 
 /// Shows progress while `request` runs.
-pub(super) fn meanwhile<T>(what: &str, request: impl FnOnce() -> T) -> T {
-    let _progress = waiting(what);
+pub(super) fn with_progress<T>(label: &str, request: impl FnOnce() -> T) -> T {
+    let _progress = show_progress(label);
     request()
 }

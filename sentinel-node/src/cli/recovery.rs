@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::http::Client;
-use super::output::{failed, json, print, said};
+use super::output::{failed, json, print, print_message};
 use crate::admin::recovery::{Export, Recovery};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -27,7 +27,7 @@ pub(super) struct RecoverArgs {
 /// Prints the file, and warns if passwords are left out.
 pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
     let text = match &args.dir {
-        Some(dir) => stored(dir),
+        Some(dir) => export_from_dir(dir),
         None => client.get::<Export>("/v1/export").map(|export| {
             if export.lacks_passwords {
                 eprintln!(
@@ -51,7 +51,7 @@ pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
 }
 
 /// `dir` is a `raft-<port>` directory, or contains exactly one.
-fn stored(dir: &Path) -> Result<String, String> {
+fn export_from_dir(dir: &Path) -> Result<String, String> {
     let entries =
         std::fs::read_dir(dir).map_err(|error| format!("cannot read {}: {error}", dir.display()))?;
     let inner: Vec<PathBuf> = entries
@@ -78,12 +78,12 @@ pub(super) fn recover(client: &Client, args: &RecoverArgs) -> ExitCode {
         if !args.yes && !args.dry_run {
             return failed(super::output::JSON_NEEDS_YES);
         }
-        return super::output::answered(
+        return super::output::print_json(
             client.post(&format!("/v1/members/recover?dry_run={}", args.dry_run)),
         );
     }
     let post = |dry_run: bool| client.post::<Recovery>(&format!("/v1/members/recover?dry_run={dry_run}"));
-    said(client, post(true).and_then(|before| {
+    print_message(client, post(true).and_then(|before| {
         print(&format!(
             "This sentinel becomes the only voter of a new cluster. The lost sentinels must be stopped.\n{}",
             before.prediction
@@ -93,7 +93,7 @@ pub(super) fn recover(client: &Client, args: &RecoverArgs) -> ExitCode {
         }
         if !args.yes {
             print("Recover? [y/N] ");
-            if !["y", "yes"].contains(&super::switchover::answer()?.to_lowercase().as_str()) {
+            if !["y", "yes"].contains(&super::switchover::read_answer()?.to_lowercase().as_str()) {
                 return Err("Nothing was changed.".to_owned());
             }
         }

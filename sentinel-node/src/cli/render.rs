@@ -162,7 +162,7 @@ fn open_plan(plan: &Plan) -> String {
         } else {
             ""
         },
-        way(plan),
+        from_to(plan),
         timeline(plan),
     )
 }
@@ -179,13 +179,13 @@ pub(super) fn finished(title: &str, closed: &ClosedPlan) -> String {
         "  {title} in epoch {} ({}): {}, {}, estimated loss {loss}\n{}",
         closed.plan.failover_epoch,
         descriptions::cause(&closed.plan.cause),
-        way(&closed.plan),
+        from_to(&closed.plan),
         descriptions::outcome(&closed.outcome),
         timeline(&closed.plan),
     )
 }
 
-fn way(plan: &Plan) -> String {
+fn from_to(plan: &Plan) -> String {
     format!("{} -> {}", plan.from, plan.to.as_deref().unwrap_or("?"))
 }
 

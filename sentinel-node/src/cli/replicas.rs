@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use sentinel_proto::{HostPort, MasterName};
 
-use super::http::{Client, encoded};
-use super::output::said;
+use super::http::{Client, url_encode};
+use super::output::print_message;
 use crate::admin::model::Health;
 
 #[derive(Debug, clap::Args)]
@@ -20,14 +20,14 @@ pub(super) struct ReplicaArgs {
 pub(super) fn post(client: &Client, action: &str, master: &str, server: &HostPort) -> Result<Health, String> {
     client.post(&format!(
         "/v1/masters/{}/{action}?server={}",
-        encoded(master),
-        encoded(&server.to_string())
+        url_encode(master),
+        url_encode(&server.to_string())
     ))
 }
 
 pub(super) fn add(client: &Client, ReplicaArgs { master, server }: &ReplicaArgs) -> ExitCode {
     let done = post(client, "add-replica", master.as_str(), server);
-    said(
+    print_message(
         client,
         done.map(|_| format!("{server} belongs to {master}, and is attached once it answers.\n")),
     )
@@ -35,7 +35,7 @@ pub(super) fn add(client: &Client, ReplicaArgs { master, server }: &ReplicaArgs)
 
 pub(super) fn destroy(client: &Client, ReplicaArgs { master, server }: &ReplicaArgs) -> ExitCode {
     let done = post(client, "declare-destroyed", master.as_str(), server);
-    said(
+    print_message(
         client,
         done.map(|_| format!("{server} no longer belongs to {master}.\n")),
     )

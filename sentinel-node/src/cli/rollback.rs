@@ -7,9 +7,9 @@ use sentinel_proto::MasterName;
 use crate::admin::model::Applied;
 
 use super::apply::report;
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::output::failed;
-use super::progress::meanwhile;
+use super::progress::with_progress;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct RollbackArgs {
@@ -25,9 +25,9 @@ pub(super) struct RollbackArgs {
 
 /// Exits with 0 if the options are restored, 2 if a dry run found differences, and 1 if the request was refused.
 pub(super) fn rollback(client: &Client, args: &RollbackArgs) -> ExitCode {
-    let (master, index, dry_run) = (encoded(args.master.as_str()), args.index, args.dry_run);
+    let (master, index, dry_run) = (url_encode(args.master.as_str()), args.index, args.dry_run);
     let path = format!("/v1/masters/{master}/rollback?before={index}&dry_run={dry_run}");
-    match meanwhile("committing", || client.post::<Applied>(&path)) {
+    match with_progress("committing", || client.post::<Applied>(&path)) {
         Ok(applied) => report(&applied, client.json, "The options already have those values."),
         Err(text) => failed(&text),
     }

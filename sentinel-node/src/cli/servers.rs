@@ -11,9 +11,9 @@ use crate::admin::servers::{Boot, Drain};
 use crate::clock::Moment;
 use crate::deadlines::REQUEST;
 
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
-use super::progress::waiting;
+use super::progress::show_progress;
 use crate::clock::pause;
 
 const PERIOD: Duration = Duration::from_millis(200);
@@ -48,28 +48,28 @@ pub(super) struct BootRoleArgs {
 /// Exits with 0 if the server may be stopped, 3 if it may but that leaves the master without a replica, 2 if it may not,
 /// and 1 if the request fails.
 pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
-    let server = encoded(&args.server.to_string());
+    let server = url_encode(&args.server.to_string());
     let path = format!("/v1/drain?server={server}&dry_run={}", args.dry_run);
-    let progress = waiting("draining");
+    let progress = show_progress("draining");
     let began = Moment::now();
-    let left = || Duration::from_secs(args.timeout).saturating_sub(began.elapsed());
+    let remaining = || Duration::from_secs(args.timeout).saturating_sub(began.elapsed());
     let mut last: Option<Drain> = None;
     let drain = loop {
         let limit = if args.timeout == 0 {
             REQUEST
         } else {
-            left().min(REQUEST)
+            remaining().min(REQUEST)
         };
-        let (drain, told): (Drain, _) = match (client.post_within(&path, limit), last) {
+        let (drain, printed): (Drain, _) = match (client.post_within(&path, limit), last) {
             (Ok(drain), last) => (drain, last.map(|last| last.text)),
-            (Err(_), Some(last)) if left().is_zero() => break last,
+            (Err(_), Some(last)) if remaining().is_zero() => break last,
             (Err(text), _) => return progress.suspend(|| failed(&text)),
         };
-        if told.as_ref() != Some(&drain.text) && !client.json {
+        if printed.as_ref() != Some(&drain.text) && !client.json {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
         }
         // Waiting does not help if the group has no other server.
-        if drain.may_stop || drain.state == "only-server" || args.dry_run || left() <= PERIOD {
+        if drain.may_stop || drain.state == "only-server" || args.dry_run || remaining() <= PERIOD {
             break drain;
         }
         last = Some(drain);
@@ -87,31 +87,31 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
 
 /// Exits with 0 after printing the line, 2 if the server must wait, and 1 if the server is unknown or the request fails.
 pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
-    let mut path = format!("/v1/boot-role?server={}", encoded(&args.server.to_string()));
+    let mut path = format!("/v1/boot-role?server={}", url_encode(&args.server.to_string()));
     match args.dir.as_deref().map(has_data).transpose() {
         Ok(None) => {}
         Ok(Some(data)) => path.push_str(&format!("&data={data}")),
         Err(text) => return failed(&text),
     }
     if let Some(master) = &args.master {
-        path.push_str(&format!("&master={}", encoded(master.as_str())));
+        path.push_str(&format!("&master={}", url_encode(master.as_str())));
     }
-    let mut told = String::new();
+    let mut printed = String::new();
     let mut waited = Duration::ZERO;
-    let progress = waiting("waiting for a role");
+    let progress = show_progress("waiting for a role");
     loop {
         let began = Moment::now();
-        let asked = client.get::<Boot>(&format!("{path}&waited={}", waited.as_millis()));
-        let asked = asked.and_then(|boot| match boot.needs_adding {
+        let reply = client.get::<Boot>(&format!("{path}&waited={}", waited.as_millis()));
+        let reply = reply.and_then(|boot| match boot.needs_adding {
             true => super::replicas::post(client, "add-replica", &boot.master, &args.server).map(|_| boot),
             false => Ok(boot),
         });
         let is_last = |boot: &&Boot| client.json && (boot.line.is_some() || !args.wait);
-        if let Some(boot) = asked.as_ref().ok().filter(is_last) {
+        if let Some(boot) = reply.as_ref().ok().filter(is_last) {
             progress.suspend(|| print(&json(boot)));
             return ExitCode::from(if boot.line.is_some() { 0 } else { 2 });
         }
-        let (reason, status) = match asked {
+        let (reason, status) = match reply {
             Ok(Boot { line: Some(line), .. }) => {
                 progress.suspend(|| print(&format!("{line}\n")));
                 return ExitCode::SUCCESS;
@@ -124,13 +124,13 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
             Err(text) => (text, 1),
         };
         // Standard output is reserved for the server's configuration line.
-        if reason != told {
+        if reason != printed {
             progress.suspend(|| eprintln!("{reason}"));
         }
         if !args.wait {
             return ExitCode::from(status);
         }
-        told = reason;
+        printed = reason;
         pause(PERIOD);
     }
 }
@@ -146,7 +146,7 @@ fn has_data(dir: &Path) -> Result<bool, String> {
     for entry in dir.read_dir().map_err(unreadable)? {
         let path = entry.map_err(unreadable)?.path();
         // 'appenddirname' can be any name. Other folders, such as lost+found, may be unreadable.
-        let holds = match path.is_dir() {
+        let contains_data = match path.is_dir() {
             true => path
                 .read_dir()
                 .into_iter()
@@ -155,7 +155,7 @@ fn has_data(dir: &Path) -> Result<bool, String> {
                 .any(|entry| is_data_file(&entry.path())),
             false => is_data_file(&path),
         };
-        if holds {
+        if contains_data {
             return Ok(true);
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::admin::model::{Master, Status};
 use crate::clock::pause;
 
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::output::print;
 use super::render;
 
@@ -67,7 +67,7 @@ fn page(client: &Client) -> Result<(String, bool), String> {
         master.status == "ok" && master.plan_phase.is_none() && master.not_acting.is_none()
     });
     for summary in detailed.into_iter().take(DETAILED_MASTERS) {
-        let path = format!("/v1/masters/{}", encoded(&summary.name));
+        let path = format!("/v1/masters/{}", url_encode(&summary.name));
         // The master may have been removed since the first request.
         if let Ok(master) = client.get::<Master>(&path) {
             masters.push(master);

@@ -12,11 +12,11 @@ use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Master, MasterSummary, Prediction};
 
-use super::failover::{FailoverArgs, begin, order, path, within};
+use super::failover::{FailoverArgs, path, poll_until, request_path, start_and_wait};
 use super::http::Client;
 use super::output::{failed, print};
-use super::progress::waiting;
-use super::topology::{is_whole, tree};
+use super::progress::show_progress;
+use super::topology::{is_healthy, tree};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct SwitchoverArgs {
@@ -43,7 +43,7 @@ pub(super) fn switchover(client: &Client, args: &SwitchoverArgs) -> ExitCode {
 fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     let master = match &args.master {
         Some(name) => name.clone(),
-        None => the_only_one(client)?,
+        None => only_master(client)?,
     };
 
     let mut wanted = FailoverArgs {
@@ -61,12 +61,12 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     }
     let before: Master = client.get(&path(&master))?;
     print(&format!("{}\n", tree(&before)));
-    let predict = |wanted: &FailoverArgs| client.post::<Prediction>(&order(wanted, true));
+    let predict = |wanted: &FailoverArgs| client.post::<Prediction>(&request_path(wanted, true));
     let mut predicted = predict(&wanted)?;
     if wanted.to.is_none() && !args.yes {
         let best = predicted.to.as_deref().unwrap_or("the best replica");
         print(&format!("New master [{best}]: "));
-        let answer = answer()?;
+        let answer = read_answer()?;
         if !answer.is_empty() {
             let named = answer.parse();
             wanted.to = Some(
@@ -86,7 +86,7 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     ));
     if !args.yes {
         print("Type yes to continue: ");
-        if answer()? != "yes" {
+        if read_answer()? != "yes" {
             return Err("nothing was changed".to_owned());
         }
     }
@@ -96,23 +96,23 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
 /// Starts the switchover, and prints its steps and its result.
 fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<ExitCode, String> {
     let master = wanted.master.clone();
-    let mut told = Vec::new();
-    let ended = begin(client, wanted, |plan| {
-        for step in plan.timeline.iter().filter(|step| !told.contains(*step)) {
+    let mut printed = Vec::new();
+    let ended = start_and_wait(client, wanted, |plan| {
+        for step in plan.timeline.iter().filter(|step| !printed.contains(*step)) {
             print(&format!(
                 "  +{} ms: {}\n",
                 step.offset_ms,
                 super::descriptions::step(&step.step)
             ));
         }
-        told.clone_from(&plan.timeline);
+        printed.clone_from(&plan.timeline);
     })?;
     let Some(closed) = ended else {
         print("The failover is still in progress: run 'sentinel-node why' for the reason.\n");
         return Ok(ExitCode::from(2));
     };
-    let after = whole_again(client, &master, is_whole(before));
-    let is_whole = after.is_some();
+    let after = wait_until_healthy(client, &master, is_healthy(before));
+    let all_healthy = after.is_some();
     let after = after.map_or_else(|| client.get(&path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
     if closed.outcome != "done" {
@@ -122,7 +122,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
         ));
         return Ok(ExitCode::from(2));
     }
-    let remarks = remarks(&closed, is_whole);
+    let remarks = remarks(&closed, all_healthy);
     for remark in &remarks {
         print(&format!("\nNote: {remark}.\n"));
     }
@@ -130,28 +130,28 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
 }
 
 /// Waits for all servers to be healthy again, if they were before the switchover. Returns `None` on timeout.
-fn whole_again(client: &Client, master: &MasterName, was_whole: bool) -> Option<Master> {
-    let _progress = waiting("waiting for the replicas to attach");
-    within(|| {
+fn wait_until_healthy(client: &Client, master: &MasterName, was_healthy: bool) -> Option<Master> {
+    let _progress = show_progress("waiting for the replicas to attach");
+    poll_until(|| {
         let after: Master = client.get(&path(master)).ok()?;
-        (!was_whole || is_whole(&after)).then_some(after)
+        (!was_healthy || is_healthy(&after)).then_some(after)
     })
 }
 
-fn remarks(closed: &ClosedPlan, is_whole: bool) -> Vec<String> {
+fn remarks(closed: &ClosedPlan, all_healthy: bool) -> Vec<String> {
     let mut remarks = Vec::new();
     match closed.loss_bound_bytes {
         Some(0) => {}
         Some(bytes) => remarks.push(format!("an estimated {bytes} bytes of writes were lost")),
         None => remarks.push("it is unknown whether writes were lost".to_owned()),
     }
-    if !is_whole {
+    if !all_healthy {
         remarks.push("some servers do not replicate from the new master yet".to_owned());
     }
     remarks
 }
 
-fn the_only_one(client: &Client) -> Result<MasterName, String> {
+fn only_master(client: &Client) -> Result<MasterName, String> {
     let all: Vec<MasterSummary> = client.get("/v1/masters")?;
     match all.as_slice() {
         [only] => MasterName::new(only.name.as_str()).map_err(|error| error.to_string()),
@@ -164,7 +164,7 @@ fn the_only_one(client: &Client) -> Result<MasterName, String> {
 }
 
 /// Reads the operator's answer from standard input.
-pub(super) fn answer() -> Result<String, String> {
+pub(super) fn read_answer() -> Result<String, String> {
     let mut line = String::new();
     match std::io::stdin().lock().read_line(&mut line) {
         Ok(0) | Err(_) => {

@@ -7,8 +7,8 @@ use sentinel_proto::MasterName;
 use crate::admin::model::{ClosedPlan, Master, Plan};
 
 use super::descriptions;
-use super::events::local;
-use super::http::{Client, encoded};
+use super::events::local_time;
+use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
 use super::render::{bytes, duration, row, table};
 
@@ -21,7 +21,7 @@ pub(super) struct TimelineArgs {
 
 /// Exits with 1 if the request fails.
 pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
-    let path = format!("/v1/masters/{}", encoded(args.master.as_str()));
+    let path = format!("/v1/masters/{}", url_encode(args.master.as_str()));
     let master = match client.get::<Master>(&path) {
         Ok(master) => master,
         Err(text) => return failed(&text),
@@ -29,20 +29,20 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
     let text = match (&master.plan, master.history.first()) {
         (Some(plan), _) if client.json => json(plan),
         (None, last) if client.json => json(&last),
-        (Some(plan), _) => told(plan, None),
-        (None, Some(closed)) => told(&closed.plan, Some(closed)),
+        (Some(plan), _) => describe(plan, None),
+        (None, Some(closed)) => describe(&closed.plan, Some(closed)),
         (None, None) => format!("{} has not been failed over yet.\n", args.master),
     };
     print(&text);
     ExitCode::SUCCESS
 }
 
-fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
-    let began = plan.started_at.map_or_else(|| "?".to_owned(), local);
+fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
+    let began = plan.started_at.map_or_else(|| "?".to_owned(), local_time);
     let to = plan.to.as_deref().unwrap_or("not chosen yet");
-    let how = closed.map_or("in progress", |closed| descriptions::outcome(&closed.outcome));
+    let outcome = closed.map_or("in progress", |closed| descriptions::outcome(&closed.outcome));
     let mut text = format!(
-        "{began}: {}, {} -> {to}: {how}\n",
+        "{began}: {}, {} -> {to}: {outcome}\n",
         descriptions::cause(&plan.cause),
         plan.from
     );
@@ -51,12 +51,12 @@ fn told(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
         row([after.as_str(), descriptions::step(&step.step)])
     });
     text.push_str(&table(&steps.collect::<Vec<_>>()));
-    for seen in &plan.evidence {
-        let observer = seen.observer.get(..8).unwrap_or(&seen.observer);
-        let since = duration(seen.age_ms);
+    for note in &plan.evidence {
+        let observer = note.observer.get(..8).unwrap_or(&note.observer);
+        let since = duration(note.age_ms);
         text.push_str(&format!(
             "  sentinel {observer} saw it {} for {since}\n",
-            descriptions::condition(&seen.evidence)
+            descriptions::condition(&note.evidence)
         ));
     }
     for refused in &plan.refused {
@@ -93,7 +93,7 @@ mod tests {
             "outcome": "done", "loss_bound_bytes": 0
         }))
         .unwrap();
-        let text = told(&closed.plan, Some(&closed));
+        let text = describe(&closed.plan, Some(&closed));
         for words in [
             "?: the master was down, 10.0.0.1:6379 -> 10.0.0.2:6379: done",
             "enough sentinels agree",

@@ -19,7 +19,7 @@ pub(super) struct TokenArgs {
 pub(super) fn token(client: &Client, args: &TokenArgs) -> ExitCode {
     let (token, line) = make(args.role, &args.name);
     if client.json {
-        return super::output::answered(Ok(serde_json::json!({"token": token, "line": line})));
+        return super::output::print_json(Ok(serde_json::json!({"token": token, "line": line})));
     }
     print(&format!(
         "Token (shown only once):\n  {token}\nAdd this line to each sentinel's configuration file, then restart it:\n  {line}\n"
@@ -32,7 +32,7 @@ fn make(role: Role, name: &str) -> (String, String) {
         .iter()
         .map(|byte| format!("{byte:02x}"))
         .collect();
-    let line = AdminToken::of(name, role, &token).line();
+    let line = AdminToken::from_plain(name, role, &token).line();
     (token, line)
 }
 

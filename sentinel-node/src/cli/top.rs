@@ -13,7 +13,7 @@ use ratatui::crossterm::event::{self, Event as Input, KeyEventKind};
 use crate::admin::model::{Event, Health, Members};
 use crate::admin::why::Why;
 
-use self::screen::{Asked, Next, Screen, Seen};
+use self::screen::{Action, Next, Screen, Snapshot};
 use super::failover::path_of;
 use super::http::Client;
 use super::output::failed;
@@ -29,8 +29,8 @@ pub(super) fn top(client: &Client) -> ExitCode {
         return failed("top is interactive: for JSON, run 'sentinel-node why --json'");
     }
     let mut screen = Screen::default();
-    match seen(client) {
-        Ok(seen) => screen.see(Ok(seen)),
+    match fetch_snapshot(client) {
+        Ok(snapshot) => screen.update(Ok(snapshot)),
         Err(text) => return failed(&text),
     }
     let mut terminal = match ratatui::try_init() {
@@ -46,13 +46,13 @@ pub(super) fn top(client: &Client) -> ExitCode {
             break Err(error);
         }
         match next_key() {
-            Ok(None) => screen.see(seen(client)),
+            Ok(None) => screen.update(fetch_snapshot(client)),
             Ok(Some(key)) => match screen.press(key) {
-                Next::End => break Ok(()),
+                Next::Quit => break Ok(()),
                 Next::Refresh => {}
-                Next::Ask(asked, master) => {
-                    screen.told(ask(client, asked, &master));
-                    screen.see(seen(client));
+                Next::Send(action, master) => {
+                    screen.show_result(send_action(client, action, &master));
+                    screen.update(fetch_snapshot(client));
                 }
             },
             Err(error) => break Err(error),
@@ -79,8 +79,8 @@ fn next_key() -> std::io::Result<Option<event::KeyEvent>> {
     Ok(None)
 }
 
-fn seen(client: &Client) -> Result<Seen, String> {
-    Ok(Seen {
+fn fetch_snapshot(client: &Client) -> Result<Snapshot, String> {
+    Ok(Snapshot {
         admin: client.admin.clone(),
         masters: client.get::<Vec<Why>>("/v1/why")?,
         members: client.get::<Members>("/v1/members")?,
@@ -88,14 +88,14 @@ fn seen(client: &Client) -> Result<Seen, String> {
     })
 }
 
-fn ask(client: &Client, asked: Asked, master: &str) -> Result<String, String> {
+fn send_action(client: &Client, action: Action, master: &str) -> Result<String, String> {
     let path = path_of(master);
-    let (order, done) = match asked {
-        Asked::Failover => ("failover", "is being replaced"),
-        Asked::Pause => ("pause", "is paused"),
-        Asked::Resume => ("resume", "is resumed"),
+    let (endpoint, done) = match action {
+        Action::Failover => ("failover", "is being replaced"),
+        Action::Pause => ("pause", "is paused"),
+        Action::Resume => ("resume", "is resumed"),
     };
     client
-        .post::<Health>(&format!("{path}/{order}"))
+        .post::<Health>(&format!("{path}/{endpoint}"))
         .map(|_| format!("{master} {done}."))
 }

@@ -10,7 +10,7 @@ use crate::admin::model::{Downtime, Instance, Master};
 use super::downtime::line;
 use super::http::Client;
 use super::output::{failed, json, print};
-use super::per_master::of_each;
+use super::per_master::get_per_master;
 use super::render::{bytes, duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -22,26 +22,26 @@ pub(super) struct TopologyArgs {
 
 /// Exits with 0 if every server and replication link is up, 2 if one is not, and 1 if the request fails.
 pub(super) fn topology(client: &Client, args: &TopologyArgs) -> ExitCode {
-    match of_each::<Master>(client, args.master.as_ref(), "") {
+    match get_per_master::<Master>(client, args.master.as_ref(), "") {
         Ok(masters) => {
             print(&match client.json {
                 true => json(&masters),
                 false => masters.iter().map(tree).collect::<Vec<_>>().join("\n"),
             });
-            ExitCode::from(if masters.iter().all(is_whole) { 0 } else { 2 })
+            ExitCode::from(if masters.iter().all(is_healthy) { 0 } else { 2 })
         }
         Err(text) => failed(&text),
     }
 }
 
 /// Whether every server and replication link is up, ignoring servers in downtime.
-pub(super) fn is_whole(master: &Master) -> bool {
-    let rests = |server: &Instance| downtime(master, server).is_some();
+pub(super) fn is_healthy(master: &Master) -> bool {
+    let in_downtime = |server: &Instance| downtime(master, server).is_some();
     let up = master
         .instances
         .iter()
-        .all(|server| state(server).0 || rests(server));
-    let is_expected = master.instances.first().is_some_and(rests);
+        .all(|server| state(server).0 || in_downtime(server));
+    let is_expected = master.instances.first().is_some_and(in_downtime);
     up && (master.summary.status == "ok" || is_expected)
 }
 
@@ -55,16 +55,16 @@ pub(super) fn tree(master: &Master) -> String {
         return out;
     };
     out.push_str(&format!("  {}  master   {}\n", root.address, state(root).1));
-    let mut left: BTreeSet<&str> = replicas.iter().map(|server| server.address.as_str()).collect();
+    let mut unprinted: BTreeSet<&str> = replicas.iter().map(|server| server.address.as_str()).collect();
     let direct = |server: &&Instance| !follows_a_replica(server, replicas);
     let direct: Vec<&Instance> = replicas.iter().filter(direct).collect();
-    branches(&mut out, &direct, replicas, "  ", &mut left);
+    branches(&mut out, &direct, replicas, "  ", &mut unprinted);
     // Replicas in a replication cycle cannot be reached from the root.
     let rest = replicas
         .iter()
-        .filter(|server| left.contains(server.address.as_str()));
+        .filter(|server| unprinted.contains(server.address.as_str()));
     let rest: Vec<&Instance> = rest.collect();
-    branches(&mut out, &rest, &[], "  ", &mut left);
+    branches(&mut out, &rest, &[], "  ", &mut unprinted);
     for downtime in &master.summary.downtimes {
         out.push_str(&format!("  {}", line(downtime)));
     }
@@ -86,10 +86,10 @@ fn branches<'a>(
     servers: &[&'a Instance],
     all: &'a [Instance],
     indent: &str,
-    left: &mut BTreeSet<&'a str>,
+    unprinted: &mut BTreeSet<&'a str>,
 ) {
     for (at, server) in servers.iter().enumerate() {
-        if !left.remove(server.address.as_str()) {
+        if !unprinted.remove(server.address.as_str()) {
             continue;
         }
         let is_last = at.saturating_add(1) == servers.len();
@@ -102,7 +102,7 @@ fn branches<'a>(
         out.push_str(&format!("{indent}{fork} {address}  replica  {text}\n"));
         let followers = all.iter().filter(|other| other.follows.as_ref() == Some(address));
         let followers: Vec<&Instance> = followers.collect();
-        branches(out, &followers, all, &format!("{indent}{below}"), left);
+        branches(out, &followers, all, &format!("{indent}{below}"), unprinted);
     }
 }
 
@@ -182,8 +182,8 @@ mod tests {
             "m (config epoch 3)\n  h:1  master   up\n  ├─ h:2  replica  DOWN for 5 s (refusing connections)\n  \
              │  └─ h:3  replica  up, 0 B behind\n  └─ h:4  replica  up, 0 B behind\n"
         );
-        assert!(!is_whole(&master));
-        assert!(is_whole(&of(vec![server(1, None), server(2, Some(1))])));
+        assert!(!is_healthy(&master));
+        assert!(is_healthy(&of(vec![server(1, None), server(2, Some(1))])));
     }
 
     #[test]

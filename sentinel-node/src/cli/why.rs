@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use crate::admin::why::Why;
 
-use super::http::{Client, encoded};
+use super::http::{Client, url_encode};
 use super::output::print;
 use super::render::{ago, duration};
 
@@ -21,10 +21,10 @@ pub(super) struct WhyArgs {
 /// unhealthy, and 1 if the request fails.
 pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
     let path = match &args.master {
-        Some(name) => format!("/v1/masters/{}/why", encoded(name.as_str())),
+        Some(name) => format!("/v1/masters/{}/why", url_encode(name.as_str())),
         None => "/v1/why".to_owned(),
     };
-    let asked = client.get::<serde_json::Value>(&path).and_then(|value| {
+    let result = client.get::<serde_json::Value>(&path).and_then(|value| {
         let all = match &value {
             serde_json::Value::Array(all) => all.clone(),
             one => vec![one.clone()],
@@ -41,10 +41,10 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
                 .all(|why| why.can_fail_over && weak_durability(why).is_none()),
         ))
     });
-    match asked {
-        Ok((text, good)) => {
+    match result {
+        Ok((text, is_healthy)) => {
             print(&text);
-            ExitCode::from(if good { 0 } else { 2 })
+            ExitCode::from(if is_healthy { 0 } else { 2 })
         }
         Err(text) => {
             eprintln!("{text}");

@@ -137,7 +137,7 @@ fn bulk(text: Vec<u8>) -> Frame {
 fn dry_run(context: &Context, user: &User, words: &[Bytes]) -> Frame {
     let name = words.first().map_or(&b""[..], |word| word);
     let renames = context.settings.renames.as_deref();
-    let Some(spec) = renames.unwrap_or(&Renames::none()).named(words) else {
+    let Some(spec) = renames.unwrap_or(&Renames::none()).lookup_any_arity(words) else {
         return ErrorReply::acl_no_command(name).into();
     };
     if !spec.accepts(words.len()) {

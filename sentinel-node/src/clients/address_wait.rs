@@ -18,14 +18,19 @@ pub(super) fn is_catching_up(context: &Context) -> bool {
         && !context.view.state.load().is_unjoined()
 }
 
-fn waits(context: &Context, query: Query<'_>) -> bool {
+fn must_wait(context: &Context, query: Query<'_>) -> bool {
     let (view, now) = (&*context.view, context.clock.mono());
     let state = view.state.load();
     let group = query.group(&state);
-    let seen = group.and_then(|group| view.instance(&group.name, &group.address));
+    let master_view = group.and_then(|group| view.instance(&group.name, &group.address));
     let answered_probe = |replica: &_| view.instance(&group?.name, replica)?.answered_probe();
     view.freshness.has_majority()
-        && query.waits(&state, seen.as_deref().map(observation), answered_probe, now)
+        && query.waits(
+            &state,
+            master_view.as_deref().map(observation),
+            answered_probe,
+            now,
+        )
 }
 
 /// Waits, for a bounded time, until the switch is committed, or is held up while the old master serves.
@@ -36,19 +41,23 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
         }
     };
     let _ = tokio::time::timeout(2 * CONTACT, caught_up).await;
-    let (asked, wall) = (context.clock.mono(), context.clock.wall());
-    let query = Query { master, asked, wall };
+    let (asked_at, wall) = (context.clock.mono(), context.clock.wall());
+    let query = Query {
+        master,
+        asked_at,
+        wall,
+    };
     // Redis's own hand-over waits up to a second for an acknowledgement, and then opens a new connection.
     let limit = match query.is_coordinated(&context.view.state.load()) {
         true => 2 * CONTACT,
         false => CONTACT,
     };
     let switched = async {
-        while waits(context, query) {
+        while must_wait(context, query) {
             tokio::time::sleep(POLL_EVERY).await;
         }
     };
     let _ = tokio::time::timeout(limit, switched).await;
     let is_fresh = context.view.freshness.is_fresh();
-    super::sentinel::discovered(context, (is_fresh, &context.view.state.load()), master)
+    super::sentinel::discovery_reply(context, (is_fresh, &context.view.state.load()), master)
 }

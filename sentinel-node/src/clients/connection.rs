@@ -28,10 +28,10 @@ use crate::pubsub::{Backlog, Delivery, Subscription, replayed};
 use self::reading::read;
 use super::context::Context;
 use super::deferred;
-use super::dispatch::{Action, Pattern, dispatch, is_peer};
+use super::dispatch::{Action, SubscribeKind, dispatch, is_peer};
 use super::pool;
 use super::session::{ReplyMode, Session};
-use super::sockets::say_goodbye;
+use super::sockets::close_tls;
 use crate::client_table::{ClientInfo, Labels};
 
 /// How often the soft output limit is checked while a write is blocked.
@@ -104,7 +104,7 @@ pub(super) async fn serve(context: Arc<Context>, stream: Stream, addr: Endpoint,
     };
     let end = connection.run(&close).await;
     if matches!(end, End::Closed) {
-        say_goodbye(&mut connection.stream).await;
+        close_tls(&mut connection.stream).await;
     }
     connection.finish(end);
 }
@@ -122,7 +122,7 @@ impl Connection {
         if self.session.labels.tracking.is_on() {
             context.counters.tracking.fetch_sub(1, Ordering::Relaxed);
         }
-        if self.info.backlog.was_cut() {
+        if self.info.backlog.has_overflowed() {
             let line = self.info.line(context.clock.mono());
             tracing::warn!(
                 "Client {line} scheduled to be closed ASAP for overcoming of output buffer limits."
@@ -144,11 +144,11 @@ impl Connection {
         let closed = close.clone().cancelled_owned();
         tokio::pin!(closed);
         loop {
-            let idle = idle(self.patience());
+            let idle = sleep_or_pend(self.idle_timeout());
             tokio::select! {
                 biased;
                 () = &mut closed => return End::Closed,
-                delivery = next(&mut self.deliveries) => self.deliver(delivery),
+                delivery = next_delivery(&mut self.deliveries) => self.deliver(delivery),
                 () = self.info.recheck.notified(), if self.deliveries.is_some() => {
                     if !self.session.refresh(&self.context.acl) || !self.session.may_listen() {
                         return End::Closed;
@@ -181,7 +181,7 @@ impl Connection {
     }
 
     /// The idle timeout. The `timeout` directive does not apply to subscribers.
-    fn patience(&self) -> Option<Duration> {
+    fn idle_timeout(&self) -> Option<Duration> {
         let timeout_s = self.context.settings.timeout_s;
         if self.peer_only {
             Some(crate::deadlines::CONNECT)
@@ -271,7 +271,7 @@ impl Connection {
             self.refuse_client();
             return Err(());
         }
-        if self.context.pause.may_hold() {
+        if self.context.pause.may_be_active() {
             self.wait_while_paused(&words, close).await?;
             self.start_output();
         }
@@ -296,11 +296,11 @@ impl Connection {
             }
             Action::Control(operation) => {
                 let run = deferred::run(&self.context, self.author(), operation);
-                let frame = finished(run, close).await?;
+                let frame = await_reply(run, close).await?;
                 self.reply(&frame);
             }
             Action::Hold(master, drained) => {
-                let frame = finished(
+                let frame = await_reply(
                     deferred::hold(&self.context, self.info.id, &master, drained),
                     close,
                 )
@@ -353,7 +353,7 @@ impl Connection {
     fn refuse(&mut self, refusal: super::acl::Refusal) {
         super::acl::count(&self.context, refusal.denial.reason);
         let client = self.info.line(self.context.clock.mono()).to_string();
-        self.context.acl.note(refusal.denial, client);
+        self.context.acl.log_denial(refusal.denial, client);
         self.reply(&refusal.reply.into());
     }
 
@@ -406,7 +406,7 @@ impl Connection {
         encode(frame, self.session.protocol, &mut self.output);
     }
 
-    fn subscribe(&mut self, kind: Pattern, names: Vec<Bytes>) {
+    fn subscribe(&mut self, kind: SubscribeKind, names: Vec<Bytes>) {
         if self.deliveries.is_none() {
             let (backlog, close) = (Arc::clone(&self.info.backlog), self.info.close.clone());
             let queue = self.context.hub.attach(self.info.id, backlog, close);
@@ -416,22 +416,22 @@ impl Connection {
             // Copy the name, so that it does not keep a large input buffer alive.
             let name = Bytes::copy_from_slice(&name);
             let change = match kind {
-                Pattern::Channel => {
+                SubscribeKind::Channel => {
                     self.session.channels.insert(name.clone());
                     Subscription::Channel(name.clone())
                 }
-                Pattern::Pattern => {
+                SubscribeKind::Pattern => {
                     self.session.patterns.insert(name.clone());
                     Subscription::Pattern(name.clone())
                 }
             };
             self.context.hub.change(self.info.id, change.clone());
-            let word = match kind {
-                Pattern::Channel => pubsub::Change::Subscribe,
-                Pattern::Pattern => pubsub::Change::Psubscribe,
+            let reply_kind = match kind {
+                SubscribeKind::Channel => pubsub::Change::Subscribe,
+                SubscribeKind::Pattern => pubsub::Change::Psubscribe,
             };
             self.write(&pubsub::confirmation(
-                word,
+                reply_kind,
                 Some(name),
                 self.session.subscriptions(),
             ));
@@ -454,14 +454,14 @@ impl Connection {
         }
     }
 
-    fn unsubscribe(&mut self, kind: Pattern, names: Vec<Bytes>) {
-        let word = match kind {
-            Pattern::Channel => pubsub::Change::Unsubscribe,
-            Pattern::Pattern => pubsub::Change::Punsubscribe,
+    fn unsubscribe(&mut self, kind: SubscribeKind, names: Vec<Bytes>) {
+        let reply_kind = match kind {
+            SubscribeKind::Channel => pubsub::Change::Unsubscribe,
+            SubscribeKind::Pattern => pubsub::Change::Punsubscribe,
         };
         let all = match kind {
-            Pattern::Channel => &self.session.channels,
-            Pattern::Pattern => &self.session.patterns,
+            SubscribeKind::Channel => &self.session.channels,
+            SubscribeKind::Pattern => &self.session.patterns,
         };
         let names = if names.is_empty() {
             all.iter().cloned().collect()
@@ -470,22 +470,22 @@ impl Connection {
         };
         if names.is_empty() {
             let count = self.session.subscriptions();
-            self.write(&pubsub::confirmation(word, None, count));
+            self.write(&pubsub::confirmation(reply_kind, None, count));
         }
         for name in names {
             let change = match kind {
-                Pattern::Channel => {
+                SubscribeKind::Channel => {
                     self.session.channels.remove(&name);
-                    Subscription::NoChannel(name.clone())
+                    Subscription::RemoveChannel(name.clone())
                 }
-                Pattern::Pattern => {
+                SubscribeKind::Pattern => {
                     self.session.patterns.remove(&name);
-                    Subscription::NoPattern(name.clone())
+                    Subscription::RemovePattern(name.clone())
                 }
             };
             self.context.hub.change(self.info.id, change);
             self.write(&pubsub::confirmation(
-                word,
+                reply_kind,
                 Some(name),
                 self.session.subscriptions(),
             ));
@@ -534,14 +534,14 @@ impl Connection {
         self.check_backlog()?;
         let check = (self.output_limit().soft != 0).then_some(SOFT_LIMIT_CHECK);
         while !self.output.is_empty() {
-            let patience = self.patience();
+            let timeout = self.idle_timeout();
             let (stream, output) = (&mut self.stream, &self.output);
             let count = tokio::select! {
                 biased;
                 written = write(stream, output) => written.map_err(|_| ())?,
                 () = close.cancelled() => return Err(()),
-                () = idle(patience) => return Err(()),
-                () = idle(check) => 0,
+                () = sleep_or_pend(timeout) => return Err(()),
+                () = sleep_or_pend(check) => 0,
             };
             self.output.advance(count);
             if count == 0 {
@@ -549,12 +549,12 @@ impl Connection {
             }
         }
         if self.stream.needs_flush() {
-            let patience = self.patience();
+            let timeout = self.idle_timeout();
             tokio::select! {
                 biased;
                 flushed = self.stream.flush() => flushed.map_err(|_| ())?,
                 () = close.cancelled() => return Err(()),
-                () = idle(patience) => return Err(()),
+                () = sleep_or_pend(timeout) => return Err(()),
             }
         }
         self.context
@@ -583,7 +583,7 @@ impl Connection {
         if limit.hard == 0 && limit.soft == 0 {
             return Ok(());
         }
-        if self.info.backlog.judge(limit, self.context.clock.mono()) {
+        if self.info.backlog.exceeds(limit, self.context.clock.mono()) {
             let counter = &self.context.counters.output_limit;
             counter.fetch_add(1, Ordering::Relaxed);
             return Err(());
@@ -593,7 +593,7 @@ impl Connection {
 }
 
 /// Awaits a deferred reply, up to the request deadline. `Err` means that the connection must be closed.
-async fn finished(work: impl Future<Output = Frame>, close: &CancellationToken) -> Result<Frame, ()> {
+async fn await_reply(work: impl Future<Output = Frame>, close: &CancellationToken) -> Result<Frame, ()> {
     let work = tokio::time::timeout(crate::deadlines::REQUEST, work);
     let frame = close.run_until_cancelled(work).await.ok_or(())?;
     Ok(frame.unwrap_or_else(|_| ErrorReply::outcome_unknown("no answer in time").into()))
@@ -621,7 +621,7 @@ async fn write(stream: &mut Stream, output: &[u8]) -> std::io::Result<usize> {
 }
 
 /// Waits for a subscriber's next event. Never completes for other clients.
-async fn next(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Option<Delivery> {
+async fn next_delivery(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Option<Delivery> {
     match deliveries {
         // `None` means that the hub dropped this subscriber. It also cancels `close`, which ends the connection.
         Some(queue) => match queue.recv().await {
@@ -633,9 +633,9 @@ async fn next(deliveries: &mut Option<mpsc::UnboundedReceiver<Delivery>>) -> Opt
 }
 
 /// Sleeps for `timeout`, or forever if it is `None`.
-async fn idle(patience: Option<Duration>) {
-    match patience {
-        Some(patience) => tokio::time::sleep(patience).await,
+async fn sleep_or_pend(timeout: Option<Duration>) {
+    match timeout {
+        Some(timeout) => tokio::time::sleep(timeout).await,
         None => pending().await,
     }
 }

@@ -126,7 +126,7 @@ fn listeners(config: &Config) -> Vec<ListenerInfo> {
         (port != 0 && !config.bind.is_empty()).then(|| ListenerInfo {
             number,
             name,
-            bind: shown_bind(&config.bind),
+            bind: format_bind(&config.bind),
             port,
         })
     };
@@ -142,7 +142,7 @@ fn listeners(config: &Config) -> Vec<ListenerInfo> {
         .collect()
 }
 
-fn shown_bind(bind: &[BindAddress]) -> Vec<String> {
+fn format_bind(bind: &[BindAddress]) -> Vec<String> {
     let format_address = |address: &BindAddress| {
         let mark = if address.optional { "-" } else { "" };
         format!("{mark}{}", address.host)
@@ -219,7 +219,7 @@ pub struct Context {
     /// `run_id` of this process: 40 hexadecimal characters, new at each start.
     pub run_id: String,
     /// `sentinel_simulate_failure_flags`: 1 = crash after election, 2 = after promotion.
-    pub simulated: AtomicU32,
+    pub simulated_failures: AtomicU32,
     /// When the process started.
     pub started: MonoTime,
     /// Cancelled on `SHUTDOWN` or any other orderly stop, which closes every connection.
@@ -268,7 +268,7 @@ impl Context {
             counters: Counters::default(),
             rates: Rates::default(),
             pause: Pause::default(),
-            simulated: AtomicU32::new(0),
+            simulated_failures: AtomicU32::new(0),
             run_id: sentinel_proto::SentinelId::from_bytes(bytes).as_str().to_owned(),
             stop,
         }
@@ -293,7 +293,7 @@ impl Context {
             .chain(&self.settings.peers)
             .any(|address| match address.ip() {
                 Some(known) => known == ip,
-                None => self.view.names.ips(&address.host).contains(&ip),
+                None => self.view.resolver.ips(&address.host).contains(&ip),
             })
     }
 }

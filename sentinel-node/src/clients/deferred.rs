@@ -77,8 +77,8 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
             monitor(context, by, name, address, odown_quorum).await
         }
         Deferred::BootRole(server, has_data, waited_ms) => {
-            let told = super::sentinel::boot_role_reply(context, &server, has_data, waited_ms).await;
-            return told.unwrap_or_else(Frame::from);
+            let reply = super::sentinel::boot_role_reply(context, &server, has_data, waited_ms).await;
+            return reply.unwrap_or_else(Frame::from);
         }
         Deferred::MonitorBadPort(host) => {
             let host = HostPort::new(host, 0);
@@ -145,7 +145,7 @@ async fn pause_all(
 
 /// Returns the group's existing spelling of the address, if it has one. Returns `None` for a new host that does not resolve.
 async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> Option<HostPort> {
-    let names = &context.view.names;
+    let names = &context.view.resolver;
     let known = || {
         let state = context.view.state.load();
         let group = state.groups.get(master)?;
@@ -166,7 +166,7 @@ async fn resolved(context: &Context, master: &MasterName, address: HostPort) -> 
 async fn resolves(context: &Context, address: &HostPort) -> bool {
     let look_up = context
         .view
-        .names
+        .resolver
         .look_up(&address.host, crate::deadlines::CONNECT);
     address.ip().is_some() || !look_up.await.is_empty()
 }
@@ -212,7 +212,7 @@ pub(crate) fn refusal(error: ControlError) -> ErrorReply {
 /// Answers a proxy's `SENTINEL HOLD` poll. `drained` is the last hold for which that proxy has drained its requests.
 pub(super) async fn hold(context: &Context, client: u64, master: &MasterName, drained: u64) -> Frame {
     let hold = context.view.holds.poll(client, master, drained).await;
-    Frame::Array(vec![integer(hold.number), integer(hold.config_epoch)])
+    Frame::Array(vec![integer(hold.failover_epoch), integer(hold.config_epoch)])
 }
 
 /// CLIENT TRACKING.

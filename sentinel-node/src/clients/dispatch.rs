@@ -26,9 +26,9 @@ pub(super) enum Action {
     Reply(Frame),
     /// Send nothing.
     Silent,
-    Subscribe(Pattern, Vec<Bytes>),
+    Subscribe(SubscribeKind, Vec<Bytes>),
     /// An empty list unsubscribes from everything of that kind.
-    Unsubscribe(Pattern, Vec<Bytes>),
+    Unsubscribe(SubscribeKind, Vec<Bytes>),
     /// Await a `SENTINEL` request, such as a write.
     Control(Deferred),
     /// Await `SENTINEL HOLD`, with which a proxy polls for requests to hold its traffic. Carries the hold that it has drained for.
@@ -58,7 +58,7 @@ pub(super) enum Action {
 
 /// The kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Pattern {
+pub(super) enum SubscribeKind {
     /// Names of channels.
     Channel,
     /// Glob-style patterns.
@@ -79,14 +79,14 @@ pub(super) fn dispatch(context: &Context, session: &mut Session, words: &[Bytes]
     if !session.refresh(&context.acl) {
         return Action::Close;
     }
-    match checked(context, session, words) {
+    match check_and_parse(context, session, words) {
         Ok(request) => perform(context, session, request, words),
         Err(action) => action,
     }
 }
 
-fn checked(context: &Context, session: &mut Session, words: &[Bytes]) -> Result<Request, Action> {
-    let spec = called(context, words).inspect_err(|error| {
+fn check_and_parse(context: &Context, session: &mut Session, words: &[Bytes]) -> Result<Request, Action> {
+    let spec = find_command(context, words).inspect_err(|error| {
         if error.is_unknown() {
             session.note_command("");
         }
@@ -106,7 +106,7 @@ fn checked(context: &Context, session: &mut Session, words: &[Bytes]) -> Result<
 
 /// Looks up the command, applying `rename-command`. `SENTINEL PEER` always works under its original name, because
 /// sentinels may rename commands differently.
-fn called(context: &Context, words: &[Bytes]) -> Result<&'static CommandSpec, ErrorReply> {
+fn find_command(context: &Context, words: &[Bytes]) -> Result<&'static CommandSpec, ErrorReply> {
     match &context.settings.renames {
         Some(renames) if !is_peer(words) => renames.lookup(words),
         _ => lookup(words),
@@ -114,11 +114,16 @@ fn called(context: &Context, words: &[Bytes]) -> Result<&'static CommandSpec, Er
 }
 
 /// The end of the `CLIENT PAUSE` that delays this request. Unknown, unauthenticated and out-of-context requests are not delayed.
-pub(super) fn held(context: &Context, session: &Session, words: &[Bytes], now: MonoTime) -> Option<MonoTime> {
-    let spec = called(context, words).ok().filter(|_| !is_peer(words))?;
+pub(super) fn paused_until(
+    context: &Context,
+    session: &Session,
+    words: &[Bytes],
+    now: MonoTime,
+) -> Option<MonoTime> {
+    let spec = find_command(context, words).ok().filter(|_| !is_peer(words))?;
     let allowed = session.is_authenticated() || spec.before_auth();
     let in_context = !session.is_restricted() || spec.while_subscribed();
-    (allowed && in_context).then(|| context.pause.holds(spec, now))?
+    (allowed && in_context).then(|| context.pause.blocks_until(spec, now))?
 }
 
 /// Whether the request is `SENTINEL PEER`, which carries its own credentials for the `PeerAcceptor` to check.
@@ -150,10 +155,10 @@ fn perform(context: &Context, session: &mut Session, request: Request, words: &[
             let state = context.view.state.load();
             replies::role(state.groups.keys().map(|name| name.as_str()))
         }
-        Request::Subscribe(names) => return subscribe(session, Pattern::Channel, names),
-        Request::Psubscribe(names) => return subscribe(session, Pattern::Pattern, names),
-        Request::Unsubscribe(names) => return Action::Unsubscribe(Pattern::Channel, names),
-        Request::Punsubscribe(names) => return Action::Unsubscribe(Pattern::Pattern, names),
+        Request::Subscribe(names) => return subscribe(session, SubscribeKind::Channel, names),
+        Request::Psubscribe(names) => return subscribe(session, SubscribeKind::Pattern, names),
+        Request::Unsubscribe(names) => return Action::Unsubscribe(SubscribeKind::Channel, names),
+        Request::Punsubscribe(names) => return Action::Unsubscribe(SubscribeKind::Pattern, names),
         // Another sentinel's hello message is accepted, but never treated as authoritative.
         Request::PublishHello(text) => {
             if let Some(hello) = std::str::from_utf8(&text).ok().and_then(|t| t.parse().ok()) {
@@ -290,9 +295,9 @@ fn reply_mode(session: &mut Session, mode: WireReplyMode) -> Action {
     }
 }
 
-fn subscribe(session: &Session, kind: Pattern, names: Vec<Bytes>) -> Action {
-    let room = MAX_SUBSCRIPTIONS.saturating_sub(session.subscriptions());
-    if names.len() > room || names.iter().any(|name| name.len() > MAX_CHANNEL_BYTES) {
+fn subscribe(session: &Session, kind: SubscribeKind, names: Vec<Bytes>) -> Action {
+    let remaining = MAX_SUBSCRIPTIONS.saturating_sub(session.subscriptions());
+    if names.len() > remaining || names.iter().any(|name| name.len() > MAX_CHANNEL_BYTES) {
         return ErrorReply::err("too many or too long channels for one connection").into();
     }
     Action::Subscribe(kind, names)

@@ -8,8 +8,8 @@ use sentinel_proto::resp::Frame;
 /// Lists the downtimes that have not expired.
 pub(super) fn all(state: &State, now: WallTime) -> Frame {
     let each = state.groups.values().flat_map(|group| {
-        let resting = group.resting(now);
-        resting.map(|(server, downtime)| {
+        let downtimes = group.in_downtime(now);
+        downtimes.map(|(server, downtime)| {
             text_map([
                 ("master", group.name.to_string()),
                 ("ip", server.host.to_string()),

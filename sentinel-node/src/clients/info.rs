@@ -135,14 +135,17 @@ fn sentinel(context: &Context) -> SentinelInfo {
         total_tilt: context.view.total_tilt.load(Ordering::Relaxed),
         running_scripts: scripts.iter().filter(|job| job.is_running()).count(),
         script_queue: scripts.len(),
-        failure_flags: context.simulated.load(Ordering::Relaxed),
+        failure_flags: context.simulated_failures.load(Ordering::Relaxed),
         masters: masters(&reader),
     }
 }
 
 /// One line for each master that this node monitors.
 fn masters(reader: &Reader<'_>) -> Vec<MasterLine> {
-    reader.listed().map(|group| line(reader, group)).collect()
+    reader
+        .monitored_groups()
+        .map(|group| line(reader, group))
+        .collect()
 }
 
 /// The line of a master; also used for the admin API.
@@ -152,7 +155,7 @@ pub(crate) fn line(reader: &Reader<'_>, group: &Group) -> MasterLine {
         .is_some_and(|observations| observations.odown_since.is_some());
     let sdown = || {
         let view = reader.instance(group, &group.address);
-        !reader.may_name(group) || view.is_some_and(|view| view.sdown_since.is_some())
+        !reader.may_serve_address(group) || view.is_some_and(|view| view.sdown_since.is_some())
     };
     MasterLine {
         name: group.name.clone(),

@@ -19,14 +19,14 @@ use crate::net::stream::{Endpoint, Stream};
 
 use super::connection;
 use super::context::Context;
-use super::sockets::{self, Incoming, Listener, TlsRules};
+use super::sockets::{self, Incoming, Listener, SharedTlsConfig};
 
 /// Pause after `accept` failed (no descriptors left): long enough not to spin, short enough to recover.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Open listeners.
 #[derive(Debug)]
-pub struct Bound {
+pub struct ClientListeners {
     runtime: Handle,
     listeners: Vec<Listener>,
     /// The local addresses of the TCP and TLS listeners.
@@ -37,7 +37,7 @@ pub struct Bound {
 /// off from its cluster.
 const RESERVED_PEERS: u32 = 64;
 
-impl Bound {
+impl ClientListeners {
     /// Creates an empty set of listeners whose connections will run on `runtime`.
     #[must_use]
     pub fn on(runtime: &Handle) -> Self {
@@ -63,7 +63,7 @@ impl Bound {
         for (listener, local) in open(addresses, port, backlog)? {
             self.addresses.push(local);
             self.listeners.push(match tls {
-                Some(rules) => Listener::Tls(listener, TlsRules(Arc::clone(rules))),
+                Some(tls_config) => Listener::Tls(listener, SharedTlsConfig(Arc::clone(tls_config))),
                 None => Listener::Tcp(listener),
             });
         }
@@ -94,7 +94,8 @@ fn open(
 ) -> Result<Vec<(TcpListener, SocketAddr)>, String> {
     let mut bound = Vec::new();
     for address in addresses {
-        let opened = parse(&address.host).and_then(|ip| listen(SocketAddr::new(ip, port), backlog));
+        let opened =
+            resolve_bind_host(&address.host).and_then(|ip| listen(SocketAddr::new(ip, port), backlog));
         match opened {
             Ok(listener) => bound.push(listener),
             Err(_) if address.optional => {}
@@ -134,13 +135,13 @@ pub(crate) fn check_listeners(config: &crate::config::Config) -> Result<Vec<Stri
     let hosts = required.map(|address| ("bind", address.host.clone()));
     let admin = config.admin.port.filter(|port| *port != 0);
     let mut foreign = hosts.chain(admin.map(|_| ("admin-bind", config.admin.bind.to_string())));
-    if let Some((directive, host)) = foreign.find(|(_, host)| !parse(host).is_ok_and(is_local)) {
+    if let Some((directive, host)) = foreign.find(|(_, host)| !resolve_bind_host(host).is_ok_and(is_local)) {
         return Err(format!(
             "{directive} {host:?} is not an address of this host: correct it, or check the file on its own host"
         ));
     }
     let shares_address = |address: &BindAddress| {
-        parse(&address.host).is_ok_and(|ip| {
+        resolve_bind_host(&address.host).is_ok_and(|ip| {
             ip == config.admin.bind || ip.is_unspecified() || config.admin.bind.is_unspecified()
         })
     };
@@ -172,7 +173,7 @@ fn check_socket(path: &Path) -> Result<Vec<String>, String> {
 }
 
 /// A host name resolves to its first IPv4 address, as in Redis.
-fn parse(host: &str) -> Result<IpAddr, String> {
+fn resolve_bind_host(host: &str) -> Result<IpAddr, String> {
     match host {
         "*" => Ok(Ipv4Addr::UNSPECIFIED.into()),
         "::*" => Ok(Ipv6Addr::UNSPECIFIED.into()),
@@ -206,7 +207,7 @@ fn listen(address: SocketAddr, backlog: u32) -> Result<(TcpListener, SocketAddr)
 }
 
 /// Accepts connections until the context is stopped. One task per listener; returns at once.
-pub fn serve(context: &Arc<Context>, bound: Bound) {
+pub fn serve(context: &Arc<Context>, bound: ClientListeners) {
     tokio::spawn(super::rates::sample(Arc::clone(context)));
     for listener in bound.listeners {
         let context = Arc::clone(context);
@@ -273,9 +274,9 @@ fn accept(context: &Arc<Context>, incoming: Incoming) {
             let stream = Stream::Unix(stream, path);
             tokio::spawn(connection::serve(context, stream, addr, full));
         }
-        Incoming::Tls(stream, _, rules) => {
+        Incoming::Tls(stream, _, tls_config) => {
             configure(&stream, keepalive_s);
-            tokio::spawn(serve_tls(context, stream, rules, addr, full, denied));
+            tokio::spawn(serve_tls(context, stream, tls_config, addr, full, denied));
         }
     }
 }
@@ -284,13 +285,13 @@ fn accept(context: &Arc<Context>, incoming: Incoming) {
 async fn serve_tls(
     context: Arc<Context>,
     stream: TcpStream,
-    rules: TlsRules,
+    tls_config: SharedTlsConfig,
     addr: Endpoint,
     full: bool,
     denied: bool,
 ) {
     // The handshake's future is large, so box it rather than keep its space for the connection's lifetime.
-    let handshake = Box::pin(sockets::handshake(stream, &rules));
+    let handshake = Box::pin(sockets::handshake(stream, &tls_config));
     let secured = tokio::select! {
         secured = handshake => secured,
         () = context.stop.cancelled() => Err("shutting down".to_owned()),

@@ -10,7 +10,7 @@ pub(super) fn description(view: &NodeView) -> MembersDescription {
     let snapshot = view.members.load();
     MembersDescription {
         cluster_id: (snapshot.cluster_id != 0).then_some(snapshot.cluster_id),
-        names: snapshot.names.iter().map(name).collect(),
+        masters: snapshot.masters.iter().map(master).collect(),
         failures_tolerated: snapshot.failures_tolerated,
         reason: snapshot.reason.clone(),
         members: snapshot
@@ -21,7 +21,7 @@ pub(super) fn description(view: &NodeView) -> MembersDescription {
     }
 }
 
-fn name(snapshot: &MasterSnapshot) -> MemberMasterDescription {
+fn master(snapshot: &MasterSnapshot) -> MemberMasterDescription {
     MemberMasterDescription {
         name: snapshot.name.clone(),
         enabled: snapshot.enabled,
@@ -37,10 +37,10 @@ fn name(snapshot: &MasterSnapshot) -> MemberMasterDescription {
 fn member(view: &NodeView, snapshot: &MemberSnapshot) -> MemberDescription {
     MemberDescription {
         myid: snapshot.myid.clone(),
-        address: view.names.announced(&snapshot.address),
+        address: view.resolver.announced(&snapshot.address),
         role: snapshot.role.name(),
         is_self: snapshot.is_self,
-        leads: snapshot.leads,
+        is_leader: snapshot.leads,
         monitors: snapshot.monitors.iter().cloned().collect(),
         healthy: snapshot.healthy,
         last_contact_ms: snapshot.last_contact_ms,

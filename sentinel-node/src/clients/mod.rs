@@ -41,6 +41,6 @@ mod thread;
 
 pub use context::{Context, Counters, NoPeers, Settings};
 pub(crate) use listen::check_listeners;
-pub use listen::{Bound, serve};
+pub use listen::{ClientListeners, serve};
 pub use open_files::{OpenFiles, raise_open_files};
 pub use thread::ClientThread;

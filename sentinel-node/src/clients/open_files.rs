@@ -10,7 +10,7 @@ const RESERVED: u64 = 256;
 /// Further descriptors for each configured master: two connections each to it and its replicas.
 const RESERVED_PER_MASTER: u64 = 8;
 /// The process refuses to start unless the limit is higher (Redis: `CONFIG_MIN_RESERVED_FDS`).
-const LEAST: u64 = 32;
+const MIN_OPEN_FILES: u64 = 32;
 
 /// The outcome of `raise_open_files`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum OpenFiles {
     /// The limit was raised. Holds the line to log.
     Raised(String),
     /// The limit could not be raised enough. Holds the reduced `maxclients` and the lines to log.
-    Fewer(u32, Vec<String>),
+    ClientsReduced(u32, Vec<String>),
     /// The limit is too low to run. Holds the line to log.
     TooFew(String),
 }
@@ -56,7 +56,7 @@ pub fn raise_open_files(maxclients: u32, masters: usize) -> OpenFiles {
     } else {
         current
     };
-    fewer(maxclients, wanted, best, reserved, &std::io::Error::from(first))
+    reduce_clients(maxclients, wanted, best, reserved, &std::io::Error::from(first))
 }
 
 fn reserved(masters: usize) -> u64 {
@@ -65,8 +65,14 @@ fn reserved(masters: usize) -> u64 {
 }
 
 /// Reduces `maxclients` to fit the limit `best`. Clients get at least half of the descriptors.
-fn fewer(maxclients: u32, wanted: u64, best: u64, reserved: u64, error: &std::io::Error) -> OpenFiles {
-    if best <= LEAST {
+fn reduce_clients(
+    maxclients: u32,
+    wanted: u64,
+    best: u64,
+    reserved: u64,
+    error: &std::io::Error,
+) -> OpenFiles {
+    if best <= MIN_OPEN_FILES {
         return OpenFiles::TooFew(format!(
             "Your current 'ulimit -n' of {best} is not enough for the server to start. Please increase your open file \
              limit to at least {wanted}. Exiting."
@@ -75,7 +81,7 @@ fn fewer(maxclients: u32, wanted: u64, best: u64, reserved: u64, error: &std::io
     let clients = best.saturating_sub(reserved.min(best / 2));
     let clients = u32::try_from(clients).unwrap_or(u32::MAX);
     let error = crate::config::os_text(error);
-    OpenFiles::Fewer(
+    OpenFiles::ClientsReduced(
         clients,
         vec![
             format!(
@@ -97,8 +103,8 @@ mod tests {
     #[test]
     fn a_low_limit_leaves_fewer_clients_or_none() {
         let error = std::io::Error::from(rustix::io::Errno::PERM);
-        let few = |best| fewer(10_000, 10_264, best, reserved(1), &error);
-        let OpenFiles::Fewer(clients, lines) = few(1024) else {
+        let few = |best| reduce_clients(10_000, 10_264, best, reserved(1), &error);
+        let OpenFiles::ClientsReduced(clients, lines) = few(1024) else {
             panic!("{:?}", few(1024));
         };
         assert_eq!(clients, 760);
@@ -106,7 +112,7 @@ mod tests {
             lines[1].ends_with("because of OS error: Operation not permitted."),
             "{lines:?}"
         );
-        assert!(matches!(few(200), OpenFiles::Fewer(100, _)));
+        assert!(matches!(few(200), OpenFiles::ClientsReduced(100, _)));
         assert!(matches!(few(20), OpenFiles::TooFew(_)));
         // The limit of a test process is above this.
         assert_eq!(raise_open_files(1, 0), OpenFiles::Enough);

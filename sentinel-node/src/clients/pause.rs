@@ -51,12 +51,12 @@ impl Pause {
     }
 
     /// A cheap check: false means that no pause is active.
-    pub(super) fn may_hold(&self) -> bool {
+    pub(super) fn may_be_active(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }
 
     /// The time until which this command must wait, or `None` if it may run now.
-    pub(super) fn holds(&self, spec: &CommandSpec, now: MonoTime) -> Option<MonoTime> {
+    pub(super) fn blocks_until(&self, spec: &CommandSpec, now: MonoTime) -> Option<MonoTime> {
         let (scope, until) = (*self.paused.borrow())?;
         if until <= now {
             // The pause has expired. Restore the fast path, unless a new pause has just begun.
@@ -93,22 +93,22 @@ mod tests {
     fn overlapping_pauses_use_the_stricter_scope_and_later_end() {
         let spec = |name| find_by_full_name(name).unwrap();
         let (pause, at) = (Pause::default(), MonoTime);
-        assert!(!pause.may_hold());
+        assert!(!pause.may_be_active());
         pause.start(PauseScope::Write, 1000, at(0));
-        assert_eq!(pause.holds(spec("publish"), at(1)), Some(at(1000)));
-        assert_eq!(pause.holds(spec("ping"), at(1)), None);
+        assert_eq!(pause.blocks_until(spec("publish"), at(1)), Some(at(1000)));
+        assert_eq!(pause.blocks_until(spec("ping"), at(1)), None);
         pause.start(PauseScope::All, 10, at(1));
         pause.start(PauseScope::Write, 10, at(2));
-        assert_eq!(pause.holds(spec("ping"), at(3)), Some(at(1000)));
-        assert_eq!(pause.holds(spec("client|unpause"), at(3)), None);
-        assert!(pause.may_hold());
-        assert_eq!(pause.holds(spec("ping"), at(1000)), None);
-        assert!(!pause.may_hold());
+        assert_eq!(pause.blocks_until(spec("ping"), at(3)), Some(at(1000)));
+        assert_eq!(pause.blocks_until(spec("client|unpause"), at(3)), None);
+        assert!(pause.may_be_active());
+        assert_eq!(pause.blocks_until(spec("ping"), at(1000)), None);
+        assert!(!pause.may_be_active());
         // An expired pause does not widen the scope of the next one.
         pause.start(PauseScope::Write, 10, at(2000));
-        assert_eq!(pause.holds(spec("ping"), at(2001)), None);
-        assert!(pause.may_hold());
+        assert_eq!(pause.blocks_until(spec("ping"), at(2001)), None);
+        assert!(pause.may_be_active());
         pause.end();
-        assert!(!pause.may_hold());
+        assert!(!pause.may_be_active());
     }
 }

@@ -27,7 +27,7 @@ fn totals(counters: &Counters) -> [u64; 3] {
 /// Samples until the context is stopped.
 pub(super) async fn sample(context: Arc<Context>) {
     let rates = &context.rates;
-    let shown = [&rates.commands, &rates.input_bytes, &rates.output_bytes];
+    let gauges = [&rates.commands, &rates.input_bytes, &rates.output_bytes];
     let mut before = totals(&context.counters);
     let mut since = context.clock.mono();
     loop {
@@ -38,7 +38,7 @@ pub(super) async fn sample(context: Arc<Context>) {
         let (now, after) = (context.clock.mono(), totals(&context.counters));
         // Much longer than the period if the process was suspended.
         let elapsed_ms = now.ms_since(since).max(1);
-        for (rate, (new, old)) in shown.iter().zip(after.iter().zip(&before)) {
+        for (rate, (new, old)) in gauges.iter().zip(after.iter().zip(&before)) {
             let count = new.saturating_sub(*old).saturating_mul(1000);
             rate.store(count / elapsed_ms, Ordering::Relaxed);
         }

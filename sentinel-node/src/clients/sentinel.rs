@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use sentinel_core::clients::boot_role::{BootRole, Starting};
+use sentinel_core::clients::boot_role::{BootRole, StartingServer};
 use sentinel_core::clients::scripts::{ScriptJob, ScriptPhase};
 use sentinel_core::commit::{Command, Group};
 use sentinel_proto::command::{
@@ -27,7 +27,7 @@ use super::dispatch::Action;
 use super::downtime;
 use super::members;
 use crate::config::{Change, Parameters, changes};
-use crate::views::instances::{Reader, may_name};
+use crate::views::instances::{Reader, may_serve_address};
 
 pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
     match try_perform(context, client, request) {
@@ -40,13 +40,13 @@ fn reader(context: &Context) -> Reader<'_> {
     Reader::new(&context.view, context.clock.mono(), context.settings.stale_reads)
 }
 
-fn known<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, ErrorReply> {
+fn find_group<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, ErrorReply> {
     reader.group(name).ok_or_else(ErrorReply::no_such_master)
 }
 
 fn readable(context: &Context, client: u64, name: &str, used: &[HostPort]) -> Result<Frame, ErrorReply> {
     let reader = reader(context);
-    let report = reader.readable(known(&reader, name)?, (client, used), context.clock.wall());
+    let report = reader.readable(find_group(&reader, name)?, (client, used), context.clock.wall());
     let replicas = report.replicas.iter().map(|(address, lag)| {
         Frame::Array(vec![
             Frame::bulk(address.to_string()),
@@ -67,16 +67,16 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
         R::Masters => return Ok(discover(context, None)),
         R::Master(name) => {
             let reader = reader(context);
-            Frame::from(&reader.master(known(&reader, &name)?))
+            Frame::from(&reader.master(find_group(&reader, &name)?))
         }
         R::Replicas(name) => {
             let reader = reader(context);
-            let replicas = reader.replicas(known(&reader, &name)?);
+            let replicas = reader.replicas(find_group(&reader, &name)?);
             Frame::Array(replicas.iter().map(Frame::from).collect())
         }
         R::Sentinels(name) => {
             let reader = reader(context);
-            let sentinels = reader.sentinels(known(&reader, &name)?);
+            let sentinels = reader.sentinels(find_group(&reader, &name)?);
             Frame::Array(sentinels.iter().map(Frame::from).collect())
         }
         R::MyId => replies::myid(&context.view.myid),
@@ -133,27 +133,27 @@ fn discover(context: &Context, name: Option<&str>) -> Action {
         || sentinel_core::clients::address_wait::is_pending(&state, name)
     {
         true => Action::Control(Deferred::Discover(name.map(str::to_owned))),
-        false => Action::Reply(discovered(context, (is_fresh, &state), name)),
+        false => Action::Reply(discovery_reply(context, (is_fresh, &state), name)),
     }
 }
 
 /// The address of one master, or the list of all.
-pub(super) fn discovered(
+pub(super) fn discovery_reply(
     context: &Context,
     (is_fresh, state): (bool, &sentinel_core::commit::State),
     name: Option<&str>,
 ) -> Frame {
     let Some(name) = name else {
         let reader = reader(context);
-        let groups = reader.listed();
+        let groups = reader.monitored_groups();
         return Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect());
     };
     let (view, rule) = (&*context.view, context.settings.stale_reads);
     let address = state
         .groups
         .get(name)
-        .filter(|group| may_name(view, (is_fresh, state), group, rule, || context.clock.mono()))
-        .map(|group| view.names.announced(&group.address));
+        .filter(|group| may_serve_address(view, (is_fresh, state), group, rule, || context.clock.mono()))
+        .map(|group| view.resolver.announced(&group.address));
     replies::master_address(address.as_ref())
 }
 
@@ -163,17 +163,17 @@ pub(super) async fn boot_role_reply(
     has_data: Option<bool>,
     waited_ms: u64,
 ) -> Result<Frame, ErrorReply> {
-    let starting = Starting {
+    let starting = StartingServer {
         server,
         has_data,
         waited_ms,
     };
-    let told = context
+    let answer = context
         .operations
         .boot_role(starting, None)
         .await
         .map_err(deferred::refusal)?;
-    Ok(match told.role {
+    Ok(match answer.role {
         BootRole::Master => replies::boot_role("master", None, None),
         BootRole::ReplicaOf(of) => replies::boot_role("replica", Some(&of), None),
         BootRole::Wait(why) => replies::boot_role("wait", None, Some(why.to_string())),
@@ -181,7 +181,7 @@ pub(super) async fn boot_role_reply(
 }
 
 fn ck_quorum_once_formed(context: &Context, name: &str) -> Result<Action, ErrorReply> {
-    let master = known(&reader(context), name)?.name.clone();
+    let master = find_group(&reader(context), name)?.name.clone();
     match context.operations.is_forming(Some(&master)) {
         true => Ok(Action::Control(Deferred::CkQuorum(master))),
         false => ck_quorum(context, name).map(Action::Reply),
@@ -191,7 +191,7 @@ fn ck_quorum_once_formed(context: &Context, name: &str) -> Result<Action, ErrorR
 /// Implements `CKQUORUM`: checks that enough sentinels are usable, and that no committed state blocks a failover.
 pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorReply> {
     let reader = reader(context);
-    let group = known(&reader, name)?;
+    let group = find_group(&reader, name)?;
     let (usable, odown_quorum) = (reader.usable_sentinels(group), group.options.odown_quorum);
     let enough = usize::try_from(odown_quorum).is_ok_and(|needed| usable >= needed);
     Ok(
@@ -205,7 +205,7 @@ pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorRep
 }
 
 /// Whether the master supports `FAILOVER` (Redis 6.2 and later), judging by the failover state in its `INFO`.
-fn hands_over(context: &Context, name: &MasterName) -> bool {
+fn supports_failover(context: &Context, name: &MasterName) -> bool {
     let state = context.view.state.load();
     let group = state.groups.get(name);
     let master = group.and_then(|group| context.view.instance(name, &group.address));
@@ -217,10 +217,10 @@ fn hands_over(context: &Context, name: &MasterName) -> bool {
 fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
     let operation = match request {
         SentinelRequest::Monitor(args) => monitor(context, &args)?,
-        SentinelRequest::Remove(name) => of_master(context, &name, |master| Command::Remove { master })?,
+        SentinelRequest::Remove(name) => master_write(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
             let (name, kind) = (existing(context, &master)?, kind?);
-            if kind == FailoverKind::Coordinated && !hands_over(context, &name) {
+            if kind == FailoverKind::Coordinated && !supports_failover(context, &name) {
                 return Err(ErrorReply::no_good_primary());
             }
             Deferred::Write(Write::Failover(name, kind))
@@ -265,7 +265,9 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         SentinelRequest::Drain(server) => Deferred::Drain(server),
         SentinelRequest::RaftFound => Deferred::Write(Write::Members(MembersWrite::Bootstrap)),
         SentinelRequest::RaftRemove { myid, dry_run } => Deferred::RemoveSentinel(myid, dry_run),
-        SentinelRequest::RaftResume(name) => of_master(context, &name, |master| Command::Resume { master })?,
+        SentinelRequest::RaftResume(name) => {
+            master_write(context, &name, |master| Command::Resume { master })?
+        }
         SentinelRequest::Peer {
             version,
             cluster_id,
@@ -283,7 +285,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
     Ok(Action::Control(operation))
 }
 
-fn of_master(
+fn master_write(
     context: &Context,
     name: &str,
     command: fn(MasterName) -> Command,
@@ -306,7 +308,7 @@ fn existing(context: &Context, name: &str) -> Result<MasterName, ErrorReply> {
 }
 
 fn monitor(context: &Context, args: &MonitorArgs) -> Result<Deferred, ErrorReply> {
-    let address = if context.view.names.accepts() && !args.host.is_empty() {
+    let address = if context.view.resolver.accepts_hostnames() && !args.host.is_empty() {
         let Ok(port) = u16::try_from(args.port) else {
             return Ok(Deferred::MonitorBadPort(args.host.clone()));
         };
@@ -324,7 +326,7 @@ fn is_master_down(reader: &Reader<'_>, address: &HostPort) -> Frame {
         .state
         .groups
         .values()
-        .find(|group| reader.view.names.same(&group.address, address));
+        .find(|group| reader.view.resolver.same(&group.address, address));
     let Some(group) = found else {
         return replies::is_master_down(false, None);
     };
@@ -363,7 +365,7 @@ fn info_cache(reader: &Reader<'_>, names: &[String]) -> Frame {
 fn pending_scripts(context: &Context) -> Frame {
     let now = context.clock.mono();
     let scripts = context.view.scripts.load();
-    let shown = |job: &ScriptJob| replies::PendingScript {
+    let describe = |job: &ScriptJob| replies::PendingScript {
         argv: job.argv.to_vec(),
         pid: job.pid(),
         timing: match job.phase {
@@ -374,21 +376,21 @@ fn pending_scripts(context: &Context) -> Frame {
         },
         runs: job.runs,
     };
-    replies::pending_scripts(scripts.iter().map(shown))
+    replies::pending_scripts(scripts.iter().map(describe))
 }
 
 fn config_get(context: &Context, patterns: &[Bytes]) -> Frame {
-    let mut left = context.parameters.load().shown(crate::log::level()).to_vec();
+    let mut left = context.parameters.load().entries(crate::log::level()).to_vec();
     // List the matches in the order of the patterns, without duplicates.
-    let mut shown = Vec::new();
+    let mut matched = Vec::new();
     for pattern in patterns {
         let pattern = pattern.to_ascii_lowercase();
         let matching = |(name, _): &(&str, String)| glob::matches(&pattern, name.as_bytes());
         let (found, rest): (Vec<_>, Vec<_>) = left.into_iter().partition(matching);
-        shown.extend(found);
+        matched.extend(found);
         left = rest;
     }
-    replies::text_map(shown)
+    replies::text_map(matched)
 }
 
 /// Sets all parameters or none, on this node only.
@@ -413,7 +415,7 @@ fn config_set(
     }
     let parameters = context.parameters.load();
     context.peers.reconfigure(&parameters);
-    let names = &context.view.names;
+    let names = &context.view.resolver;
     names.set_policy(parameters.resolve_hostnames, parameters.announce_hostnames);
     Ok(())
 }
@@ -422,10 +424,10 @@ fn config_set(
 fn debug(context: &Context, pairs: &[(String, String)]) -> Result<Frame, ErrorReply> {
     let tuning = &context.view.tuning;
     if pairs.is_empty() {
-        return Ok(replies::text_map(tuning.shown()));
+        return Ok(replies::text_map(tuning.entries()));
     }
     for (name, value) in pairs {
-        if !Tuning::knows(name) {
+        if !Tuning::has_parameter(name) {
             return Err(ErrorReply::debug_unknown(name));
         }
         let ms = parse_integer(value.as_bytes()).and_then(|ms| u64::try_from(ms).ok());
@@ -454,7 +456,7 @@ fn simulate(context: &Context, failures: &[SimulatedFailure], reply: SimulationR
             other => tracing::warn!("Failure simulation: this Sentinel will crash ({other:?})"),
         }
     }
-    context.simulated.store(bits, Ordering::Relaxed);
+    context.simulated_failures.store(bits, Ordering::Relaxed);
     context.control.simulate(failures.to_vec());
     match reply {
         SimulationReply::Armed => Frame::OK,

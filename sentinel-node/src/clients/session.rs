@@ -19,7 +19,7 @@ pub(crate) struct Session {
     /// The ACL user, which is `default` until the client authenticates.
     pub(crate) user: Arc<User>,
     /// The ACL generation at which `user` was last refreshed.
-    users_seen: u64,
+    acl_generation: u64,
     /// The client has authenticated, or needed no password when it connected.
     authenticated: bool,
     /// As chosen with HELLO.
@@ -54,13 +54,13 @@ pub(crate) const MAX_CHANNEL_BYTES: usize = 1024;
 
 impl Session {
     pub(crate) fn new(id: u64, acl: &Acl) -> Self {
-        let users_seen = acl.generation();
+        let acl_generation = acl.generation();
         let user = Arc::clone(acl.users().default_user());
         Self {
             id,
             authenticated: user.is_open(),
             user,
-            users_seen,
+            acl_generation,
             protocol: Protocol::default(),
             labels: Labels::default(),
             labels_changed: false,
@@ -72,7 +72,7 @@ impl Session {
 
     /// Whether the ACL users are unchanged since the last `refresh`.
     pub(crate) fn is_fresh(&self, acl: &Acl) -> bool {
-        self.users_seen == acl.generation()
+        self.acl_generation == acl.generation()
     }
 
     /// Picks up changes to the session's user. Returns false if that user was deleted.
@@ -85,7 +85,7 @@ impl Session {
         match acl.users().get(self.user.name()) {
             Some(user) if user.is_same(&self.user) => {
                 self.user = Arc::clone(user);
-                self.users_seen = generation;
+                self.acl_generation = generation;
                 true
             }
             _ => false,

@@ -19,15 +19,15 @@ use crate::net::stream::{Endpoint, Stream};
 #[derive(Debug)]
 pub(super) enum Listener {
     Tcp(TcpListener),
-    Tls(TcpListener, TlsRules),
+    Tls(TcpListener, SharedTlsConfig),
     Unix(UnixListener, SocketFile),
 }
 
 /// The most recently loaded TLS configuration.
 #[derive(Clone)]
-pub(super) struct TlsRules(pub(super) Arc<ArcSwap<ServerConfig>>);
+pub(super) struct SharedTlsConfig(pub(super) Arc<ArcSwap<ServerConfig>>);
 
-impl std::fmt::Debug for TlsRules {
+impl std::fmt::Debug for SharedTlsConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("TlsRules")
     }
@@ -37,7 +37,7 @@ impl std::fmt::Debug for TlsRules {
 #[derive(Debug)]
 pub(super) enum Incoming {
     Tcp(TcpStream, SocketAddr),
-    Tls(TcpStream, SocketAddr, TlsRules),
+    Tls(TcpStream, SocketAddr, SharedTlsConfig),
     Unix(UnixStream, Arc<str>),
 }
 
@@ -48,13 +48,13 @@ impl Listener {
                 let (stream, addr) = listener.accept().await?;
                 Ok(Incoming::Tcp(stream, addr))
             }
-            Self::Tls(listener, rules) => {
+            Self::Tls(listener, config) => {
                 let (stream, addr) = listener.accept().await?;
-                Ok(Incoming::Tls(stream, addr, rules.clone()))
+                Ok(Incoming::Tls(stream, addr, config.clone()))
             }
             Self::Unix(listener, file) => {
                 let (stream, _) = listener.accept().await?;
-                Ok(Incoming::Unix(stream, Arc::clone(&file.shown)))
+                Ok(Incoming::Unix(stream, Arc::clone(&file.display_path)))
             }
         }
     }
@@ -80,8 +80,8 @@ impl Incoming {
 }
 
 /// Performs the TLS handshake. The error is a message for the log.
-pub(super) async fn handshake(stream: TcpStream, rules: &TlsRules) -> Result<Stream, String> {
-    let accept = TlsAcceptor::from(rules.0.load_full()).accept(stream);
+pub(super) async fn handshake(stream: TcpStream, config: &SharedTlsConfig) -> Result<Stream, String> {
+    let accept = TlsAcceptor::from(config.0.load_full()).accept(stream);
     match tokio::time::timeout(STEP, accept).await {
         Ok(Ok(stream)) => Ok(Stream::Tls(Box::new(stream.into()))),
         Ok(Err(error)) => Err(error.to_string()),
@@ -90,7 +90,7 @@ pub(super) async fn handshake(stream: TcpStream, rules: &TlsRules) -> Result<Str
 }
 
 /// Sends TLS `close_notify`, so that the client knows the stream was not truncated. Does nothing without TLS.
-pub(super) async fn say_goodbye(stream: &mut Stream) {
+pub(super) async fn close_tls(stream: &mut Stream) {
     if stream.needs_flush() {
         let _ = tokio::time::timeout(CLIENT_CLOSE, stream.shutdown()).await;
     }
@@ -110,7 +110,7 @@ pub(super) async fn refuse(mut stream: Stream, reply: &[u8]) {
 #[derive(Debug)]
 pub(super) struct SocketFile {
     path: PathBuf,
-    shown: Arc<str>,
+    display_path: Arc<str>,
 }
 
 impl Drop for SocketFile {
@@ -146,7 +146,7 @@ pub(super) fn listen_unix(path: &Path, mode: Option<u32>, backlog: u32) -> Resul
     let listener = open().map_err(|error| failed(&error))?;
     let file = SocketFile {
         path: path.to_path_buf(),
-        shown: Arc::from(path.display().to_string()),
+        display_path: Arc::from(path.display().to_string()),
     };
     Ok(Listener::Unix(listener, file))
 }

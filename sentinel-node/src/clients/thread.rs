@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use crate::service::supervise::Pulse;
+use crate::service::supervise::LivenessCheck;
 
 /// A thread that runs its own single-threaded tokio runtime.
 #[derive(Debug)]
@@ -42,17 +42,17 @@ impl ClientThread {
 
     /// Returns a watchdog check that completes only if both `other` and the runtime of `handle` respond.
     #[must_use]
-    pub fn pulse(handle: &Handle, other: Pulse) -> Pulse {
+    pub fn pulse(handle: &Handle, other: LivenessCheck) -> LivenessCheck {
         let handle = handle.clone();
         Box::new(move || {
-            let (beat, felt) = oneshot::channel();
-            let heard = other();
+            let (sender, receiver) = oneshot::channel();
+            let other_check = other();
             handle.spawn(async move {
-                if heard.await.is_ok() {
-                    let _ = beat.send(());
+                if other_check.await.is_ok() {
+                    let _ = sender.send(());
                 }
             });
-            felt
+            receiver
         })
     }
 

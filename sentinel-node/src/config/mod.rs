@@ -22,7 +22,7 @@ mod values;
 
 pub(crate) use reading::advice::advice;
 pub use reading::load::{REDIS_VERSION, load, report};
-pub(crate) use reading::load::{is_executable, load_for_check, os_text, present_text};
+pub(crate) use reading::load::{decode_or_recover, is_executable, load_for_check, os_text};
 pub(crate) use reading::mistakes::likely_cause;
 pub use reading::parse::parse;
 pub use reading::text::{MAX_FILE_BYTES, decode, read_limited};
@@ -32,7 +32,7 @@ pub use rewriting::compose::{Rewritten, is_regenerated, rewritten, was_edited};
 pub use rewriting::export::export;
 pub use rewriting::replace::check_writable;
 pub(crate) use rewriting::replace::replace;
-pub use rewriting::wanted::Own;
+pub use rewriting::wanted::LocalSettings;
 pub(crate) use seeding::{authorship, declared};
 pub use seeding::{seed, settings};
 pub use values::access::{AdminToken, Role};

@@ -9,13 +9,13 @@ use sentinel_core::model::hostnames::Hostnames;
 use super::Resolver;
 
 /// The key in `LocalFacts`.
-const FACT: &str = "host-names";
+const STORAGE_KEY: &str = "host-names";
 /// The minimum interval between writes.
-const PAUSE: Duration = Duration::from_secs(1);
+const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reads the cache of an earlier run. Blocks on the disk.
-pub(super) fn recall(facts: &LocalFacts) -> Hostnames {
-    match facts.get(FACT) {
+pub(super) fn load(facts: &LocalFacts) -> Hostnames {
+    match facts.get(STORAGE_KEY) {
         Ok(bytes) => from_text(&String::from_utf8_lossy(&bytes.unwrap_or_default())),
         Err(error) => {
             tracing::warn!("cannot read the host name cache: {error}");
@@ -25,20 +25,20 @@ pub(super) fn recall(facts: &LocalFacts) -> Hostnames {
 }
 
 /// Writes changes for as long as the node runs.
-pub(super) async fn remember(resolver: Resolver, facts: LocalFacts) {
+pub(super) async fn save_changes(resolver: Resolver, facts: LocalFacts) {
     let mut changes = resolver.shared.changes.subscribe();
     let mut written = None;
     loop {
         let text = to_text(resolver.shared.snapshot.load().in_use());
         if written.as_ref() != Some(&text) && !(text.is_empty() && written.is_none()) {
             let (facts, bytes) = (facts.clone(), text.clone().into_bytes());
-            let result = tokio::task::spawn_blocking(move || facts.put(FACT, &bytes)).await;
+            let result = tokio::task::spawn_blocking(move || facts.put(STORAGE_KEY, &bytes)).await;
             if let Ok(Err(error)) = result {
                 tracing::debug!("cannot write the host name cache: {error}");
             }
             written = Some(text);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(WRITE_INTERVAL).await;
         if changes.changed().await.is_err() {
             return;
         }

@@ -29,10 +29,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinError;
 
 use crate::clock::SharedClock;
-use table::{Ask, Snapshot, Table};
+use table::{Message, Snapshot, Table};
 
 /// Capacity of the request queue. Further requests are dropped.
-const ASKS: usize = 1_024;
+const QUEUE_CAPACITY: usize = 1_024;
 /// The maximum age of a result that is used for connecting.
 const RECONNECT_AGE_MS: u64 = 1_000;
 /// The maximum age of a result for a name that servers only report.
@@ -45,7 +45,7 @@ pub type LookUp = Arc<dyn Fn(&str) -> io::Result<Vec<IpAddr>> + Send + Sync>;
 #[derive(Clone)]
 pub struct Resolver {
     shared: Arc<Shared>,
-    asks: mpsc::Sender<Ask>,
+    requests: mpsc::Sender<Message>,
 }
 
 /// What readers see.
@@ -66,10 +66,10 @@ impl std::fmt::Debug for Resolver {
 
 impl Default for Resolver {
     fn default() -> Self {
-        let (asks, _) = mpsc::channel(1);
+        let (requests, _) = mpsc::channel(1);
         Self {
             shared: Arc::default(),
-            asks,
+            requests,
         }
     }
 }
@@ -85,9 +85,9 @@ pub(crate) fn system() -> LookUp {
 /// When the runtime ends.
 pub async fn start(facts: LocalFacts, clock: SharedClock) -> Result<Resolver, JoinError> {
     let reading = facts.clone();
-    let known = tokio::task::spawn_blocking(move || cache_file::recall(&reading)).await?;
+    let known = tokio::task::spawn_blocking(move || cache_file::load(&reading)).await?;
     let resolver = Resolver::start(clock, system(), known);
-    tokio::spawn(cache_file::remember(resolver.clone(), facts));
+    tokio::spawn(cache_file::save_changes(resolver.clone(), facts));
     Ok(resolver)
 }
 
@@ -95,15 +95,15 @@ impl Resolver {
     /// Starts the table on the current tokio runtime; `known` is what an earlier run of this node found.
     #[must_use]
     pub fn start(clock: SharedClock, look_up: LookUp, known: Hostnames) -> Self {
-        let (asks, questions) = mpsc::channel(ASKS);
+        let (requests, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let shared = Arc::new(Shared {
             snapshot: ArcSwap::from_pointee(Snapshot::new(known)),
             clock: Some(Arc::clone(&clock)),
             ..Shared::default()
         });
-        let table = Table::new(Arc::clone(&shared), clock, look_up, asks.downgrade());
-        tokio::spawn(table.run(questions));
-        Self { shared, asks }
+        let table = Table::new(Arc::clone(&shared), clock, look_up, requests.downgrade());
+        tokio::spawn(table.run(inbox));
+        Self { shared, requests }
     }
 
     /// Sets `resolve-hostnames` and `announce-hostnames`.
@@ -114,7 +114,7 @@ impl Resolver {
 
     /// Whether this node accepts names from clients and servers.
     #[must_use]
-    pub fn accepts(&self) -> bool {
+    pub fn accepts_hostnames(&self) -> bool {
         self.shared.accepts.load(Ordering::Relaxed)
     }
 
@@ -146,44 +146,44 @@ impl Resolver {
     }
 
     /// Starts a background lookup if the cached result is old. Does nothing for an IP address.
-    pub fn want(&self, host: &str) {
+    pub fn prefetch(&self, host: &str) {
         if host.parse::<IpAddr>().is_err() {
-            let _ = self.ask(host, REPORTED_AGE_MS);
+            let _ = self.request_lookup(host, REPORTED_AGE_MS);
         }
     }
 
     /// Keeps looking up the name of an open connection: every second while it `is_new`, then every ten.
-    pub fn watch(&self, host: &str, is_new: bool) {
-        let _ = self.ask(host, if is_new { RECONNECT_AGE_MS } else { REPORTED_AGE_MS });
+    pub fn keep_fresh(&self, host: &str, is_new: bool) {
+        let _ = self.request_lookup(host, if is_new { RECONNECT_AGE_MS } else { REPORTED_AGE_MS });
     }
 
     /// Whether a fresh lookup shows that the host no longer has this IP. A slow or failed lookup is no evidence of that.
-    pub async fn has_left(&self, host: &str, ip: IpAddr) -> bool {
-        let patience = self.shared.snapshot.load().patience(host);
-        if !patience.is_zero()
-            && let Some(answer) = self.ask(host, 0)
+    pub async fn has_moved_from(&self, host: &str, ip: IpAddr) -> bool {
+        let wait = self.shared.snapshot.load().lookup_wait(host);
+        if !wait.is_zero()
+            && let Some(answer) = self.request_lookup(host, 0)
         {
-            let _ = tokio::time::timeout(patience, answer).await;
+            let _ = tokio::time::timeout(wait, answer).await;
         }
         let ips = self.ips(host);
         !ips.is_empty() && !ips.contains(&ip.to_canonical())
     }
 
     /// Like `prefetch`, for a name that a server reported. Under `resolve-hostnames no`, the name is recorded as unresolved.
-    pub fn reported(&self, host: &str) {
-        if self.accepts() {
-            self.want(host);
+    pub fn prefetch_reported(&self, host: &str) {
+        if self.accepts_hostnames() {
+            self.prefetch(host);
         } else if self.shared.snapshot.load().names.ips(host).is_none() {
             // Dropped if the queue is full, because the name will be reported again.
-            let _ = self.asks.try_send(Ask::NotAccepted(host.to_owned()));
+            let _ = self.requests.try_send(Message::NotAccepted(host.to_owned()));
         }
     }
 
     /// The IPs from a lookup that is at most a second old, or none if it failed. Waits for at most a second.
     pub async fn refreshed(&self, host: &str) -> Vec<IpAddr> {
-        match self.ask(host, RECONNECT_AGE_MS) {
+        match self.request_lookup(host, RECONNECT_AGE_MS) {
             Some(answer) => answer.await.unwrap_or_default(),
-            None => self.shared.snapshot.load().last(host),
+            None => self.shared.snapshot.load().last_result(host),
         }
     }
 
@@ -196,18 +196,18 @@ impl Resolver {
     /// Makes `ip` the host's preferred address after a successful connection.
     pub fn connected(&self, host: &str, ip: IpAddr) {
         if self.ips(host).first() != Some(&ip.to_canonical()) {
-            let _ = self.asks.try_send(Ask::Connected(host.to_owned(), ip));
+            let _ = self.requests.try_send(Message::Connected(host.to_owned(), ip));
         }
     }
 
-    fn ask(&self, host: &str, age_ms: u64) -> Option<oneshot::Receiver<Vec<IpAddr>>> {
+    fn request_lookup(&self, host: &str, age_ms: u64) -> Option<oneshot::Receiver<Vec<IpAddr>>> {
         let clock = self.shared.clock.as_ref()?;
         if self.shared.snapshot.load().is_younger(host, age_ms, clock.mono()) {
             return None;
         }
         let (answer, receiver) = oneshot::channel();
-        let ask = Ask::LookUp(host.to_owned(), answer);
-        self.asks.try_send(ask).is_ok().then_some(receiver)
+        let message = Message::LookUp(host.to_owned(), answer);
+        self.requests.try_send(message).is_ok().then_some(receiver)
     }
 }
 

@@ -55,7 +55,7 @@ async fn a_hung_lookup_does_not_delay_others() {
     let look_up = model(Arc::default());
     let resolver = start(look_up);
     for n in 0..10 {
-        resolver.want(&format!("hang{n}"));
+        resolver.prefetch(&format!("hang{n}"));
     }
     assert_eq!(resolver.refreshed("db2").await.len(), 2);
     assert!(resolver.refreshed("hang1").await.is_empty(), "late");
@@ -90,12 +90,12 @@ async fn a_reported_name_is_refused_without_a_lookup_where_names_are_not_accepte
     let look_up = model(Arc::clone(&count));
     let resolver = start(look_up);
     let mut changes = resolver.shared.changes.subscribe();
-    resolver.reported("db1");
+    resolver.prefetch_reported("db1");
     changes.changed().await.unwrap();
     assert_eq!(resolver.names().ips("db1"), Some(vec![]));
     assert_eq!(count.load(Ordering::Relaxed), 0);
     resolver.set_policy(true, false);
-    resolver.reported("db1");
+    resolver.prefetch_reported("db1");
     changes.changed().await.unwrap();
     assert_eq!(resolver.names().ips("db1"), Some(vec![ip("10.0.0.1")]));
 }

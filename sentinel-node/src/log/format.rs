@@ -12,7 +12,7 @@ const MAX_MESSAGE_BYTES: usize = 1024;
 /// Formats a line, without the trailing newline.
 #[must_use]
 pub fn format_line(style: LogStyle, pid: u32, at: WallTime, level: LogLevel, message: &str) -> String {
-    let (when, message) = (timestamp(style.timestamps, at), cut(message));
+    let (when, message) = (timestamp(style.timestamps, at), truncate_to_line(message));
     match style.format {
         LogFormat::Legacy => format!("{pid}:X {when} {} {message}", mark(level)),
         LogFormat::Logfmt => format!(
@@ -49,7 +49,7 @@ fn mark(level: LogLevel) -> char {
 }
 
 /// Truncates to [`MAX_MESSAGE_BYTES`] at a character boundary, and replaces line breaks with spaces.
-pub(super) fn cut(message: &str) -> String {
+pub(super) fn truncate_to_line(message: &str) -> String {
     let mut end = message.len().min(MAX_MESSAGE_BYTES);
     while !message.is_char_boundary(end) {
         end = end.saturating_sub(1);

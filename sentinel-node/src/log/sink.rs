@@ -123,7 +123,7 @@ impl Writer {
                 .take(BATCH_LINES);
             for item in items {
                 match item {
-                    Item::Message(message) => self.take(&message, &mut batch),
+                    Item::Message(message) => self.append(&message, &mut batch),
                     Item::Flush(done) => waiting.push(done),
                 }
             }
@@ -144,7 +144,7 @@ impl Writer {
         }
     }
 
-    fn take(&self, message: &Message, batch: &mut String) {
+    fn append(&self, message: &Message, batch: &mut String) {
         let line = format_line(self.style, self.pid, message.at, message.level, &message.text);
         batch.push_str(&line);
         batch.push('\n');

@@ -10,7 +10,7 @@ use chrono::{Local, TimeZone as _};
 
 use crate::config::{LogLevel, SyslogConfig};
 
-use super::format::cut;
+use super::format::truncate_to_line;
 use super::sink::Message;
 
 /// Where the daemon listens.
@@ -60,7 +60,11 @@ impl Syslog {
         let ms = i64::try_from(message.at.0).unwrap_or(i64::MAX);
         let when = Local.timestamp_millis_opt(ms).earliest().unwrap_or_default();
         let when = when.format("%b %e %H:%M:%S");
-        format!("<{priority}>{when} {}[{pid}]: {}", self.ident, cut(&message.text))
+        format!(
+            "<{priority}>{when} {}[{pid}]: {}",
+            self.ident,
+            truncate_to_line(&message.text)
+        )
     }
 }
 

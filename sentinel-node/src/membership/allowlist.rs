@@ -26,6 +26,6 @@ pub(super) fn allowlist(core: &MembershipCore, now: MonoTime) -> Allowlist {
         } else {
             members.collect()
         },
-        extra: core.speakers(now).collect(),
+        extra: core.raft_senders(now).collect(),
     }
 }

@@ -20,10 +20,10 @@ pub(super) fn raft_facts(
     leads: bool,
 ) -> Option<RaftFacts> {
     // Until the cluster's log arrives, the store returns this node's local settings instead of the cluster's state.
-    let of_group = state.membership.cluster_id == generation.cluster_id;
+    let is_cluster_state = state.membership.cluster_id == generation.cluster_id;
     if status.generation != generation.number
         || status.cluster_id != generation.cluster_id
-        || (generation.is_unjoined() && !of_group)
+        || (generation.is_unjoined() && !is_cluster_state)
     {
         return None;
     }
@@ -32,11 +32,11 @@ pub(super) fn raft_facts(
         raft_id: generation.raft_id,
         cluster_id: generation.cluster_id,
         rank: generation.rank,
-        left: generation.left.clone(),
-        has_log: has_log && of_group,
+        left: generation.former_memberships.clone(),
+        has_log: has_log && is_cluster_state,
         is_reverted: status.is_reverted,
         term: status.raft_term,
-        last: status.last_log_id(),
+        last_entry: status.last_log_id(),
         committed: status.committed,
         config: Config {
             old: status.config.old.clone(),
@@ -55,7 +55,7 @@ pub(super) fn raft_facts(
             _ => status.raft_leader.filter(|_| status.has_majority),
         },
         matched: status.matched.clone(),
-        state: if of_group {
+        state: if is_cluster_state {
             Arc::clone(state)
         } else {
             Arc::default()
@@ -70,9 +70,9 @@ pub(super) fn masters(view: &NodeView) -> BTreeMap<MasterName, Vec<HostPort>> {
         let instance = cell.load();
         let known = instance.connected && instance.info_at.is_some();
         if known && matches!(instance.role, ReportedRole::Master) {
-            let of = masters.entry(name.clone()).or_default();
-            of.reserve_exact(1);
-            of.push(address.clone());
+            let addresses = masters.entry(name.clone()).or_default();
+            addresses.reserve_exact(1);
+            addresses.push(address.clone());
         }
     }
     masters
@@ -129,13 +129,13 @@ pub(super) fn replicating(view: &NodeView) -> Vec<Input> {
         .values()
         .filter(|group| !state.membership.enabled.contains(&group.name));
     let replicating = not_enabled.filter_map(|group| {
-        let seen = view
-            .instance(&group.name, &group.address)
-            .filter(|seen| seen.connected && seen.role == ReportedRole::Replica && seen.master_link_up)?;
+        let master = view.instance(&group.name, &group.address).filter(|master| {
+            master.connected && master.role == ReportedRole::Replica && master.master_link_up
+        })?;
         Some(Input::Replicates(
             group.name.clone(),
             group.address.clone(),
-            seen.follows.clone()?,
+            master.follows.clone()?,
         ))
     });
     replicating.collect()

@@ -22,14 +22,14 @@ use std::collections::BTreeSet;
 use crate::deadlines::{AUDIT_READY, CONTACT, NO_MAJORITY, STEP, TASK};
 
 /// A sentinel knows within this time that its majority is gone.
-const NOTICED_WITHIN: Duration = CONTACT.saturating_add(NO_MAJORITY);
+const MAJORITY_LOSS_DELAY: Duration = CONTACT.saturating_add(NO_MAJORITY);
 /// The longest delay of a shutdown.
 const LINGER: Duration = Duration::from_secs(6);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// A request to the membership task.
 #[derive(Debug)]
-pub(super) enum Ask {
+pub(super) enum Query {
     /// `SENTINEL RAFT FOUND` or `recover`.
     Operator(Request),
     /// The members that `SENTINEL RESET` forgets, and the index of the membership.
@@ -42,13 +42,13 @@ pub(super) enum Ask {
     Removal(SentinelId, oneshot::Sender<Result<(Removal, u64), String>>),
 }
 
-impl Ask {
+impl Query {
     /// Handles the request in the task. Returns the input for the core, if there is one.
-    pub(super) fn put_to(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
+    pub(super) fn handle(self, core: &MembershipCore, view: &NodeView, now: MonoTime) -> Option<Input> {
         match self {
-            Self::Operator(word) => Some(Input::Operator(word)),
+            Self::Operator(request) => Some(Input::Operator(request)),
             Self::IsNeeded(answer) => {
-                let _ = answer.send(core.snapshot(now).is_needed);
+                let _ = answer.send(core.snapshot(now).is_needed_for_change);
                 None
             }
             Self::Absent(answer) => {
@@ -106,16 +106,16 @@ impl MembersHandle {
     /// In a rolling replacement, keeps a stopping sentinel voting until the cluster no longer depends on it.
     pub async fn finish_change(&self) {
         let finished = async {
-            while self.ask(Ask::IsNeeded).await == Ok(true) {
+            while self.ask(Query::IsNeeded).await == Ok(true) {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         };
         let _ = tokio::time::timeout(LINGER, finished).await;
     }
 
-    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Ask) -> Result<T, ControlError> {
+    async fn ask<T>(&self, question: impl FnOnce(oneshot::Sender<T>) -> Query) -> Result<T, ControlError> {
         let (answer, answered) = oneshot::channel();
-        self.inputs.tell(Notice::Ask(question(answer)));
+        self.inputs.send(Notice::Query(question(answer)));
         let answered = tokio::time::timeout(STEP, answered)
             .await
             .ok()
@@ -124,35 +124,35 @@ impl MembersHandle {
     }
 
     async fn forget_absent(&self) -> Result<(), ControlError> {
-        let (absent, index) = self.ask(Ask::Absent).await?;
+        let (absent, index) = self.ask(Query::Absent).await?;
         if absent.is_empty() {
             return Ok(());
         }
         let refused = |error: raft_store::ChangeError| ControlError::Refused(error.to_string());
-        let heard = self
+        let reachable = self
             .raft
             .heard_by_leader(absent.clone(), STEP)
             .await
             .map_err(refused)?;
         self.raft
-            .remove(&absent - &heard, index, STEP)
+            .remove(&absent - &reachable, index, STEP)
             .await
             .map_err(refused)
     }
 
     async fn recover(self, by: Attribution, dry_run: bool) -> Result<String, ControlError> {
         let judge = || async {
-            self.ask(Ask::Recovery)
+            self.ask(Query::Recovery)
                 .await?
                 .map_err(|why| ControlError::Refused(why.to_string()))
         };
-        let forecast = retried(NOTICED_WITHIN, judge).await?;
+        let forecast = retried(MAJORITY_LOSS_DELAY, judge).await?;
         if !dry_run {
             let old = self.raft.cluster_id();
-            self.inputs.tell(Notice::Ask(Ask::Operator(Request::Recover)));
-            let done = tokio::time::timeout(TASK, self.until(|| self.raft.cluster_id() != old)).await;
+            self.inputs.send(Notice::Query(Query::Operator(Request::Recover)));
+            let done = tokio::time::timeout(TASK, self.wait_until(|| self.raft.cluster_id() != old)).await;
             done.map_err(|_| ControlError::Unknown("the cluster is not rebuilt yet".to_owned()))?;
-            self.note_bootstrapper(by).await;
+            self.audit_bootstrap(by).await;
         }
         Ok(forecast)
     }
@@ -165,18 +165,19 @@ impl MembersHandle {
                     .to_owned(),
             ));
         }
-        self.inputs.tell(Notice::Ask(Ask::Operator(Request::Bootstrap)));
-        let bootstrapped = self.until(|| self.raft.identity().cluster_id != 0);
+        self.inputs
+            .send(Notice::Query(Query::Operator(Request::Bootstrap)));
+        let bootstrapped = self.wait_until(|| self.raft.identity().cluster_id != 0);
         let in_time = tokio::time::timeout(TASK, bootstrapped).await;
         in_time.map_err(|_| ControlError::Unknown("the cluster is not bootstrapped yet".to_owned()))?;
-        self.note_bootstrapper(by).await;
+        self.audit_bootstrap(by).await;
         Ok(())
     }
 
     /// Waits for a condition, which is tested whenever the Raft status changes. Never returns once Raft has stopped.
-    async fn until(&self, holds: impl Fn() -> bool) {
+    async fn wait_until(&self, condition: impl Fn() -> bool) {
         let mut status = self.raft.watch();
-        while !holds() {
+        while !condition() {
             if status.changed().await.is_err() {
                 return std::future::pending().await;
             }
@@ -184,16 +185,16 @@ impl MembersHandle {
     }
 
     /// Records in the audit log who bootstrapped the cluster. The bootstrap succeeds even if this fails.
-    async fn note_bootstrapper(&self, by: Attribution) {
+    async fn audit_bootstrap(&self, by: Attribution) {
         let is_ready = |state: &State| !state.is_unjoined() && state.supports_attribution();
-        let ready = self.until(|| is_ready(&self.raft.state()));
+        let ready = self.wait_until(|| is_ready(&self.raft.state()));
         // A timeout means that a sentinel of an earlier release is about to join. `attributed` logs that.
         let _ = tokio::time::timeout(AUDIT_READY, ready).await;
-        let understand = Command::RaiseLogVersion {
+        let raise_version = Command::RaiseLogVersion {
             version: ATTRIBUTION_SINCE,
         };
         let state = self.raft.state();
-        let command = attributed(&state, by, understand);
+        let command = attributed(&state, by, raise_version);
         if is_ready(&state) {
             if let Err(error) = self.propose(command).await {
                 tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
@@ -202,11 +203,11 @@ impl MembersHandle {
     }
 
     async fn remove(self, by: Attribution, myid: SentinelId, dry_run: bool) -> Result<String, ControlError> {
-        let judged = self.ask(|answer| Ask::Removal(myid, answer)).await?;
+        let judged = self.ask(|answer| Query::Removal(myid, answer)).await?;
         let (removal, config_index) = judged.map_err(ControlError::Refused)?;
         if let Removal::Member { nodes, .. } = &removal {
-            let heard = self.raft.heard_by_leader(nodes.clone(), STEP).await;
-            if !heard
+            let reachable = self.raft.heard_by_leader(nodes.clone(), STEP).await;
+            if !reachable
                 .map_err(|e| ControlError::Refused(e.to_string()))?
                 .is_empty()
             {
@@ -246,8 +247,8 @@ impl MembersHandle {
 
     async fn propose(&self, command: Command) -> Result<(), ControlError> {
         match self.raft.propose(command, NO_MAJORITY).await {
-            Proposal::Yes { .. } => Ok(()),
-            Proposal::No(rejection) => Err(ControlError::Rejected(rejection)),
+            Proposal::Applied { .. } => Ok(()),
+            Proposal::Rejected(rejection) => Err(ControlError::Rejected(rejection)),
             Proposal::NoMajority(missing) => Err(ControlError::NoMajority(missing)),
             Proposal::Unknown(why) => Err(ControlError::Unknown(why)),
         }
@@ -256,10 +257,10 @@ impl MembersHandle {
 
 /// Repeats a failing attempt until about `patience` has passed.
 async fn retried<T, F: Future<Output = Result<T, ControlError>>>(
-    patience: Duration,
+    limit: Duration,
     attempt: impl Fn() -> F,
 ) -> Result<T, ControlError> {
-    let mut over = std::pin::pin!(tokio::time::sleep(patience));
+    let mut over = std::pin::pin!(tokio::time::sleep(limit));
     loop {
         let result = attempt().await;
         if result.is_ok() || tokio::time::timeout(RETRY_AFTER, &mut over).await.is_ok() {

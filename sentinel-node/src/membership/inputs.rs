@@ -18,7 +18,7 @@ use crate::views::counters::Mailbox;
 /// each time, and failover would never be enabled for them.
 const QUEUE: usize = 32 * 1024;
 /// Slots that hellos may not use. Hellos are repeated constantly, but connection events are sent only once.
-const NOT_FOR_HELLOS: usize = 2048;
+const RESERVED_SLOTS: usize = 2048;
 
 /// A message to the membership task.
 #[derive(Debug)]
@@ -30,13 +30,13 @@ pub(super) enum Notice {
     /// An address that we dialled is our own.
     Myself(HostPort),
     /// The local IP of one of this node's connections.
-    Local(IpAddr),
+    LocalIp(IpAddr),
     /// A hello in this implementation's format, with the server that delivered it.
-    Heard(sentinel_proto::MasterName, HostPort, Box<ClusterHello>),
+    Hello(sentinel_proto::MasterName, HostPort, Box<ClusterHello>),
     /// A message with which a node hands its former cluster's state to the cluster that it joins. Not yet decoded.
     Merge(PublicKey, MergeMessage),
     /// An operator's request.
-    Ask(super::handle::Ask),
+    Query(super::handle::Query),
 }
 
 /// The sending end of the queue. Cheap to clone.
@@ -48,47 +48,47 @@ pub struct Inputs {
 
 /// The receiving end of the queue.
 #[derive(Debug)]
-pub(super) struct Received {
+pub(super) struct Inbox {
     pub(super) queue: mpsc::Receiver<Notice>,
     pub(super) overflowed: Arc<AtomicBool>,
 }
 
 impl Inputs {
-    pub(super) fn new() -> (Self, Received) {
-        let (queue, received) = mpsc::channel(QUEUE);
+    pub(super) fn new() -> (Self, Inbox) {
+        let (queue, inbox) = mpsc::channel(QUEUE);
         let overflowed = Arc::new(AtomicBool::new(false));
-        let received = Received {
-            queue: received,
+        let inbox = Inbox {
+            queue: inbox,
             overflowed: Arc::clone(&overflowed),
         };
-        (Self { queue, overflowed }, received)
+        (Self { queue, overflowed }, inbox)
     }
 
     /// Queues a message, or flags an overflow for the task to handle.
-    pub(super) fn tell(&self, notice: Notice) {
+    pub(super) fn send(&self, notice: Notice) {
         if self.queue.try_send(notice).is_err() {
             self.overflowed.store(true, Ordering::Release);
-            Mailbox::Members.was_full();
+            Mailbox::Members.count_overflow();
         }
     }
 
     pub(super) fn input(&self, input: Input) {
-        self.tell(Notice::Input(Box::new(input)));
+        self.send(Notice::Input(Box::new(input)));
     }
 
     /// Queues a hello event. It is dropped if the queue is nearly full, because hellos repeat every second.
     pub fn hello(&self, notice: &HelloEvent) {
-        if self.queue.capacity() <= NOT_FOR_HELLOS {
+        if self.queue.capacity() <= RESERVED_SLOTS {
             metrics::counter!("sentinel_hellos_dropped_total").increment(1);
             return;
         }
         let input = match notice {
-            HelloEvent::Heard(heard) => {
+            HelloEvent::Received(heard) => {
                 let (name, payload) = (heard.master.clone(), heard.payload.as_str());
                 if let Ok(hello) = payload.parse::<ClusterHello>() {
                     let _ = self
                         .queue
-                        .try_send(Notice::Heard(name, heard.on.clone(), Box::new(hello)));
+                        .try_send(Notice::Hello(name, heard.server.clone(), Box::new(hello)));
                     return;
                 }
                 let Ok(hello) = payload.parse::<Hello>() else {
@@ -104,8 +104,8 @@ impl Inputs {
                 };
                 Input::Published(master.clone(), published)
             }
-            HelloEvent::Local(ip) => {
-                let _ = self.queue.try_send(Notice::Local(*ip));
+            HelloEvent::LocalIp(ip) => {
+                let _ = self.queue.try_send(Notice::LocalIp(*ip));
                 return;
             }
         };
@@ -129,40 +129,40 @@ impl Listener {
 }
 
 impl PeerPorts for Listener {
-    fn met(&self, met: peers::PeerConnected) {
-        if let Some(ip) = met.local_ip {
-            self.inputs.tell(Notice::Local(ip));
+    fn peer_connected(&self, peer: peers::PeerConnected) {
+        if let Some(ip) = peer.local_ip {
+            self.inputs.send(Notice::LocalIp(ip));
         }
         self.inputs.input(Input::PeerConnected(Box::new(PeerConnected {
-            key: met.key,
-            boot: met.boot,
-            address: met.address,
-            secret: met.secret,
-            statement: met.statement,
+            key: peer.key,
+            boot_id: peer.boot,
+            address: peer.address,
+            has_credentials: peer.has_secret,
+            statement: peer.statement,
         })));
-        if let Some(as_seen) = met.dialed_as {
-            self.inputs.tell(Notice::DialedAs(met.key, as_seen));
+        if let Some(as_seen) = peer.dialed_as {
+            self.inputs.send(Notice::DialedAs(peer.key, as_seen));
         }
     }
 
-    fn stated(&self, key: PublicKey, statement: Arc<Statement>) {
-        self.inputs.input(Input::Stated(key, statement));
+    fn statement_changed(&self, key: PublicKey, statement: Arc<Statement>) {
+        self.inputs.input(Input::Statement(key, statement));
     }
 
-    fn lost(&self, key: PublicKey, _: &str) {
-        self.inputs.input(Input::Lost(key));
+    fn peer_lost(&self, key: PublicKey, _: &str) {
+        self.inputs.input(Input::Disconnected(key));
     }
 
-    fn line(&self, address: HostPort, is: peers::DialResult) {
-        let is = match is {
+    fn dialed(&self, address: HostPort, result: peers::DialResult) {
+        let result = match result {
             peers::DialResult::Myself => {
-                self.inputs.tell(Notice::Myself(address.clone()));
+                self.inputs.send(Notice::Myself(address.clone()));
                 Dialled::Myself
             }
             peers::DialResult::Key(key) => Dialled::Key(key),
-            peers::DialResult::Failed(why) | peers::DialResult::Refused(why) => Dialled::Nobody(why),
+            peers::DialResult::Failed(why) | peers::DialResult::Refused(why) => Dialled::Failed(why),
         };
-        self.inputs.input(Input::Dialled(address, is));
+        self.inputs.input(Input::Dialled(address, result));
     }
 
     fn asked_join(&self, key: PublicKey, cluster_id: u64) {
@@ -178,11 +178,11 @@ impl PeerPorts for Listener {
     }
 
     fn merge(&self, key: PublicKey, message: MergeMessage) {
-        self.inputs.tell(Notice::Merge(key, message));
+        self.inputs.send(Notice::Merge(key, message));
     }
 
-    fn copied(&self, address: HostPort) {
-        self.inputs.input(Input::Copied(address));
+    fn own_key_found(&self, address: HostPort) {
+        self.inputs.input(Input::DuplicateKey(address));
     }
 
     fn digest(&self, from: NodeId, digest: Digest) {
@@ -208,12 +208,12 @@ mod tests {
 
     #[test]
     fn a_flood_of_hellos_leaves_room_for_other_inputs() {
-        let (inputs, received) = Inputs::new();
+        let (inputs, inbox) = Inputs::new();
         for _ in 0..2 * QUEUE {
-            inputs.hello(&HelloEvent::Local([127, 0, 0, 1].into()));
+            inputs.hello(&HelloEvent::LocalIp([127, 0, 0, 1].into()));
         }
-        (0..NOT_FOR_HELLOS).for_each(|_| inputs.input(Input::Tick));
-        assert!(!received.overflowed.load(Ordering::Acquire));
-        assert_eq!(received.queue.len(), QUEUE);
+        (0..RESERVED_SLOTS).for_each(|_| inputs.input(Input::Tick));
+        assert!(!inbox.overflowed.load(Ordering::Acquire));
+        assert_eq!(inbox.queue.len(), QUEUE);
     }
 }

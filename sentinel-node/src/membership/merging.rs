@@ -19,7 +19,7 @@ pub(super) fn encode(offer: &Offer) -> Option<MergeMessage> {
 
 pub(super) fn decode(from: PublicKey, message: MergeMessage) -> Option<Input> {
     match message {
-        MergeMessage::Taken(part) => Some(Input::Taken(from, part)),
+        MergeMessage::Ack(part) => Some(Input::OfferAcked(from, part)),
         MergeMessage::Offer { part, is_last, state } => {
             let state =
                 layout::decode(&state).inspect_err(|why| tracing::debug!("an offer cannot be read: {why}"));

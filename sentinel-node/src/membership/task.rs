@@ -7,21 +7,21 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::Recipient;
-use raft_store::{ExchangeError, Generation, Held, LocalFacts, RaftHandle};
+use raft_store::{ExchangeError, Generation, LocalFacts, LogContents, RaftHandle};
 use sentinel_core::commit::bootstrap::{bootstrapped, rebuilt};
 use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::membership::{
     BootstrapCause, ConfigChange, Effect, Input, Local, MembershipCore, RebuildCause, TICK_MS, Topic,
-    recovery, rest_after_status_ms,
+    recovery, status_delay_ms,
 };
 use sentinel_core::model::hostnames::Hostnames;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::{LeftBecause, MergeMessage, Statement};
+use sentinel_proto::peer::{LeaveReason, MergeMessage, Statement};
 use sentinel_proto::{HostPort, MasterName, NodeId};
 use tokio::task::AbortHandle;
 
 use super::handle::MembersHandle;
-use super::inputs::{Inputs, Notice, Received};
+use super::inputs::{Inbox, Inputs, Notice};
 use super::proposing::propose_all;
 use super::{allowlist, facts, merging};
 use crate::actors::messages::ToSupervisor;
@@ -34,9 +34,9 @@ use crate::views::view::NodeView;
 /// How often an unchanged reason for disabled failover is logged again.
 const REPEAT_MS: u64 = 60_000;
 /// A reason is logged only after it has lasted this long.
-const QUIET_MS: u64 = 10_000;
+const FIRST_LOG_MS: u64 = 10_000;
 /// The key under which `LocalFacts` stores the ID of the cluster that imported this node's configuration file.
-const LINES_FACT: &str = "lines-gid";
+const IMPORTED_BY_KEY: &str = "lines-gid";
 /// The maximum number of this node's own addresses to remember.
 const MAX_ADDRESSES: usize = 64;
 
@@ -64,7 +64,7 @@ pub struct MembersParts {
 #[derive(Debug)]
 pub struct Members {
     inputs: Inputs,
-    received: Received,
+    inbox: Inbox,
 }
 
 impl Default for Members {
@@ -77,8 +77,8 @@ impl Members {
     /// Creates the queue.
     #[must_use]
     pub fn new() -> Self {
-        let (inputs, received) = Inputs::new();
-        Self { inputs, received }
+        let (inputs, inbox) = Inputs::new();
+        Self { inputs, inbox }
     }
 
     /// The sending end of the queue.
@@ -89,8 +89,8 @@ impl Members {
 
     /// The ID of the cluster that imported the configuration file, or 0. Blocks on the disk.
     #[must_use]
-    pub fn recall_lines(facts: &LocalFacts) -> u64 {
-        let text = facts.get(LINES_FACT).ok().flatten();
+    pub fn load_imported_by(facts: &LocalFacts) -> u64 {
+        let text = facts.get(IMPORTED_BY_KEY).ok().flatten();
         let text = text.and_then(|bytes| String::from_utf8(bytes).ok());
         text.and_then(|text| u64::from_str_radix(&text, 16).ok())
             .unwrap_or(0)
@@ -103,7 +103,7 @@ impl Members {
         let mut task = Task::new(parts, self.inputs);
         // Publish a snapshot now, so that clients never see an empty one.
         task.on_tick();
-        let task = tokio::spawn(task.run(self.received)).abort_handle();
+        let task = tokio::spawn(task.run(self.inbox)).abort_handle();
         Running { handle, task }
     }
 }
@@ -126,9 +126,9 @@ struct Task {
     names: Arc<Hostnames>,
     allowlist: Arc<Allowlist>,
     /// Raft status changes are not processed before this time.
-    rests_until: MonoTime,
+    status_due: MonoTime,
     /// For each master: why failover is disabled, when that began or was last logged, and whether it has been logged.
-    said: BTreeMap<Option<MasterName>, (String, u64, bool)>,
+    reason_log: BTreeMap<Option<MasterName>, (String, u64, bool)>,
 }
 
 impl Task {
@@ -153,22 +153,22 @@ impl Task {
             address,
             names: Arc::default(),
             allowlist: Arc::default(),
-            rests_until: MonoTime::default(),
-            said: BTreeMap::new(),
+            status_due: MonoTime::default(),
+            reason_log: BTreeMap::new(),
             parts,
         }
     }
 
-    async fn run(mut self, mut received: Received) {
+    async fn run(mut self, mut inbox: Inbox) {
         let mut status = self.parts.raft.watch();
         let mut tick = crate::clock::ticks(Duration::from_millis(TICK_MS));
         // When the next tick would be due if it had not been postponed while idle.
-        let mut put_off: Option<MonoTime> = None;
+        let mut postponed: Option<MonoTime> = None;
         loop {
-            if let Some(due) = put_off.take_if(|_| self.core.has_input()) {
+            if let Some(due) = postponed.take_if(|_| self.core.has_input()) {
                 tick.reset_after(Duration::from_millis(due.ms_since(self.parts.clock.mono())));
             }
-            let rest_ms = self.rests_until.ms_since(self.parts.clock.mono());
+            let rest_ms = self.status_due.ms_since(self.parts.clock.mono());
             let changed = async {
                 if rest_ms > 0 {
                     tokio::time::sleep(Duration::from_millis(rest_ms)).await;
@@ -176,10 +176,10 @@ impl Task {
                 status.changed().await
             };
             tokio::select! {
-                notice = received.queue.recv() => match notice {
+                notice = inbox.queue.recv() => match notice {
                     Some(notice) => {
                         self.on_notice(notice);
-                        if let Some(ms) = self.core.rest_after_input_ms().filter(|_| received.queue.is_empty()) {
+                        if let Some(ms) = self.core.input_delay_ms().filter(|_| inbox.queue.is_empty()) {
                             tokio::time::sleep(Duration::from_millis(ms)).await;
                         }
                     }
@@ -193,20 +193,20 @@ impl Task {
                     let began = self.parts.clock.mono();
                     self.read_raft_status();
                     let ended = self.parts.clock.mono();
-                    self.rests_until = ended.plus(rest_after_status_ms(ended.ms_since(began)));
+                    self.status_due = ended.plus(status_delay_ms(ended.ms_since(began)));
                 }
                 _ = tick.tick() => {
                     let began = self.parts.clock.mono();
                     self.on_tick();
                     let ended = self.parts.clock.mono();
-                    let rest = self.core.rest(ended.ms_since(began));
-                    put_off = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.busy_ms));
-                    if put_off.is_some() {
+                    let rest = self.core.next_tick_delay(ended.ms_since(began));
+                    postponed = (rest.quiet_ms > TICK_MS).then(|| ended.plus(rest.busy_ms));
+                    if postponed.is_some() {
                         tick.reset_after(Duration::from_millis(rest.quiet_ms));
                     }
                 }
             }
-            if received.overflowed.swap(false, Ordering::AcqRel) {
+            if inbox.overflowed.swap(false, Ordering::AcqRel) {
                 // A connection event was lost, so reconnect to rebuild the core's knowledge of its peers.
                 tracing::warn!("the queue of peer messages overflowed: reconnecting to the other sentinels");
                 self.parts
@@ -219,7 +219,7 @@ impl Task {
     fn on_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Input(input) => {
-                if matches!(*input, Input::Changed(_)) {
+                if matches!(*input, Input::ConfigChanged(_)) {
                     // The next change is decided on the membership that this one made.
                     self.read_raft_status();
                 }
@@ -231,10 +231,10 @@ impl Task {
                     self.reached_at(address);
                 }
             }
-            Notice::Heard(name, server, hello) => {
+            Notice::Hello(name, server, hello) => {
                 self.step(match self.parts.view.is_foreign(&name, &server) {
-                    true => Input::HeardOnForeign(name, *hello),
-                    false => Input::Heard(name, *hello),
+                    true => Input::ForeignHello(name, *hello),
+                    false => Input::Hello(name, *hello),
                 })
             }
             Notice::Merge(key, message) => {
@@ -244,14 +244,14 @@ impl Task {
                 }
             }
             Notice::Myself(address) => self.reached_at(address),
-            Notice::Local(ip) => {
+            Notice::LocalIp(ip) => {
                 if self.address.local_ips.len() < MAX_ADDRESSES && self.address.local_ips.insert(ip) {
                     self.check_address();
                 }
             }
-            Notice::Ask(ask) => {
+            Notice::Query(query) => {
                 self.read_raft_status();
-                if let Some(input) = ask.put_to(&self.core, &self.parts.view, self.parts.clock.mono()) {
+                if let Some(input) = query.handle(&self.core, &self.parts.view, self.parts.clock.mono()) {
                     self.step(input);
                 }
             }
@@ -269,16 +269,16 @@ impl Task {
             .own
             .peers
             .iter()
-            .for_each(|line| self.parts.view.names.want(&line.host));
-        let names = self.parts.view.names.names();
+            .for_each(|peer| self.parts.view.resolver.prefetch(&peer.host));
+        let names = self.parts.view.resolver.names();
         if !Arc::ptr_eq(&names, &self.names) {
             self.names = Arc::clone(&names);
             self.step(Input::Hostnames(names));
         }
         self.check_address();
         self.step(Input::Measured(self.parts.view.measured.load_full()));
-        if self.core.is_resting() {
-            self.step(Input::Hellos);
+        if self.core.is_idle() {
+            self.step(Input::HelloTick);
             let (now, snapshot) = (self.parts.clock.mono(), &self.parts.view.members);
             return snapshot.store(Arc::new(self.core.refresh_snapshot(&snapshot.load(), now)));
         }
@@ -292,8 +292,8 @@ impl Task {
             self.step(input);
         }
         self.step(Input::Tick);
-        self.show();
-        self.say_reasons();
+        self.publish_snapshots();
+        self.log_reasons();
     }
 
     fn read_raft_status(&mut self) {
@@ -302,7 +302,7 @@ impl Task {
             return;
         };
         self.step(Input::Raft(Box::new(raft)));
-        self.keep_own_settings();
+        self.admit_self_if_unjoined();
         let allowlist = allowlist::allowlist(&self.core, self.parts.clock.mono());
         if allowlist != *self.allowlist {
             self.allowlist = Arc::new(allowlist);
@@ -311,7 +311,7 @@ impl Task {
     }
 
     /// Makes a node that has not joined the only member of its local state, so that it can monitor on its own.
-    fn keep_own_settings(&self) {
+    fn admit_self_if_unjoined(&self) {
         let raft = self.core.raft();
         let member = Member {
             monitors_all: true,
@@ -359,34 +359,34 @@ impl Task {
             Effect::Publish {
                 hello,
                 master_as_fallback,
-                everywhere,
+                on_all_replicas,
                 on_master,
             } => self.publish(
                 &hello.master_name,
                 hello.to_string(),
                 master_as_fallback,
-                (everywhere, on_master),
+                (on_all_replicas, on_master),
             ),
             Effect::AnnounceSwitch(mut hello) => {
-                hello.master = self.parts.view.names.announced(&hello.master);
+                hello.master = self.parts.view.resolver.announced(&hello.master);
                 self.publish(&hello.master_name, hello.announcement(), true, (true, false));
             }
-            Effect::Back(key, support) => peers.back(key, support),
+            Effect::SendSupport(key, support) => peers.send_support(key, support),
             Effect::Offer(key, offer) => merging::encode(&offer)
                 .into_iter()
-                .for_each(|offer| peers.merge(key, offer)),
-            Effect::Take(key, part) => peers.merge(key, MergeMessage::Taken(part)),
-            Effect::Say(statement) => self.say(statement),
+                .for_each(|offer| peers.send_merge(key, offer)),
+            Effect::AckOffer(key, part) => peers.send_merge(key, MergeMessage::Ack(part)),
+            Effect::SendStatement(statement) => self.set_statement(statement),
             Effect::Dial(targets) => peers.dial(targets),
             Effect::Close(key, why) => peers.close(key, &why),
             // The core repeats a request that is lost.
             Effect::AskJoin(key, cluster_id) => peers.ask_join(key, cluster_id),
             Effect::AnswerJoin(key, cluster_id, answer) => peers.answer_join(key, cluster_id, answer),
-            Effect::Bootstrap { by, base, member } => self.bootstrap(by, *member, base.understood),
+            Effect::Bootstrap { by, base, member } => self.bootstrap(by, *member, base.log_version),
             Effect::Enter { cluster_id, rank } => {
                 tracing::info!("joining cluster {cluster_id:016x}");
                 let raft = self.parts.raft.clone();
-                self.exchange(async move { raft.enter(cluster_id, rank).await });
+                self.switch_generation(async move { raft.join(cluster_id, rank).await });
             }
             Effect::Leave { why, others } => self.leave(why, others),
             Effect::Rebuild {
@@ -396,7 +396,7 @@ impl Task {
             } => self.rebuild(*member, others, cause),
             Effect::Propose(topic, commands) => self.propose(topic, commands),
             Effect::Change(change, index) => self.change(change, index),
-            Effect::FileImported(cluster_id) => self.remember_lines(cluster_id),
+            Effect::FileImported(cluster_id) => self.save_imported_by(cluster_id),
             Effect::Log(text) => tracing::warn!("{text}"),
         }
     }
@@ -416,26 +416,29 @@ impl Task {
             master_as_fallback,
         };
         if self.parts.supervisor.try_send(message).is_err() {
-            Mailbox::Supervisor.was_full();
+            Mailbox::Supervisor.count_overflow();
         }
     }
 
-    fn say(&self, statement: Arc<Statement>) {
-        self.parts.peers.say(statement);
+    fn set_statement(&self, statement: Arc<Statement>) {
+        self.parts.peers.set_statement(statement);
     }
 
     /// Switches the store to a new generation, which is the log of another cluster. The core waits for the result.
-    fn exchange(&self, change: impl Future<Output = Result<Generation, ExchangeError>> + Send + 'static) {
+    fn switch_generation(
+        &self,
+        change: impl Future<Output = Result<Generation, ExchangeError>> + Send + 'static,
+    ) {
         let inputs = self.inputs.clone();
         tokio::spawn(async move {
             if let Err(why) = change.await {
                 tracing::error!("the data directory was not changed: {why}");
-                inputs.input(Input::ExchangeFailed(why.to_string()));
+                inputs.input(Input::StoreFailed(why.to_string()));
             }
         });
     }
 
-    fn bootstrap(&self, by: BootstrapCause, member: Member, understood: u32) {
+    fn bootstrap(&self, by: BootstrapCause, member: Member, log_version: u32) {
         let cluster_id = random_cluster_id();
         let how = match by {
             BootstrapCause::Meeting | BootstrapCause::Complete => "other sentinels were discovered",
@@ -445,30 +448,32 @@ impl Task {
         tracing::info!("bootstrapping cluster {cluster_id:016x}: {how}");
         let raft = self.parts.raft.clone();
         // Use the settings at the time of the switch, which include writes acknowledged since the core decided.
-        self.exchange(async move {
+        self.switch_generation(async move {
             raft.bootstrap(cluster_id, cluster_id, move |raft_id, settings| State {
-                understood,
+                log_version,
                 ..bootstrapped(&settings, cluster_id, raft_id, &member)
             })
             .await
         });
     }
 
-    fn leave(&self, why: LeftBecause, others: Vec<HostPort>) {
+    fn leave(&self, why: LeaveReason, others: Vec<HostPort>) {
         let cluster_id = self.core.raft().cluster_id;
         let text = match why {
-            LeftBecause::Dissolved => "it merged into another cluster",
-            LeftBecause::HalfFormed => "it never enabled failover, and cannot continue",
-            LeftBecause::Rebuilt | LeftBecause::SuccessorSeen => "another cluster has taken its place",
-            LeftBecause::Removed if self.core.raft().is_reverted => {
+            LeaveReason::Dissolved => "it merged into another cluster",
+            LeaveReason::HalfFormed => "it never enabled failover, and cannot continue",
+            LeaveReason::Rebuilt | LeaveReason::SuccessorSeen => "another cluster has taken its place",
+            LeaveReason::Removed if self.core.raft().is_reverted => {
                 "this sentinel's log went backwards, so it keeps the old files and rejoins"
             }
-            LeftBecause::Removed => "an operator removed this node",
-            LeftBecause::Upgraded => "its configuration was imported",
+            LeaveReason::Removed => "an operator removed this node",
+            LeaveReason::Upgraded => "its configuration was imported",
         };
         tracing::warn!("leaving cluster {cluster_id:016x}: {text}");
         let raft = self.parts.raft.clone();
-        self.exchange(async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await });
+        self.switch_generation(
+            async move { raft.leave_if(why, others, move |held| may_leave(why, held)).await },
+        );
     }
 
     fn rebuild(&self, member: Member, others: Vec<HostPort>, cause: RebuildCause) {
@@ -484,7 +489,7 @@ impl Task {
             lost.join(", ")
         );
         let (raft, voters) = (self.parts.raft.clone(), self.core.raft().config.voters());
-        let begin = move |raft_id: NodeId, held: Held| {
+        let begin = move |raft_id: NodeId, held: LogContents| {
             // Entries may have arrived since the decision.
             if held.config.voters() != voters || is_automatic && held.state.has_sync() {
                 return Err("the cluster's log has changed".to_owned());
@@ -492,14 +497,14 @@ impl Task {
             let mut state = rebuilt((&held.state, held.applied), cluster_id, raft_id, &member);
             match cause {
                 RebuildCause::PartnerGone => {}
-                RebuildCause::Operator => recovery::correct(&mut state, &roles, at),
-                RebuildCause::Automatic => recovery::resume(&mut state, &roles, &reports, at),
+                RebuildCause::Operator => recovery::prepare_manual(&mut state, &roles, at),
+                RebuildCause::Automatic => recovery::prepare_automatic(&mut state, &roles, &reports, at),
             }
             Ok(state)
         };
-        self.exchange(async move {
+        self.switch_generation(async move {
             match is_automatic {
-                true => raft.succeed(cluster_id, others, begin).await,
+                true => raft.start_successor(cluster_id, others, begin).await,
                 false => raft.rebuild(cluster_id, others, begin).await,
             }
         });
@@ -538,14 +543,14 @@ impl Task {
                 }
                 Err(why) => tracing::debug!("A membership change failed ({text}): {why}"),
             }
-            inputs.input(Input::Changed(changed.is_ok()));
+            inputs.input(Input::ConfigChanged(changed.is_ok()));
         });
     }
 
-    fn remember_lines(&self, cluster_id: u64) {
+    fn save_imported_by(&self, cluster_id: u64) {
         let facts = self.parts.facts.clone();
         tokio::task::spawn_blocking(move || {
-            if let Err(why) = facts.put(LINES_FACT, format!("{cluster_id:016x}").as_bytes()) {
+            if let Err(why) = facts.put(IMPORTED_BY_KEY, format!("{cluster_id:016x}").as_bytes()) {
                 // The import is then repeated after a restart, which is harmless.
                 tracing::warn!("cannot record which cluster imported the configuration: {why}");
             }
@@ -553,20 +558,20 @@ impl Task {
     }
 
     /// Publishes the snapshots that operators and clients read.
-    fn show(&self) {
+    fn publish_snapshots(&self) {
         let (now, view) = (self.parts.clock.mono(), &self.parts.view);
         view.members.store(Arc::new(self.core.snapshot(now)));
         // Use the view's state: a joining node has no log yet, but clients still ask about its configured masters.
         let state = view.state.load();
-        let mut met = self.core.met(now);
-        met.retain(|name, _| state.groups.contains_key(name));
-        if **view.unjoined_peers.load() != met {
-            view.unjoined_peers.store(Arc::new(met));
+        let mut unjoined_peers = self.core.newcomers(now);
+        unjoined_peers.retain(|name, _| state.groups.contains_key(name));
+        if **view.unjoined_peers.load() != unjoined_peers {
+            view.unjoined_peers.store(Arc::new(unjoined_peers));
         }
     }
 
     /// Logs why failover is disabled: once a reason has persisted, and then every minute.
-    fn say_reasons(&mut self) {
+    fn log_reasons(&mut self) {
         let now = self.parts.clock.mono().0;
         let mut reasons: BTreeMap<Option<MasterName>, String> = self
             .core
@@ -581,16 +586,16 @@ impl Task {
             );
             reasons.entry(None).or_insert(text);
         }
-        self.said.retain(|name, _| reasons.contains_key(name));
+        self.reason_log.retain(|name, _| reasons.contains_key(name));
         for (name, text) in reasons {
-            let (said, at, logged) = self
-                .said
-                .entry(name.clone())
-                .or_insert((text.clone(), now, false));
-            if *said != text {
-                (*said, *at, *logged) = (text.clone(), now, false);
+            let (previous, at, logged) =
+                self.reason_log
+                    .entry(name.clone())
+                    .or_insert((text.clone(), now, false));
+            if *previous != text {
+                (*previous, *at, *logged) = (text.clone(), now, false);
             }
-            let wait = if *logged { REPEAT_MS } else { QUIET_MS };
+            let wait = if *logged { REPEAT_MS } else { FIRST_LOG_MS };
             if now.saturating_sub(*at) >= wait {
                 (*at, *logged) = (now, true);
                 match name {
@@ -603,7 +608,7 @@ impl Task {
 }
 
 fn raft_facts(raft: &RaftHandle) -> Option<sentinel_core::membership::RaftFacts> {
-    facts::raft_facts(&raft.status(), &raft.identity(), &raft.state(), raft.leads())
+    facts::raft_facts(&raft.status(), &raft.identity(), &raft.state(), raft.is_leader())
 }
 
 /// Never returns 0, which means "not joined".
@@ -612,8 +617,8 @@ fn random_cluster_id() -> u64 {
 }
 
 /// Checked after the log has stopped changing, because failover may have been enabled since the core decided to leave.
-fn may_leave(why: LeftBecause, held: &Held) -> Result<(), String> {
-    if why == LeftBecause::HalfFormed && !held.state.membership.enabled.is_empty() {
+fn may_leave(why: LeaveReason, held: &LogContents) -> Result<(), String> {
+    if why == LeaveReason::HalfFormed && !held.state.membership.enabled.is_empty() {
         return Err("failover is already enabled for a master".to_owned());
     }
     Ok(())

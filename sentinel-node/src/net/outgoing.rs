@@ -23,7 +23,7 @@ use crate::dns::Resolver;
 pub struct Outgoing {
     source: Option<IpAddr>,
     tls: Option<Arc<ArcSwap<ClientConfig>>>,
-    names: Resolver,
+    resolver: Resolver,
 }
 
 impl fmt::Debug for Outgoing {
@@ -56,20 +56,20 @@ impl Outgoing {
         Self {
             source,
             tls,
-            names: Resolver::default(),
+            resolver: Resolver::default(),
         }
     }
 
     /// Sets the resolver. Without one, only IP addresses can be used.
     #[must_use]
-    pub fn with_names(self, names: Resolver) -> Self {
-        Self { names, ..self }
+    pub fn with_resolver(self, resolver: Resolver) -> Self {
+        Self { resolver, ..self }
     }
 
     /// The host name resolver.
     #[must_use]
-    pub fn names(&self) -> &Resolver {
-        &self.names
+    pub fn resolver(&self) -> &Resolver {
+        &self.resolver
     }
 
     /// Connects to an address, or to the first IP of a name that answers. If the lookup is slow, what the name resolved to
@@ -93,15 +93,15 @@ impl Outgoing {
         let attempt = || {
             timeout(
                 limit,
-                race(self.names.ips(host), self.names.refreshed(host), connect),
+                race(self.resolver.ips(host), self.resolver.refreshed(host), connect),
             )
         };
         let (mut ip, mut stream) = attempt().await??;
         // Another server may have taken over the IP.
-        if self.names.has_left(host, ip).await {
+        if self.resolver.has_moved_from(host, ip).await {
             (ip, stream) = attempt().await??;
         }
-        self.names.connected(host, ip);
+        self.resolver.connected(host, ip);
         Ok(stream)
     }
 

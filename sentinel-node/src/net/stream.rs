@@ -58,7 +58,7 @@ impl Stream {
     ///
     /// # Errors
     /// When there are no descriptors left; the connection is gone.
-    pub fn adopt(self) -> io::Result<Self> {
+    pub fn move_to_current_runtime(self) -> io::Result<Self> {
         match self {
             Self::Tcp(stream) => Ok(Self::Tcp(TcpStream::from_std(stream.into_std()?)?)),
             other => Ok(other),

@@ -1,6 +1,6 @@
 //! The role that a starting server should take: see [`sentinel_core::clients::boot_role`].
 
-use sentinel_core::clients::boot_role::{BootRole, LiveMaster, Running, Starting, boot_role};
+use sentinel_core::clients::boot_role::{BootRole, LiveMaster, RunningServers, StartingServer, boot_role};
 use sentinel_core::commit::Group;
 use sentinel_core::model::history::Position;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName};
@@ -24,7 +24,7 @@ impl Operations {
     /// `master` names the group of a server that is not known yet.
     pub(crate) async fn boot_role(
         &self,
-        starting: Starting<'_>,
+        starting: StartingServer<'_>,
         master: Option<&str>,
     ) -> Result<BootAnswer, ControlError> {
         let is_certain = self.view.freshness.is_certain().await;
@@ -33,7 +33,7 @@ impl Operations {
             // The sentinels may in turn be waiting for this server.
             let members = self.view.members.load();
             let cause = members
-                .names
+                .masters
                 .iter()
                 .find_map(|name| name.reason.as_deref())
                 .or(members.reason.as_deref());
@@ -48,7 +48,7 @@ impl Operations {
             ));
         }
         let server = starting.server;
-        let (group, server) = match reader.of_server(server) {
+        let (group, server) = match reader.group_of_server(server) {
             Some((group, address)) => (group, address),
             None => {
                 let named = master.and_then(|name| reader.group(name));
@@ -61,16 +61,20 @@ impl Operations {
         let replicas = group
             .replicas
             .keys()
-            .filter_map(|replica| Some((replica, may_hold_keys(&reader, group, replica)?)));
+            .filter_map(|replica| Some((replica, may_have_keys(&reader, group, replica)?)));
         let replicas: Vec<(&HostPort, bool)> = replicas.collect();
         let address = |(replica, _): &(&HostPort, bool)| (*replica).clone();
-        let running = Running {
-            master: live(&reader, group),
+        let running = RunningServers {
+            master: live_master(&reader, group),
             replicas: replicas.iter().map(address).collect(),
-            holding: replicas.iter().filter(|(_, holds)| *holds).map(address).collect(),
-            is_left_alone: !reader.state.may_act(&group.name),
+            with_keys: replicas
+                .iter()
+                .filter(|(_, has_keys)| *has_keys)
+                .map(address)
+                .collect(),
+            is_failover_disabled: !reader.state.may_act(&group.name),
         };
-        let starting = Starting {
+        let starting = StartingServer {
             server: &server,
             ..starting
         };
@@ -88,7 +92,7 @@ impl Operations {
 }
 
 /// Returns `None` if the replica is unreachable or has not reported yet.
-fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<bool> {
+fn may_have_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Option<bool> {
     let view = reader.instance(group, replica)?;
     let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
     let text = view.info_text.as_ref().filter(|_| answers)?;
@@ -100,7 +104,7 @@ fn may_hold_keys(reader: &Reader<'_>, group: &Group, replica: &HostPort) -> Opti
     Some(info.keys > Some(0) || has_received)
 }
 
-fn live(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
+fn live_master(reader: &Reader<'_>, group: &Group) -> Option<LiveMaster> {
     let view = reader.instance(group, &group.address)?;
     let answers = view.connected && view.sdown_since.is_none() && view.class == EvidenceClass::Alive;
     if !answers || view.role != ReportedRole::Master {

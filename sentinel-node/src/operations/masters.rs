@@ -50,7 +50,7 @@ impl Operations {
         };
         let write = match server {
             _ if group.ledger.is_some() => Write::Override(master, server),
-            Some(target) if !self.view.names.same(&group.address, &target) => Write::Failover(
+            Some(target) if !self.view.resolver.same(&group.address, &target) => Write::Failover(
                 master,
                 FailoverKind::To {
                     target,
@@ -64,7 +64,7 @@ impl Operations {
 
     /// Adds a server to the ledger. A fenced server replicates from no master, so it cannot be discovered.
     pub(crate) async fn add_replica(&self, by: Attribution, master: MasterName, server: HostPort) -> Result {
-        let change = LedgerChange::Add(self.as_known(&master, server), self.clock.wall());
+        let change = LedgerChange::Add(self.recorded_address(&master, server), self.clock.wall());
         self.change(by, Command::Ledger(master, Box::new(change))).await
     }
 
@@ -74,19 +74,22 @@ impl Operations {
         master: MasterName,
         server: HostPort,
     ) -> Result {
-        let change = LedgerChange::Destroy(self.as_known(&master, server));
+        let change = LedgerChange::Destroy(self.recorded_address(&master, server));
         self.change(by, Command::Ledger(master, Box::new(change))).await
     }
 
     /// The recorded form of an address.
-    fn as_known(&self, master: &MasterName, server: HostPort) -> HostPort {
+    fn recorded_address(&self, master: &MasterName, server: HostPort) -> HostPort {
         let state = self.view.state.load();
         let group = state
             .groups
             .get(master)
             .filter(|group| !group.has_server(&server));
-        let known =
-            group.and_then(|group| group.servers().find(|known| self.view.names.same(known, &server)));
+        let known = group.and_then(|group| {
+            group
+                .servers()
+                .find(|known| self.view.resolver.same(known, &server))
+        });
         known.cloned().unwrap_or(server)
     }
 }

@@ -53,7 +53,7 @@ fn change(pair: &SetPair, scripts: Option<&dyn Fn(&str) -> bool>) -> Result<Opti
             _ => Err(ErrorReply::set_unknown(&pair.option)),
         };
     };
-    match row.takes {
+    match row.kind {
         ValueKind::Ms(least, change) => {
             let ms = number().filter(|ms| *ms >= least);
             ms.map(change).ok_or_else(invalid)
@@ -72,7 +72,7 @@ fn change(pair: &SetPair, scripts: Option<&dyn Fn(&str) -> bool>) -> Result<Opti
             "no" => Ok(change(false)),
             _ => Err(invalid()),
         },
-        ValueKind::Word(change) | ValueKind::Secret(change) => Ok(change(text())),
+        ValueKind::Text(change) | ValueKind::Secret(change) => Ok(change(text())),
         ValueKind::Script(change) => {
             let not_executable = match change(None) {
                 OptionChange::NotificationScript(_) => ErrorReply::notification_script,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sentinel_core::commit::{Attribution, Group, Rejection};
 use sentinel_core::observe::preflight::sync::SILENT_S;
-use sentinel_core::operators::drain::{Drained, Seen, drained, marking, successors};
+use sentinel_core::operators::drain::{DrainFacts, Drained, drained, mark_command, successors};
 use sentinel_core::operators::requests;
 use sentinel_proto::command::FailoverKind;
 use sentinel_proto::peer::DRAIN_MARKS_SINCE;
@@ -24,13 +24,16 @@ impl Operations {
         server: &HostPort,
         dry_run: bool,
     ) -> Result<(MasterName, Drained)> {
-        let (group, server, seen) = self.observe(server)?;
+        let (group, server, observed) = self.observe(server)?;
         let (master, now) = (group.name.clone(), self.clock.wall());
-        let state = drained(&group, &server, &seen, now);
+        let state = drained(&group, &server, &observed, now);
         if dry_run {
             return Ok((master, state));
         }
-        let state = match self.mark_and_hand_over(by, (&group, &server, &seen), state).await {
+        let state = match self
+            .mark_and_hand_over(by, (&group, &server, &observed), state)
+            .await
+        {
             Ok(state) => state,
             Err(ControlError::InProgress) => Drained::FailingOver,
             // The successor has begun to drain, or has dropped out.
@@ -45,7 +48,7 @@ impl Operations {
     async fn mark_and_hand_over(
         &self,
         by: Attribution,
-        (group, server, seen): (&Group, &HostPort, &Seen),
+        (group, server, observed): (&Group, &HostPort, &DrainFacts),
         state: Drained,
     ) -> Result<Drained> {
         let (master, now) = (&group.name, self.clock.wall());
@@ -55,22 +58,24 @@ impl Operations {
                 .control
                 .would_promote(master.clone(), FailoverKind::Plain)
                 .await?;
-            let free = successors(group, server, seen, now);
+            let free = successors(group, server, observed, now);
             successor = best
                 .filter(|best| free.contains(&best))
                 .or(free.first().copied().cloned());
         }
-        let takes_marks = self.view.state.load().understood >= DRAIN_MARKS_SINCE;
-        if let Some(mark) = marking(group, server, successor.as_ref(), seen, now).filter(|_| takes_marks) {
+        let supports_marks = self.view.state.load().log_version >= DRAIN_MARKS_SINCE;
+        if let Some(mark) =
+            mark_command(group, server, successor.as_ref(), observed, now).filter(|_| supports_marks)
+        {
             self.change(by.clone(), mark).await?;
         }
         let Some(target) = successor else {
-            if takes_marks && state.may_stop() {
-                self.view.replica_users.left(server).await;
+            if supports_marks && state.may_stop() {
+                self.view.replica_users.wait_unused(server).await;
             }
             // Evaluate again: only now are all drain marks visible that were committed before this one.
-            let (group, server, seen) = self.observe(server)?;
-            return Ok(drained(&group, &server, &seen, now));
+            let (group, server, observed) = self.observe(server)?;
+            return Ok(drained(&group, &server, &observed, now));
         };
         let kind = FailoverKind::To {
             target,
@@ -81,7 +86,7 @@ impl Operations {
     }
 
     /// Returns a server's group, its recorded address, and the monitors' observations.
-    fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, Seen)> {
+    fn observe(&self, server: &HostPort) -> Result<(Arc<Group>, HostPort, DrainFacts)> {
         let reader = self.reader();
         if reader.state.is_unjoined() || !reader.has_majority() {
             return Err(ControlError::NoMajority(
@@ -90,9 +95,9 @@ impl Operations {
             ));
         }
         let (group, address) = reader
-            .of_server(server)
+            .group_of_server(server)
             .ok_or_else(|| requests::unknown_server(server))?;
-        Ok((Arc::clone(group), address, seen(&reader, group)))
+        Ok((Arc::clone(group), address, observe_group(&reader, group)))
     }
 
     /// Announces maintenance on a server for `seconds`. Zero ends it.
@@ -106,7 +111,7 @@ impl Operations {
         let command = {
             let reader = self.reader();
             let known = reader
-                .of_server(server)
+                .group_of_server(server)
                 .map(|(group, address)| (&**group, address));
             let known = known.ok_or_else(|| requests::unknown_server(server));
             requests::downtime(&reader.state, known, &by, seconds, reason)?
@@ -115,8 +120,8 @@ impl Operations {
     }
 }
 
-fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
-    let names = &reader.view.names;
+fn observe_group(reader: &Reader<'_>, group: &Group) -> DrainFacts {
+    let names = &reader.view.resolver;
     let master = reader.instance(group, &group.address);
     let written = master.as_ref().map_or(0, |view| view.offset());
     // A replication link that drops packets is still reported as up for a minute. Under `sync`, that replica confirms nothing.
@@ -136,16 +141,16 @@ fn seen(reader: &Reader<'_>, group: &Group) -> Seen {
         let follows = follows.is_some_and(|master| names.same(master, &group.address));
         let answers = view.connected && view.sdown_since.is_none();
         let is_linked = follows && view.master_link_up && view.role == ReportedRole::Replica;
-        let lacks = written.saturating_sub(view.offset());
-        (answers && is_linked && view.priority > 0 && !is_silent(replica)).then(|| (replica.clone(), lacks))
+        let lag = written.saturating_sub(view.offset());
+        (answers && is_linked && view.priority > 0 && !is_silent(replica)).then(|| (replica.clone(), lag))
     };
     let process = |server: &HostPort| Some((server.clone(), reader.instance(group, server)?.run_id.clone()));
-    Seen {
+    DrainFacts {
         rate: master.as_ref().map_or(0, |view| view.rate),
-        master: master.is_some_and(|view| {
+        master_answers: master.is_some_and(|view| {
             view.connected && view.sdown_since.is_none() && view.role == ReportedRole::Master
         }),
-        followers: group.replicas.keys().filter_map(follower).collect(),
+        replicas: group.replicas.keys().filter_map(follower).collect(),
         run_ids: group.servers().filter_map(process).collect(),
     }
 }

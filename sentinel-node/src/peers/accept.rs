@@ -8,11 +8,11 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::dial::cluster_id_text;
-use super::handshake::{Ended, copy_text};
+use super::handshake::{Ended, copied_key_warning};
 use super::link::{self, Via};
 use super::registry::Note;
 use super::service::{Peers, Shared};
-use super::settings::Live;
+use super::settings::LiveSettings;
 use crate::acl::credentials;
 use crate::config::Parameters;
 use crate::net::stream::Stream;
@@ -31,7 +31,7 @@ impl PeerAcceptor for Peers {
         let shared = Arc::clone(&self.shared);
         // Leave the clients' runtime, so that client load cannot delay traffic between sentinels.
         self.shared.runtime.spawn(async move {
-            if let Ok(stream) = stream.adopt() {
+            if let Ok(stream) = stream.move_to_current_runtime() {
                 serve(shared, stream, unread, version, cluster_id, auth).await;
             }
         });
@@ -40,12 +40,12 @@ impl PeerAcceptor for Peers {
     fn reconfigure(&self, parameters: &Parameters) {
         let settings = &self.shared.settings;
         let (user, pass) = (parameters.sentinel_user.clone(), parameters.sentinel_pass.clone());
-        self.shared.live.store(Arc::new(Live {
+        self.shared.live.store(Arc::new(LiveSettings {
             announce_host: parameters.announce_ip.clone(),
             announce_port: parameters.announce_port.unwrap_or(settings.port),
             secret: settings.secret.with_sentinel(user, pass),
         }));
-        self.shared.look();
+        self.shared.request_refresh();
     }
 }
 
@@ -60,7 +60,7 @@ async fn serve(
     // A Unix socket has no address by which a peer could be known.
     let Some(remote) = stream.peer_addr() else { return };
     let ip = remote.ip();
-    let patience = shared.settings.timing.connect_timeout;
+    let limit = shared.settings.timing.connect_timeout;
     let mut login = None;
     let mut admitted = admit(&shared, &stream, version, &cluster_id, &auth);
     if let (Ok(_), Some(acl)) = (&admitted, shared.acl.get()) {
@@ -71,17 +71,17 @@ async fn serve(
     let secret = match admitted {
         Ok(secret) => secret,
         Err(refusal) => {
-            let _ = timeout(patience, send(&mut stream, &format!("-{refusal}"))).await;
-            shared.handshake_limit.turned_away(ip, refusal);
+            let _ = timeout(limit, send(&mut stream, &format!("-{refusal}"))).await;
+            shared.handshake_limit.log_refusal(ip, refusal);
             return;
         }
     };
-    let Some(pass) = shared.handshake_limit.enter(ip).await else {
+    let Some(slot) = shared.handshake_limit.acquire(ip).await else {
         return;
     };
     let sent = tokio::select! {
-        sent = timeout(patience, send(&mut stream, "+OK")) => sent,
-        () = pass.revoked() => return,
+        sent = timeout(limit, send(&mut stream, "+OK")) => sent,
+        () = slot.revoked() => return,
     };
     if !matches!(sent, Ok(Ok(()))) {
         return;
@@ -93,14 +93,14 @@ async fn serve(
         unread,
         via,
         secret,
-        Some(pass),
+        Some(slot),
         login,
     )
     .await
     {
-        Ended::Refused(reason) => shared.handshake_limit.turned_away(ip, reason),
+        Ended::Refused(reason) => shared.handshake_limit.log_refusal(ip, reason),
         Ended::Copied(address) => {
-            let text = copy_text(&address.to_string());
+            let text = copied_key_warning(&address.to_string());
             let _ = shared.notes.send(Note::Copied(address, text)).await;
         }
         Ended::Myself | Ended::Duplicate(_) | Ended::Lost(_) | Ended::Failed(_) => {}
@@ -123,7 +123,7 @@ fn admit(
 ) -> Result<bool, String> {
     let secret = &shared.live.load().secret;
     let acl = shared.acl.get();
-    let is_user = acl.is_some_and(|acl| acl.proves_peer(auth));
+    let is_user = acl.is_some_and(|acl| acl.authenticates_peer(auth));
     // If clients need a password, so do sentinels.
     let is_open = secret.is_none() && acl.is_none_or(|acl| acl.users().default_user().is_open());
     let knows_secret =
@@ -145,6 +145,6 @@ fn admit(
     {
         return Err("ERR the cluster ID is neither '-' nor 16 hexadecimal digits".to_owned());
     }
-    let has_certificate = shared.settings.tls_proves && stream.has_verified_certificate();
+    let has_certificate = shared.settings.tls_authenticates && stream.has_verified_certificate();
     Ok(is_user || knows_secret || has_certificate)
 }

@@ -56,10 +56,10 @@ impl AllowlistIndex {
         let members = allowlist.members.iter().map(|(node, entry)| (entry.key, *node));
         let extra = allowlist.extra.iter().map(|(key, node)| (*key, *node));
         // While a sentinel rejoins, two members have its key. The Raft ID that it claims takes precedence.
-        let present = members
+        let claimed = members
             .clone()
             .filter(|(key, node)| allowlist.extra.get(key) == Some(node));
-        for (key, node) in present.chain(members).chain(extra) {
+        for (key, node) in claimed.chain(members).chain(extra) {
             let taken = allowlist
                 .members
                 .get(&node)
@@ -81,7 +81,7 @@ impl AllowlistIndex {
     }
 
     /// The Raft ID of a peer that claims to be in `cluster_id`, or `None` if it is not in this node's cluster.
-    pub(super) fn speaker(&self, key: &PublicKey, cluster_id: u64) -> Option<NodeId> {
+    pub(super) fn raft_id_of(&self, key: &PublicKey, cluster_id: u64) -> Option<NodeId> {
         if cluster_id == 0 || cluster_id != self.allowlist.cluster_id {
             return None;
         }
@@ -103,7 +103,7 @@ impl AllowlistIndex {
     }
 
     /// The members other than this node.
-    pub(super) fn fellows(&self) -> impl Iterator<Item = (NodeId, &AllowlistEntry)> {
+    pub(super) fn other_members(&self) -> impl Iterator<Item = (NodeId, &AllowlistEntry)> {
         let me = self.allowlist.me;
         let members = self.allowlist.members.iter().map(|(node, entry)| (*node, entry));
         members.filter(move |(node, _)| *node != me)
@@ -140,15 +140,15 @@ mod tests {
     #[test]
     fn listed_keys_are_allowed_only_in_the_same_cluster() {
         let allowed = allowed(&[(1, 1), (2, 2)], &[(3, 3)]);
-        assert_eq!(allowed.speaker(&key(2), 7), Some(NodeId(2)));
-        assert_eq!(allowed.speaker(&key(3), 7), Some(NodeId(3)));
-        assert_eq!(allowed.speaker(&key(4), 7), None, "a stranger");
-        assert_eq!(allowed.speaker(&key(1), 7), None, "this node itself");
-        assert_eq!(allowed.speaker(&key(2), 8), None, "it left for another group");
-        assert_eq!(allowed.speaker(&key(2), 0), None, "it is lone");
+        assert_eq!(allowed.raft_id_of(&key(2), 7), Some(NodeId(2)));
+        assert_eq!(allowed.raft_id_of(&key(3), 7), Some(NodeId(3)));
+        assert_eq!(allowed.raft_id_of(&key(4), 7), None, "a stranger");
+        assert_eq!(allowed.raft_id_of(&key(1), 7), None, "this node itself");
+        assert_eq!(allowed.raft_id_of(&key(2), 8), None, "it left for another group");
+        assert_eq!(allowed.raft_id_of(&key(2), 0), None, "it is lone");
         assert_eq!(allowed.key(NodeId(3)), Some(&key(3)));
         assert_eq!(
-            allowed.fellows().map(|(node, _)| node).collect::<Vec<_>>(),
+            allowed.other_members().map(|(node, _)| node).collect::<Vec<_>>(),
             [NodeId(2)]
         );
     }
@@ -159,23 +159,23 @@ mod tests {
             &[(1, 1), (2, 2)],
             &[(3, 2), (4, 1), (2, 9), (1, 8), (5, 6), (6, 6)],
         );
-        assert_eq!(allowed.speaker(&key(3), 7), None, "the id of a member");
-        assert_eq!(allowed.speaker(&key(4), 7), None, "our id");
+        assert_eq!(allowed.raft_id_of(&key(3), 7), None, "the id of a member");
+        assert_eq!(allowed.raft_id_of(&key(4), 7), None, "our id");
         assert_eq!(
-            allowed.speaker(&key(2), 7),
+            allowed.raft_id_of(&key(2), 7),
             Some(NodeId(2)),
             "a member is no other node"
         );
-        assert_eq!(allowed.speaker(&key(1), 7), None, "our key");
+        assert_eq!(allowed.raft_id_of(&key(1), 7), None, "our key");
         assert_eq!(allowed.key(NodeId(6)), Some(&key(5)), "one of two");
-        assert_eq!(allowed.speaker(&key(6), 7), None);
+        assert_eq!(allowed.raft_id_of(&key(6), 7), None);
     }
 
     #[test]
     fn an_empty_key_or_cluster_id_allows_no_peer() {
-        assert_eq!(allowed(&[(2, 0)], &[]).speaker(&PublicKey::default(), 7), None);
+        assert_eq!(allowed(&[(2, 0)], &[]).raft_id_of(&PublicKey::default(), 7), None);
         assert_eq!(
-            allowed(&[(2, 0)], &[(3, 2)]).speaker(&key(3), 7),
+            allowed(&[(2, 0)], &[(3, 2)]).raft_id_of(&key(3), 7),
             None,
             "nor somebody else's"
         );
@@ -184,7 +184,7 @@ mod tests {
             ..Allowlist::default()
         };
         assert_eq!(
-            AllowlistIndex::new(Arc::new(unjoined), key(1)).speaker(&key(2), 0),
+            AllowlistIndex::new(Arc::new(unjoined), key(1)).raft_id_of(&key(2), 0),
             None
         );
     }

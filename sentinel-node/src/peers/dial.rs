@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::handshake::{Ended, copy_text};
+use super::handshake::{Ended, copied_key_warning};
 use super::link::{self, Via};
 use super::ports::DialResult;
 use super::registry::Note;
@@ -66,10 +66,10 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     while !stopped.load(Ordering::Relaxed) {
         let started = shared.clock.mono();
         let cluster_id = shared
-            .said
+            .own_statement
             .borrow()
             .as_ref()
-            .map_or(0, |said| said.statement.cluster_id);
+            .map_or(0, |own| own.statement.cluster_id);
         let request = upgrade_request(cluster_id, &shared.live.load().secret);
         let ended = match connect(
             &shared.settings.outgoing,
@@ -80,7 +80,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
         .await
         {
             Ok((stream, unread)) => {
-                let secret = shared.settings.tls_proves && stream.is_tls();
+                let secret = shared.settings.tls_authenticates && stream.is_tls();
                 let via = Via::Dialed(address.clone());
                 link::run(Arc::clone(&shared), stream, unread, via, secret, None, None).await
             }
@@ -93,13 +93,13 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
         let result = match ended {
             Ended::Myself => Some(DialResult::Myself),
             Ended::Duplicate(key) => {
-                tell(&shared, Note::Line(address.clone(), DialResult::Key(key))).await;
+                notify(&shared, Note::Dialed(address.clone(), DialResult::Key(key))).await;
                 wait_while_duplicate(&shared, &key, &stopped).await;
                 continue;
             }
-            Ended::Copied(place) => {
-                let text = copy_text(&place.to_string());
-                tell(&shared, Note::Copied(place, text.clone())).await;
+            Ended::Copied(copy_address) => {
+                let text = copied_key_warning(&copy_address.to_string());
+                notify(&shared, Note::Copied(copy_address, text.clone())).await;
                 Some(DialResult::Refused(text))
             }
             Ended::Lost(reason) => {
@@ -118,7 +118,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
         };
         if let Some(result) = result {
             let is_own = result == DialResult::Myself;
-            if !tell(&shared, Note::Line(address.clone(), result)).await || is_own {
+            if !notify(&shared, Note::Dialed(address.clone(), result)).await || is_own {
                 return;
             }
         }
@@ -130,7 +130,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
 }
 
 /// Returns false during shutdown.
-async fn tell(shared: &Shared, note: Note) -> bool {
+async fn notify(shared: &Shared, note: Note) -> bool {
     shared.notes.send(note).await.is_ok()
 }
 
@@ -152,9 +152,9 @@ pub(crate) async fn refusal(
     outgoing: &Outgoing,
     address: &HostPort,
     request: &[u8],
-    patience: Duration,
+    limit: Duration,
 ) -> Option<String> {
-    match connect(outgoing, address, request, patience).await {
+    match connect(outgoing, address, request, limit).await {
         Err(Ended::Refused(why)) => Some(why),
         _ => None,
     }
@@ -165,32 +165,32 @@ async fn connect(
     outgoing: &Outgoing,
     address: &HostPort,
     request: &[u8],
-    patience: Duration,
+    limit: Duration,
 ) -> Result<(Stream, BytesMut), Ended> {
     let failed = |e: std::io::Error| Ended::Failed(e.to_string());
-    let late = |what: &str| Ended::Failed(format!("{what} took longer than {} ms", patience.as_millis()));
+    let timed_out = |step: &str| Ended::Failed(format!("{step} took longer than {} ms", limit.as_millis()));
     let stream = timeout(
-        patience.min(crate::deadlines::CONNECT),
+        limit.min(crate::deadlines::CONNECT),
         outgoing.tcp(&address.host, address.port),
     )
     .await
     .map_err(|_| Ended::Failed("connecting timed out".to_owned()))?
     .map_err(failed)?;
     let _ = stream.set_nodelay(true);
-    let mut stream = timeout(patience, outgoing.secure(stream))
+    let mut stream = timeout(limit, outgoing.secure(stream))
         .await
-        .map_err(|_| refused_late(patience))?
+        .map_err(|_| tls_timed_out(limit))?
         .map_err(handshake_failed)?;
-    timeout(patience, async {
+    timeout(limit, async {
         stream.write_all(request).await?;
         stream.flush().await
     })
     .await
-    .map_err(|_| late("sending"))?
+    .map_err(|_| timed_out("sending"))?
     .map_err(failed)?;
-    let (line, unread) = timeout(patience, read_line(&mut stream))
+    let (line, unread) = timeout(limit, read_line(&mut stream))
         .await
-        .map_err(|_| late("the reply"))??;
+        .map_err(|_| timed_out("the reply"))??;
     match line.as_str() {
         "+OK" => Ok((stream, unread)),
         other => Err(Ended::Refused(format!(
@@ -201,10 +201,10 @@ async fn connect(
 }
 
 /// A timeout suggests a plain-text port, which waits for the rest of what it takes for a request.
-fn refused_late(patience: Duration) -> Ended {
-    let patience = patience.as_millis();
+fn tls_timed_out(limit: Duration) -> Ended {
+    let limit = limit.as_millis();
     Ended::Refused(format!(
-        "the TLS handshake (is that its tls-port?) took longer than {patience} ms"
+        "the TLS handshake (is that its tls-port?) took longer than {limit} ms"
     ))
 }
 

@@ -28,7 +28,7 @@ use tokio::time::timeout;
 use super::frame::{Encoded, FrameReader, MAX_HELLO_BYTES, MAX_STATEMENT_BYTES, encode, next_piece};
 use super::keys::{Role, transcript, verify};
 use super::link::{ONE_WAY, Via};
-use super::service::{Said, Shared};
+use super::service::{OwnStatement, Shared};
 
 /// How a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,83 +49,87 @@ pub(super) enum Ended {
 
 /// The result of a successful handshake.
 #[derive(Debug)]
-pub(super) struct Greeted {
+pub(super) struct Handshake {
     /// The peer's hello. Its key has been proved.
     pub(super) hello: PeerHello,
     /// The peer's first statement.
     pub(super) statement: Arc<Statement>,
     /// Updates to this node's statement since the one that was sent.
-    pub(super) said: watch::Receiver<Option<Arc<Said>>>,
+    pub(super) own_statement: watch::Receiver<Option<Arc<OwnStatement>>>,
 }
 
-impl Greeted {
+impl Handshake {
     /// Keeps only the cluster ID of the peer's statement, which grows with the number of masters and is soon out of date.
-    pub(super) fn into_lasting(self) -> (PeerHello, u64, watch::Receiver<Option<Arc<Said>>>) {
-        (self.hello, self.statement.cluster_id, self.said)
+    pub(super) fn into_parts(self) -> (PeerHello, u64, watch::Receiver<Option<Arc<OwnStatement>>>) {
+        (self.hello, self.statement.cluster_id, self.own_statement)
     }
 }
 
 /// Runs the handshake.
-pub(super) async fn greet<R, W>(
+pub(super) async fn shake_hands<R, W>(
     shared: &Shared,
     via: &Via,
     reader: &mut FrameReader<R>,
     write: &mut W,
-) -> Result<Greeted, Ended>
+) -> Result<Handshake, Ended>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let patience = shared.settings.timing.connect_timeout;
-    let mut line = Line {
+    let step_timeout = shared.settings.timing.connect_timeout;
+    let mut connection = Connection {
         reader,
         write,
-        patience,
+        step_timeout,
     };
-    line.reader.set_limit(MAX_HELLO_BYTES);
-    let hello = prove(shared, via, &mut line).await?;
+    connection.reader.set_limit(MAX_HELLO_BYTES);
+    let hello = prove(shared, via, &mut connection).await?;
     if hello.key == shared.settings.key.public() {
-        return Err(own_key(shared, via, &hello, &mut line).await);
+        return Err(on_own_key(shared, via, &hello, &mut connection).await);
     }
     // Check before sending the statement, so that the peer does not register a connection that closes at once.
     if via.dialed().is_some() && shared.dialed_link(&hello.key, hello.boot).is_some() {
         return Err(Ended::Duplicate(hello.key));
     }
-    let mut said = shared.said.subscribe();
-    let first = match timeout(patience, said.wait_for(Option::is_some)).await {
-        Ok(Ok(said)) => said.clone(),
+    let mut own_statement = shared.own_statement.subscribe();
+    let first = match timeout(step_timeout, own_statement.wait_for(Option::is_some)).await {
+        Ok(Ok(own_statement)) => own_statement.clone(),
         _ => None,
     };
     let Some(first) = first else {
-        return Err(line.refuse("this sentinel is still starting").await);
+        return Err(connection.refuse("this sentinel is still starting").await);
     };
-    line.send(first.frame.clone()).await?;
-    line.reader.set_limit(MAX_STATEMENT_BYTES);
-    let statement = match line.hear("statement").await? {
+    connection.send(first.frame.clone()).await?;
+    connection.reader.set_limit(MAX_STATEMENT_BYTES);
+    let statement = match connection.receive("statement").await? {
         PeerBody::Statement(statement) => Arc::from(statement),
-        _ => return Err(line.refuse("its third frame was not a statement").await),
+        _ => return Err(connection.refuse("its third frame was not a statement").await),
     };
-    if let Some(reason) = same_id(&statement, &first.statement, via, &hello) {
-        return Err(line.refuse(&reason).await);
+    if let Some(reason) = id_conflict(&statement, &first.statement, via, &hello) {
+        return Err(connection.refuse(&reason).await);
     }
-    Ok(Greeted {
+    Ok(Handshake {
         hello,
         statement,
-        said,
+        own_statement,
     })
 }
 
 /// Exchanges hellos and proofs, and returns the peer's verified hello.
-async fn prove<R, W>(shared: &Shared, via: &Via, line: &mut Line<'_, R, W>) -> Result<PeerHello, Ended>
+async fn prove<R, W>(
+    shared: &Shared,
+    via: &Via,
+    connection: &mut Connection<'_, R, W>,
+) -> Result<PeerHello, Ended>
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
     let role = via.role();
     let ours = shared.hello(via.dialed());
-    line.say(PeerBody::Hello(ours.clone())).await?;
-    let PeerBody::Hello(hello) = line.hear("hello").await? else {
-        return Err(line.refuse("its first frame was not a hello").await);
+    connection.send_body(PeerBody::Hello(ours.clone())).await?;
+    let PeerBody::Hello(hello) = connection.receive("hello").await? else {
+        return Err(connection.refuse("its first frame was not a hello").await);
     };
     let signed = |signer: Role| {
         let (dialer, acceptor) = match role {
@@ -135,22 +139,27 @@ where
         transcript(signer, dialer, acceptor).map_err(|e| Ended::Failed(e.to_string()))
     };
     let proof = shared.settings.key.sign(&signed(role)?);
-    line.say(PeerBody::Proof(proof)).await?;
-    let PeerBody::Proof(proof) = line.hear("proof").await? else {
-        return Err(line.refuse("its second frame was not a proof").await);
+    connection.send_body(PeerBody::Proof(proof)).await?;
+    let PeerBody::Proof(proof) = connection.receive("proof").await? else {
+        return Err(connection.refuse("its second frame was not a proof").await);
     };
     if !verify(&hello.key, &signed(role.other())?, &proof) {
         let reason = format!(
             "it could not prove its key {}: restart it, and check for a proxy that alters the traffic",
             hello.key.fingerprint()
         );
-        return Err(line.refuse(&reason).await);
+        return Err(connection.refuse(&reason).await);
     }
     Ok(hello)
 }
 
 /// The other side proved our own key.
-async fn own_key<R, W>(shared: &Shared, via: &Via, hello: &PeerHello, line: &mut Line<'_, R, W>) -> Ended
+async fn on_own_key<R, W>(
+    shared: &Shared,
+    via: &Via,
+    hello: &PeerHello,
+    connection: &mut Connection<'_, R, W>,
+) -> Ended
 where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
@@ -159,20 +168,25 @@ where
         return Ended::Myself;
     }
     let address = via.address(hello);
-    line.refuse(&copy_text(&address.to_string())).await;
+    connection.refuse(&copied_key_warning(&address.to_string())).await;
     Ended::Copied(address)
 }
 
 /// The warning about another process with this node's key.
-pub(super) fn copy_text(place: &str) -> String {
+pub(super) fn copied_key_warning(address: &str) -> String {
     format!(
-        "the sentinel at {place} has the same key as this one: its data directory is a copy, so both are \
+        "the sentinel at {address} has the same key as this one: its data directory is a copy, so both are \
          disabled. Stop one of the two and remove its data directory; it then starts as a new sentinel"
     )
 }
 
 /// Returns the reason for refusing a peer that has this node's `myid` under another key.
-pub(super) fn same_id(theirs: &Statement, ours: &Statement, via: &Via, hello: &PeerHello) -> Option<String> {
+pub(super) fn id_conflict(
+    theirs: &Statement,
+    ours: &Statement,
+    via: &Via,
+    hello: &PeerHello,
+) -> Option<String> {
     (theirs.myid == ours.myid).then(|| {
         format!(
             "the sentinel at {} has the same id {} under another key: remove the 'sentinel myid' line from one of the two \
@@ -184,25 +198,25 @@ pub(super) fn same_id(theirs: &Statement, ours: &Statement, via: &Via, hello: &P
 }
 
 /// Both halves of a connection, and the timeout for one step.
-struct Line<'a, R, W> {
+struct Connection<'a, R, W> {
     reader: &'a mut FrameReader<R>,
     write: &'a mut W,
-    patience: Duration,
+    step_timeout: Duration,
 }
 
-impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Line<'_, R, W> {
-    async fn hear(&mut self, what: &str) -> Result<PeerBody, Ended> {
-        match timeout(self.patience, self.reader.next()).await {
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Connection<'_, R, W> {
+    async fn receive(&mut self, expected: &str) -> Result<PeerBody, Ended> {
+        match timeout(self.step_timeout, self.reader.next()).await {
             Ok(Ok(frame)) => match frame.body {
                 PeerBody::Goodbye(reason) => Err(Ended::Refused(format!("it says: {reason}"))),
                 body => Ok(body),
             },
             Ok(Err(e)) => Err(Ended::Failed(e.to_string())),
-            Err(_) => Err(Ended::Failed(format!("no {what} in time"))),
+            Err(_) => Err(Ended::Failed(format!("no {expected} in time"))),
         }
     }
 
-    async fn say(&mut self, body: PeerBody) -> Result<(), Ended> {
+    async fn send_body(&mut self, body: PeerBody) -> Result<(), Ended> {
         let encoded = encode(&PeerFrame { id: ONE_WAY, body }).map_err(|e| Ended::Failed(e.to_string()))?;
         self.send(encoded).await
     }
@@ -217,7 +231,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Line<'_, R, W> {
                 }
             }
         }
-        match timeout(self.patience, send(self.write, &out)).await {
+        match timeout(self.step_timeout, send(self.write, &out)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(e)) => Err(Ended::Failed(e.to_string())),
             Err(_) => Err(Ended::Failed("the peer is not reading".to_owned())),
@@ -226,7 +240,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Line<'_, R, W> {
 
     /// Sends the reason for closing, on a best-effort basis.
     async fn refuse(&mut self, reason: &str) -> Ended {
-        let _ = self.say(PeerBody::Goodbye(reason.to_owned())).await;
+        let _ = self.send_body(PeerBody::Goodbye(reason.to_owned())).await;
         Ended::Refused(reason.to_owned())
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::eviction::one_too_many;
+use super::eviction::choose_eviction;
 use super::warnings::Warnings;
 use crate::clock::SharedClock;
 
@@ -24,12 +24,12 @@ const QUEUE: usize = 256;
 
 /// A slot for one handshake, released on drop.
 #[derive(Debug)]
-pub(super) struct Pass {
+pub(super) struct Slot {
     ended: CancellationToken,
     _alive: Arc<()>,
 }
 
-impl Pass {
+impl Slot {
     /// Resolves when the handshake is evicted.
     pub(super) async fn revoked(&self) {
         self.ended.cancelled().await;
@@ -38,8 +38,8 @@ impl Pass {
 
 #[derive(Debug)]
 enum Message {
-    Enter(IpAddr, oneshot::Sender<Pass>),
-    TurnedAway(IpAddr, String),
+    Acquire(IpAddr, oneshot::Sender<Slot>),
+    Refused(IpAddr, String),
 }
 
 /// Handle of the task; cheap to clone. The task ends with the last one.
@@ -49,55 +49,58 @@ pub(super) struct HandshakeLimit(mpsc::Sender<Message>);
 impl HandshakeLimit {
     pub(super) fn start(clock: SharedClock) -> Self {
         let (sender, inbox) = mpsc::channel(QUEUE);
-        let keeper = Keeper {
+        let limiter = Limiter {
             clock,
             warnings: Warnings::default(),
-            inside: Vec::new(),
+            active: Vec::new(),
             next: 0,
         };
-        tokio::spawn(keeper.run(inbox));
+        tokio::spawn(limiter.run(inbox));
         Self(sender)
     }
 
     /// Takes a slot. Returns `None` during shutdown.
-    pub(super) async fn enter(&self, ip: IpAddr) -> Option<Pass> {
-        let (pass, given) = oneshot::channel();
-        self.0.send(Message::Enter(ip.to_canonical(), pass)).await.ok()?;
+    pub(super) async fn acquire(&self, ip: IpAddr) -> Option<Slot> {
+        let (slot, given) = oneshot::channel();
+        self.0
+            .send(Message::Acquire(ip.to_canonical(), slot))
+            .await
+            .ok()?;
         given.await.ok()
     }
 
     /// Logs why a connection was refused, suppressing repeats.
-    pub(super) fn turned_away(&self, ip: IpAddr, reason: String) {
+    pub(super) fn log_refusal(&self, ip: IpAddr, reason: String) {
         // A full queue already holds enough warnings.
-        let _ = self.0.try_send(Message::TurnedAway(ip.to_canonical(), reason));
+        let _ = self.0.try_send(Message::Refused(ip.to_canonical(), reason));
     }
 }
 
-struct Inside {
+struct Active {
     id: u64,
     ip: IpAddr,
     alive: Weak<()>,
     ended: CancellationToken,
 }
 
-struct Keeper {
+struct Limiter {
     clock: SharedClock,
     warnings: Warnings,
-    inside: Vec<Inside>,
+    active: Vec<Active>,
     next: u64,
 }
 
-impl Keeper {
+impl Limiter {
     async fn run(mut self, mut inbox: mpsc::Receiver<Message>) {
         while let Some(message) = inbox.recv().await {
             match message {
-                Message::Enter(ip, answer) => {
-                    let _ = answer.send(self.enter(ip));
+                Message::Acquire(ip, answer) => {
+                    let _ = answer.send(self.acquire(ip));
                 }
-                Message::TurnedAway(ip, reason) => {
+                Message::Refused(ip, reason) => {
                     // Omit the port, which changes with every attempt.
                     let text = format!("connection of a sentinel from {ip} refused: {reason}");
-                    if let Some(text) = self.warnings.say(self.clock.mono(), &ip.to_string(), &text) {
+                    if let Some(text) = self.warnings.filter(self.clock.mono(), &ip.to_string(), &text) {
                         tracing::warn!(target: "sentinel::peers", "{text}");
                     }
                 }
@@ -105,26 +108,26 @@ impl Keeper {
         }
     }
 
-    fn enter(&mut self, ip: IpAddr) -> Pass {
-        self.inside.retain(|one| one.alive.strong_count() > 0);
-        let pass = Pass {
+    fn acquire(&mut self, ip: IpAddr) -> Slot {
+        self.active.retain(|one| one.alive.strong_count() > 0);
+        let slot = Slot {
             ended: CancellationToken::new(),
             _alive: Arc::new(()),
         };
         self.next = self.next.wrapping_add(1);
-        self.inside.push(Inside {
+        self.active.push(Active {
             id: self.next,
             ip,
-            alive: Arc::downgrade(&pass._alive),
-            ended: pass.ended.clone(),
+            alive: Arc::downgrade(&slot._alive),
+            ended: slot.ended.clone(),
         });
-        let present: Vec<(u64, IpAddr)> = self.inside.iter().map(|one| (one.id, one.ip)).collect();
-        if let Some(id) = one_too_many(&present, MAX_HANDSHAKES, MAX_PER_IP) {
-            if let Some(at) = self.inside.iter().position(|one| one.id == id) {
-                self.inside.remove(at).ended.cancel();
+        let present: Vec<(u64, IpAddr)> = self.active.iter().map(|one| (one.id, one.ip)).collect();
+        if let Some(id) = choose_eviction(&present, MAX_HANDSHAKES, MAX_PER_IP) {
+            if let Some(at) = self.active.iter().position(|one| one.id == id) {
+                self.active.remove(at).ended.cancel();
             }
         }
-        pass
+        slot
     }
 }
 
@@ -137,22 +140,22 @@ mod tests {
         IpAddr::from([10, 0, 0, last])
     }
 
-    fn is_revoked(pass: &Pass) -> bool {
-        pass.ended.is_cancelled()
+    fn is_revoked(slot: &Slot) -> bool {
+        slot.ended.is_cancelled()
     }
 
     #[tokio::test]
     async fn an_ip_over_its_limit_loses_its_oldest_handshakes() {
         let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
-        let quiet = handshake_limit.enter(ip(2)).await.unwrap();
-        let mut crowd = Vec::new();
+        let quiet = handshake_limit.acquire(ip(2)).await.unwrap();
+        let mut slots = Vec::new();
         for _ in 0..200 {
-            crowd.push(handshake_limit.enter(ip(1)).await.unwrap());
+            slots.push(handshake_limit.acquire(ip(1)).await.unwrap());
         }
-        let stay = crowd.iter().filter(|pass| !is_revoked(pass)).count();
+        let stay = slots.iter().filter(|slot| !is_revoked(slot)).count();
         assert_eq!(stay, MAX_PER_IP);
         assert!(
-            crowd[200 - MAX_PER_IP..].iter().all(|pass| !is_revoked(pass)),
+            slots[200 - MAX_PER_IP..].iter().all(|slot| !is_revoked(slot)),
             "the last ones"
         );
         assert!(!is_revoked(&quiet));
@@ -162,13 +165,13 @@ mod tests {
     async fn the_total_is_limited_and_finished_handshakes_do_not_count() {
         let handshake_limit = HandshakeLimit::start(Arc::new(SystemClock::start()));
         for _ in 0..500 {
-            drop(handshake_limit.enter(ip(9)).await);
+            drop(handshake_limit.acquire(ip(9)).await);
         }
-        let mut crowd = Vec::new();
+        let mut slots = Vec::new();
         for last in 0..200 {
-            crowd.push(handshake_limit.enter(ip(last)).await.unwrap());
+            slots.push(handshake_limit.acquire(ip(last)).await.unwrap());
         }
-        let stay = crowd.iter().filter(|pass| !is_revoked(pass)).count();
+        let stay = slots.iter().filter(|slot| !is_revoked(slot)).count();
         assert_eq!(stay, MAX_HANDSHAKES);
     }
 }

@@ -32,13 +32,13 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, timeout};
 
 use super::frame::{Encoded, FrameError, FrameReader, MAX_STATEMENT_BYTES, PIECE_BYTES, encode, next_piece};
-use super::handshake::{Ended, Greeted, greet, same_id, send};
-use super::handshake_limit::Pass;
+use super::handshake::{Ended, Handshake, id_conflict, send, shake_hands};
+use super::handshake_limit::Slot;
 use super::keys::Role;
 use super::rate_limit::RateLimit;
-use super::reachability::look;
+use super::reachability::check_reachability;
 use super::registry::{Note, Verdict};
-use super::service::{Said, Shared};
+use super::service::{OwnStatement, Shared};
 use crate::clock::Moment;
 use crate::deadlines::PEER_CLOSE;
 use crate::net::stream::Stream;
@@ -62,7 +62,7 @@ const UPDATES_EVERY_MS: u64 = 100;
 /// A connection may be silent for this many round trips more: TCP needs seven to repair a packet that was lost twice.
 const ROUND_TRIPS_TO_REPAIR: u64 = 8;
 /// The refusal sent to peers that are not on the allowlist.
-const STRANGER: &str = "not in the same cluster";
+const NOT_IN_CLUSTER: &str = "not in the same cluster";
 /// Id of messages that expect no reply.
 pub(super) const ONE_WAY: u64 = 0;
 
@@ -107,7 +107,7 @@ impl Via {
 #[derive(Debug)]
 enum Command {
     Request(PeerBody, oneshot::Sender<PeerBody>),
-    Tell(PeerBody),
+    Send(PeerBody),
     Close(String),
 }
 
@@ -123,7 +123,7 @@ pub(super) struct Link {
     pub(super) version: u32,
     pub(super) via: Via,
     /// The peer presented the cluster's secret, or a certificate.
-    pub(super) secret: bool,
+    pub(super) has_secret: bool,
     pub(super) local: Option<SocketAddr>,
     commands: mpsc::Sender<Command>,
     opinions: watch::Sender<BTreeMap<MasterName, Opinion>>,
@@ -144,7 +144,7 @@ impl Link {
     }
 
     /// Whether it is open and answers pings: the other side took our statement and serves the connection.
-    pub(super) fn answers(&self) -> bool {
+    pub(super) fn is_responsive(&self) -> bool {
         self.is_open() && self.answered.load(Ordering::Relaxed)
     }
 
@@ -183,8 +183,8 @@ impl Link {
     }
 
     /// Sends without expecting a reply; dropped when the queue is full.
-    pub(super) fn tell(&self, body: PeerBody) {
-        let _ = self.commands.try_send(Command::Tell(body));
+    pub(super) fn send(&self, body: PeerBody) {
+        let _ = self.commands.try_send(Command::Send(body));
     }
 
     /// Closes it with a reason that the other side logs.
@@ -217,8 +217,8 @@ pub(super) async fn run(
     stream: Stream,
     unread: BytesMut,
     via: Via,
-    secret: bool,
-    pass: Option<Pass>,
+    has_secret: bool,
+    slot: Option<Slot>,
     login: Option<oneshot::Receiver<()>>,
 ) -> Ended {
     // Without `TCP_NODELAY`, heartbeats would wait for acknowledgements of earlier ones.
@@ -226,27 +226,27 @@ pub(super) async fn run(
     let local = stream.local_addr();
     let (read, mut write) = split(stream);
     let mut reader = FrameReader::new(read, unread);
-    let greeted = {
+    let handshake = {
         let revoked = async {
-            match &pass {
-                Some(pass) => pass.revoked().await,
+            match &slot {
+                Some(slot) => slot.revoked().await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             biased;
-            greeted = greet(&shared, &via, &mut reader, &mut write) => greeted,
+            handshake = shake_hands(&shared, &via, &mut reader, &mut write) => handshake,
             () = revoked => Err(Ended::Failed("too many handshakes at once".to_owned())),
         }
     };
-    let greeted = match greeted {
-        Ok(greeted) => greeted,
+    let handshake = match handshake {
+        Ok(handshake) => handshake,
         Err(ended) => return ended,
     };
-    drop(pass);
-    let (link, inbox) = Link::new(&shared, &greeted, via, secret, local);
-    match ask_roster(&shared, &link, &greeted).await {
-        Verdict::Welcome => {}
+    drop(slot);
+    let (link, inbox) = Link::new(&shared, &handshake, via, has_secret, local);
+    match register(&shared, &link, &handshake).await {
+        Verdict::Admit => {}
         Verdict::Duplicate => return Ended::Duplicate(link.key),
         Verdict::Refuse(reason) => {
             let goodbye = PeerFrame {
@@ -260,7 +260,7 @@ pub(super) async fn run(
         }
     }
     let connection = link.id;
-    let reason = Core::serve(Arc::clone(&shared), link, greeted, reader, write, inbox, login).await;
+    let reason = Core::serve(Arc::clone(&shared), link, handshake, reader, write, inbox, login).await;
     let note = Note::Gone {
         connection,
         reason: reason.clone(),
@@ -269,12 +269,12 @@ pub(super) async fn run(
     Ended::Lost(reason)
 }
 
-async fn ask_roster(shared: &Shared, link: &Arc<Link>, greeted: &Greeted) -> Verdict {
+async fn register(shared: &Shared, link: &Arc<Link>, handshake: &Handshake) -> Verdict {
     let (verdict, answer) = oneshot::channel();
     let note = Note::Arrived {
         link: Arc::clone(link),
-        hello: greeted.hello.clone(),
-        statement: Arc::clone(&greeted.statement),
+        hello: handshake.hello.clone(),
+        statement: Arc::clone(&handshake.statement),
         verdict,
     };
     let asked = shared.notes.send(note).await;
@@ -288,19 +288,19 @@ async fn ask_roster(shared: &Shared, link: &Arc<Link>, greeted: &Greeted) -> Ver
 impl Link {
     fn new(
         shared: &Shared,
-        greeted: &Greeted,
+        handshake: &Handshake,
         via: Via,
-        secret: bool,
+        has_secret: bool,
         local: Option<SocketAddr>,
     ) -> (Arc<Self>, mpsc::Receiver<Command>) {
         let (commands, inbox) = mpsc::channel(COMMANDS);
         let link = Self {
             id: shared.next_connection(),
-            key: greeted.hello.key,
-            boot: greeted.hello.boot,
-            version: greeted.statement.version,
+            key: handshake.hello.key,
+            boot: handshake.hello.boot,
+            version: handshake.statement.version,
             via,
-            secret,
+            has_secret,
             local,
             commands,
             opinions: watch::Sender::new(BTreeMap::new()),
@@ -351,8 +351,8 @@ struct Core {
     pings: VecDeque<Moment>,
     round_trip: RoundTrip,
     /// The latest update of each kind that the rate limit has delayed.
-    held_hello: Option<PeerHello>,
-    held_statement: Option<Arc<Statement>>,
+    delayed_hello: Option<PeerHello>,
+    delayed_statement: Option<Arc<Statement>>,
 }
 
 impl Core {
@@ -360,14 +360,14 @@ impl Core {
     async fn serve<W: AsyncWrite + Unpin + Send + 'static>(
         shared: Arc<Shared>,
         link: Arc<Link>,
-        greeted: Greeted,
+        handshake: Handshake,
         mut reader: FrameReader<ReadHalf<Stream>>,
         write: W,
         mut inbox: mpsc::Receiver<Command>,
         login: Option<oneshot::Receiver<()>>,
     ) -> String {
         let mut revoked = futures::future::OptionFuture::from(login);
-        let (hello, cluster_id, said) = greeted.into_lasting();
+        let (hello, cluster_id, statement) = handshake.into_parts();
         let (fast, fast_rx) = mpsc::channel(FAST_LANE);
         let (bulk, bulk_rx) = mpsc::channel(BULK_LANE);
         let timing = shared.settings.timing;
@@ -375,16 +375,16 @@ impl Core {
             fast: fast_rx,
             bulk: bulk_rx,
             link: Arc::clone(&link),
-            said,
-            patience: timing.lost_after.max(crate::deadlines::STEP),
+            statement,
+            write_timeout: timing.lost_after.max(crate::deadlines::STEP),
         };
         let mut writer = tokio::spawn(writer.run(write));
         let mut core = Self {
             rate_limit: RateLimit::new(UPDATE_BURST, UPDATES_EVERY_MS, shared.clock.mono()),
             pings: VecDeque::new(),
             round_trip: RoundTrip::default(),
-            held_hello: None,
-            held_statement: None,
+            delayed_hello: None,
+            delayed_statement: None,
             shared,
             link,
             cluster_id,
@@ -404,7 +404,7 @@ impl Core {
                 command = inbox.recv() => core.on_command(command),
                 Some(_) = &mut revoked => core.on_command(Some(Command::Close("its login was revoked".to_owned()))),
                 _ = tick.tick() => core.on_tick(&mut last_tick),
-                _ = release.tick(), if core.holds() => core.pass_on().await,
+                _ = release.tick(), if core.has_delayed() => core.forward_delayed().await,
                 end = &mut writer => Err(end.unwrap_or_else(|e| e.to_string())),
             };
             if let Err(why) = step {
@@ -424,18 +424,18 @@ impl Core {
 
     /// The current frame size limit.
     fn limit(&self) -> usize {
-        match self.speaker() {
+        match self.peer_raft_id() {
             Some(_) => MAX_FRAME_BYTES,
             None => MAX_STATEMENT_BYTES,
         }
     }
 
     /// The peer's Raft ID, or `None` if it is not in this node's cluster.
-    fn speaker(&self) -> Option<NodeId> {
+    fn peer_raft_id(&self) -> Option<NodeId> {
         self.shared
             .allowed
             .load()
-            .speaker(&self.link.key, self.cluster_id)
+            .raft_id_of(&self.link.key, self.cluster_id)
     }
 
     fn on_command(&mut self, command: Option<Command>) -> Result<(), String> {
@@ -456,7 +456,7 @@ impl Core {
                 }
                 Ok(())
             }
-            Some(Command::Tell(body)) => {
+            Some(Command::Send(body)) => {
                 self.lanes.push(ONE_WAY, body);
                 Ok(())
             }
@@ -516,7 +516,7 @@ impl Core {
                 .store(self.round_trip.get(), Ordering::Relaxed);
         }
         if !self.link.answered.swap(true, Ordering::Relaxed) {
-            self.shared.look();
+            self.shared.request_refresh();
         }
     }
 
@@ -531,13 +531,13 @@ impl Core {
             PeerBody::Pong => self.on_pong(),
             PeerBody::Disk(report) => self.link.disk.store(Some(Arc::new(report))),
             PeerBody::Opinions(opinions) => {
-                if let Some(from) = self.speaker() {
+                if let Some(from) = self.peer_raft_id() {
                     self.link.last_opinions.store(now.0, Ordering::Relaxed);
                     self.shared.ports.opinions(from, opinions);
                 }
             }
             PeerBody::Digest(digest) => {
-                if let Some(from) = self.speaker() {
+                if let Some(from) = self.peer_raft_id() {
                     self.link.last_opinions.store(now.0, Ordering::Relaxed);
                     self.shared.ports.digest(from, digest);
                 }
@@ -551,27 +551,27 @@ impl Core {
             }
             PeerBody::Goodbye(reason) => return Err(format!("it says: {reason}")),
             PeerBody::Proof(_) => return Err("a proof after the handshake".to_owned()),
-            other => return self.on_notice(now, other).await,
+            other => return self.on_membership_message(now, other).await,
         }
         Ok(())
     }
 
     /// Routes membership messages through the registry, so that all events for one key stay in order.
-    async fn on_notice(&mut self, now: MonoTime, body: PeerBody) -> Result<(), String> {
+    async fn on_membership_message(&mut self, now: MonoTime, body: PeerBody) -> Result<(), String> {
         let connection = self.link.id;
         let note = match body {
             PeerBody::Statement(statement) => {
                 let statement: Arc<Statement> = Arc::from(statement);
-                let ours = self.shared.said.borrow().clone();
-                let same =
-                    ours.and_then(|ours| same_id(&statement, &ours.statement, &self.link.via, &self.hello));
+                let ours = self.shared.own_statement.borrow().clone();
+                let same = ours
+                    .and_then(|ours| id_conflict(&statement, &ours.statement, &self.link.via, &self.hello));
                 if let Some(reason) = same {
                     self.lanes.push(ONE_WAY, PeerBody::Goodbye(reason.clone()));
                     return Err(reason);
                 }
                 self.cluster_id = statement.cluster_id;
-                self.held_statement = Some(statement);
-                return self.pass_on().await;
+                self.delayed_statement = Some(statement);
+                return self.forward_delayed().await;
             }
             // The key and the boot number cannot change during a run.
             PeerBody::Hello(hello) => {
@@ -579,14 +579,14 @@ impl Core {
                     return Err("the peer changed its identity".to_owned());
                 }
                 self.hello = hello.clone();
-                self.held_hello = Some(hello);
-                return self.pass_on().await;
+                self.delayed_hello = Some(hello);
+                return self.forward_delayed().await;
             }
             PeerBody::Join { cluster_id } => Note::AskedJoin {
                 connection,
                 cluster_id,
             },
-            PeerBody::Back(support) => Note::Supported { connection, support },
+            PeerBody::RecoverySupport(support) => Note::Supported { connection, support },
             PeerBody::Merge(message) => Note::Merge { connection, message },
             PeerBody::JoinAnswer { cluster_id, answer } => Note::JoinAnswer {
                 connection,
@@ -599,31 +599,31 @@ impl Core {
             return Ok(());
         }
         // The message may depend on the statement that preceded it.
-        if let Some(statement) = self.held_statement.take() {
-            self.tell_roster(Note::Stated {
+        if let Some(statement) = self.delayed_statement.take() {
+            self.notify_registry(Note::Statement {
                 connection,
                 statement,
             })
             .await?;
         }
-        self.tell_roster(note).await
+        self.notify_registry(note).await
     }
 
-    fn holds(&self) -> bool {
-        self.held_hello.is_some() || self.held_statement.is_some()
+    fn has_delayed(&self) -> bool {
+        self.delayed_hello.is_some() || self.delayed_statement.is_some()
     }
 
     /// Forwards delayed updates as far as the rate limit allows.
-    async fn pass_on(&mut self) -> Result<(), String> {
+    async fn forward_delayed(&mut self) -> Result<(), String> {
         let (now, connection) = (self.shared.clock.mono(), self.link.id);
-        if self.held_hello.is_some() && self.rate_limit.take(now) {
-            if let Some(hello) = self.held_hello.take() {
-                self.tell_roster(Note::Hello { connection, hello }).await?;
+        if self.delayed_hello.is_some() && self.rate_limit.take(now) {
+            if let Some(hello) = self.delayed_hello.take() {
+                self.notify_registry(Note::Hello { connection, hello }).await?;
             }
         }
-        if self.held_statement.is_some() && self.rate_limit.take(now) {
-            if let Some(statement) = self.held_statement.take() {
-                self.tell_roster(Note::Stated {
+        if self.delayed_statement.is_some() && self.rate_limit.take(now) {
+            if let Some(statement) = self.delayed_statement.take() {
+                self.notify_registry(Note::Statement {
                     connection,
                     statement,
                 })
@@ -633,27 +633,27 @@ impl Core {
         Ok(())
     }
 
-    async fn tell_roster(&self, note: Note) -> Result<(), String> {
+    async fn notify_registry(&self, note: Note) -> Result<(), String> {
         let sent = self.shared.notes.send(note).await;
         sent.map_err(|_| "shutting down".to_owned())
     }
 
     fn serve_raft(&mut self, id: u64, request: Vec<u8>) {
-        let (Some(raft), Some(from)) = (self.shared.raft.get(), self.speaker()) else {
-            self.lanes.push(id, PeerBody::Refused(STRANGER.to_owned()));
+        let (Some(raft), Some(from)) = (self.shared.raft.get(), self.peer_raft_id()) else {
+            self.lanes.push(id, PeerBody::Refused(NOT_IN_CLUSTER.to_owned()));
             return;
         };
         self.answer(id, || raft.serve(from, request).map(PeerBody::RaftReply));
     }
 
     fn serve_reachability(&self, id: u64, targets: Targets) {
-        if self.speaker().is_none() {
-            self.lanes.push(id, PeerBody::Refused(STRANGER.to_owned()));
+        if self.peer_raft_id().is_none() {
+            self.lanes.push(id, PeerBody::Refused(NOT_IN_CLUSTER.to_owned()));
             return;
         }
         let shared = Arc::clone(&self.shared);
         self.answer(id, || async move {
-            PeerBody::Reachability(look(&shared, &targets).await)
+            PeerBody::Reachability(check_reachability(&shared, &targets).await)
         });
     }
 
@@ -677,8 +677,8 @@ struct Writer {
     fast: mpsc::Receiver<Bytes>,
     bulk: mpsc::Receiver<Bytes>,
     link: Arc<Link>,
-    said: watch::Receiver<Option<Arc<Said>>>,
-    patience: Duration,
+    statement: watch::Receiver<Option<Arc<OwnStatement>>>,
+    write_timeout: Duration,
 }
 
 impl Writer {
@@ -703,10 +703,10 @@ impl Writer {
                 },
                 Ok(()) = opinions.changed() => take_opinions(&self.link, &mut out),
                 () = std::future::ready(()), if !current.is_empty() => next_piece(&mut current, &mut out),
-                Ok(()) = self.said.changed(), if !is_statement_new => is_statement_new = true,
+                Ok(()) = self.statement.changed(), if !is_statement_new => is_statement_new = true,
                 _ = pace.tick(), if is_statement_new && current.is_empty() => {
                     is_statement_new = false;
-                    match self.said.borrow_and_update().as_ref().map(|said| said.frame.clone()) {
+                    match self.statement.borrow_and_update().as_ref().map(|own| own.frame.clone()) {
                         Some(Encoded::Whole(bytes)) => out.extend_from_slice(&bytes),
                         Some(Encoded::Bulk(bytes)) => current = bytes,
                         None => {}
@@ -723,7 +723,7 @@ impl Writer {
             if out.is_empty() {
                 continue;
             }
-            match timeout(self.patience, send(&mut io, &out)).await {
+            match timeout(self.write_timeout, send(&mut io, &out)).await {
                 Ok(Ok(())) => out = BytesMut::new(),
                 Ok(Err(e)) => return e.to_string(),
                 Err(_) => return "the peer is not reading".to_owned(),

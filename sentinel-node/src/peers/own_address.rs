@@ -47,7 +47,7 @@ fn preferred(own: &OwnAddress) -> Option<IpAddr> {
 
 /// Whether `ip` is no longer this sentinel's, judging by `bind` or else by its connections' local IPs. Loopback connections are
 /// no evidence against an external IP.
-fn has_left(own: &OwnAddress, ip: IpAddr) -> bool {
+fn has_moved_from(own: &OwnAddress, ip: IpAddr) -> bool {
     if !own.bound.is_empty() {
         return !own.bound.contains(&ip);
     }
@@ -61,7 +61,7 @@ pub fn own_address_change(own: &OwnAddress, committed: &HostPort) -> Option<Host
     let port_moved = committed.port != own.announce_port;
     let host_moved = match &own.announce_host {
         Some(_) => address.host != committed.host,
-        None if own.dialed_as.is_empty() => committed.ip().is_some_and(|ip| has_left(own, ip)),
+        None if own.dialed_as.is_empty() => committed.ip().is_some_and(|ip| has_moved_from(own, ip)),
         // Behind NAT, only what others really dialed proves that the committed host is not ours any more.
         None => committed.ip().is_some() && own.dialed_as.iter().all(|dialed| dialed.host != committed.host),
     };

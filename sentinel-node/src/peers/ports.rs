@@ -25,7 +25,7 @@ pub struct PeerConnected {
     pub local_ip: Option<IpAddr>,
     /// The peer presented the cluster's password, or a certificate under `tls-replication yes`, on any of its open connections.
     /// Only the dialing side sends a password, so a dialed peer can authenticate only through TLS.
-    pub secret: bool,
+    pub has_secret: bool,
     /// The peer's statement.
     pub statement: Arc<Statement>,
 }
@@ -46,13 +46,13 @@ pub enum DialResult {
 /// Receives the peer layer's events, in order for each key. Implementations must not block.
 pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// A connection was made, or the other side announces another address.
-    fn met(&self, met: PeerConnected);
+    fn peer_connected(&self, peer: PeerConnected);
     /// The peer's statement changed.
-    fn stated(&self, key: PublicKey, statement: Arc<Statement>);
+    fn statement_changed(&self, key: PublicKey, statement: Arc<Statement>);
     /// The last connection of that key ended.
-    fn lost(&self, key: PublicKey, reason: &str);
+    fn peer_lost(&self, key: PublicKey, reason: &str);
     /// The result of dialing an address changed.
-    fn line(&self, address: HostPort, is: DialResult);
+    fn dialed(&self, address: HostPort, result: DialResult);
     /// The peer asks to join a cluster.
     fn asked_join(&self, key: PublicKey, cluster_id: u64);
     /// The peer answers a join request.
@@ -63,7 +63,7 @@ pub trait PeerPorts: std::fmt::Debug + Send + Sync + 'static {
     /// The peer offers the state of a cluster that it has left, or acknowledges our offer. Only the membership task handles this.
     fn merge(&self, _key: PublicKey, _message: sentinel_proto::peer::MergeMessage) {}
     /// Another process has this node's key, so one data directory is a copy of the other. Reported on every handshake.
-    fn copied(&self, address: HostPort);
+    fn own_key_found(&self, address: HostPort);
     /// A peer on the allowlist sent its opinions about masters.
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>);
     /// A peer on the allowlist sent a digest of its unchanged opinions.

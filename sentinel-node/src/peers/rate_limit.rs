@@ -7,9 +7,9 @@ use sentinel_core::time::MonoTime;
 pub(super) struct RateLimit {
     burst: u64,
     ms_each: u64,
-    left: u64,
+    tokens: u64,
     /// The time up to which tokens have been added.
-    counted: MonoTime,
+    refilled_at: MonoTime,
 }
 
 impl RateLimit {
@@ -18,19 +18,19 @@ impl RateLimit {
         Self {
             burst,
             ms_each: ms_each.max(1),
-            left: burst,
-            counted: now,
+            tokens: burst,
+            refilled_at: now,
         }
     }
 
     /// Takes a token. Returns false if none is left.
     pub(super) fn take(&mut self, now: MonoTime) -> bool {
-        let earned = now.ms_since(self.counted) / self.ms_each;
-        self.counted = self.counted.plus(earned.saturating_mul(self.ms_each));
-        self.left = self.left.saturating_add(earned).min(self.burst);
-        let is_left = self.left > 0;
-        self.left = self.left.saturating_sub(1);
-        is_left
+        let earned = now.ms_since(self.refilled_at) / self.ms_each;
+        self.refilled_at = self.refilled_at.plus(earned.saturating_mul(self.ms_each));
+        self.tokens = self.tokens.saturating_add(earned).min(self.burst);
+        let has_token = self.tokens > 0;
+        self.tokens = self.tokens.saturating_sub(1);
+        has_token
     }
 }
 

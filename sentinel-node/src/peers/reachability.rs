@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
-use sentinel_proto::peer::{PeerBody, REACHABILITY_SINCE, Reachability, Seen, Targets};
+use sentinel_proto::peer::{PeerBody, REACHABILITY_SINCE, Reachability, TargetStatus, Targets};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId};
 
 use super::service::{Peers, Shared};
@@ -36,20 +36,20 @@ impl Peers {
 
 async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId, Reachability)> {
     if node == shared.view.node() {
-        return Some((node, look(shared, &targets).await));
+        return Some((node, check_reachability(shared, &targets).await));
     }
     let link = shared
         .route_to(node)
-        .filter(|link| link.answers() && link.version >= REACHABILITY_SINCE)?;
+        .filter(|link| link.is_responsive() && link.version >= REACHABILITY_SINCE)?;
     match link.request(PeerBody::CheckReachability(targets), STEP).await {
-        Ok(PeerBody::Reachability(sight)) => Some((node, sight)),
+        Ok(PeerBody::Reachability(report)) => Some((node, report)),
         Ok(_) | Err(_) => None,
     }
 }
 
 /// Builds this node's report. It connects only to committed addresses, never to one that the requester supplies.
-pub(super) async fn look(shared: &Shared, targets: &Targets) -> Reachability {
-    let seen = match targets {
+pub(super) async fn check_reachability(shared: &Shared, targets: &Targets) -> Reachability {
+    let results = match targets {
         Targets::Servers(master) => servers(shared, master),
         Targets::Sentinels => {
             let state = shared.view.state.load_full();
@@ -57,23 +57,23 @@ pub(super) async fn look(shared: &Shared, targets: &Targets) -> Reachability {
                 .members
                 .iter()
                 .filter(|(node, _)| **node != shared.view.node());
-            join_all(others.map(|(_, member)| knock(shared, &member.address))).await
+            join_all(others.map(|(_, member)| try_connect(shared, &member.address))).await
         }
     };
     Reachability {
         at: shared.clock.wall(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        seen,
+        results,
     }
 }
 
-fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
+fn servers(shared: &Shared, master: &MasterName) -> Vec<TargetStatus> {
     let (state, now) = (shared.view.state.load(), shared.clock.mono());
     let group = state.groups.get(master).into_iter();
     let addresses = group.flat_map(|group| group.servers());
     let views = addresses.filter_map(|address| Some((address, shared.view.instance(master, address)?)));
     views
-        .map(|(address, view)| Seen {
+        .map(|(address, view)| TargetStatus {
             address: address.clone(),
             class: view.class,
             sdown_ms: view.sdown_since.map(|since| now.ms_since(since)),
@@ -82,14 +82,14 @@ fn servers(shared: &Shared, master: &MasterName) -> Vec<Seen> {
 }
 
 /// Tests a member's announced address. An existing connection proves nothing about it, because the member may have dialed.
-async fn knock(shared: &Shared, address: &HostPort) -> Seen {
+async fn try_connect(shared: &Shared, address: &HostPort) -> TargetStatus {
     let connecting = shared.settings.outgoing.tcp(&address.host, address.port);
     let class = match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(_)) => EvidenceClass::Alive,
         Ok(Err(_)) => EvidenceClass::Unreachable,
         Err(_) => EvidenceClass::Silent,
     };
-    Seen {
+    TargetStatus {
         address: address.clone(),
         class,
         sdown_ms: None,

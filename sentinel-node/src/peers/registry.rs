@@ -16,12 +16,12 @@ use crate::views::view::PeerView;
 use sentinel_core::observe::infrastructure::{Infrastructure, Measured, Measurements};
 
 use super::dial::Dialer;
-use super::eviction::one_too_many;
+use super::eviction::choose_eviction;
 use super::link::{Link, Via};
 use super::ports::{DialResult, PeerConnected};
 use super::rate_limit::RateLimit;
 use super::service::{Routes, Shared};
-use super::settings::Live;
+use super::settings::LiveSettings;
 use super::warnings::Warnings;
 
 /// How often members, their s_down state and the snapshots are refreshed without an event.
@@ -33,13 +33,13 @@ const MAX_DIALED: usize = 256;
 /// The maximum number of incoming connections per key: a live one, plus dead ones that have not been detected yet.
 const MAX_OF_ONE_KEY: usize = 3;
 /// The maximum number of incoming connections from keys that are not on the allowlist.
-const MAX_STRANGERS: usize = 128;
+const MAX_UNLISTED: usize = 128;
 /// How many of those may have presented no secret. Anyone can generate any number of keys.
-const MAX_UNKNOWN: usize = 64;
+const MAX_ANONYMOUS: usize = 64;
 
 /// The burst size and refill interval for admitting such connections, each of which causes work throughout the node.
-const UNKNOWN_AT_ONCE: u64 = 100;
-const UNKNOWN_EVERY_MS: u64 = 20;
+const ANONYMOUS_BURST: u64 = 100;
+const ANONYMOUS_EVERY_MS: u64 = 20;
 
 /// A message to the registry.
 #[derive(Debug)]
@@ -54,7 +54,7 @@ pub(super) enum Note {
     /// The peer announces another address.
     Hello { connection: u64, hello: PeerHello },
     /// The peer sent a new statement (its description of itself).
-    Stated {
+    Statement {
         connection: u64,
         statement: Arc<Statement>,
     },
@@ -77,7 +77,7 @@ pub(super) enum Note {
     /// An admitted connection ended.
     Gone { connection: u64, reason: String },
     /// The result of dialing an address.
-    Line(HostPort, DialResult),
+    Dialed(HostPort, DialResult),
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
     /// Shared state that this task reads may have changed.
@@ -87,7 +87,7 @@ pub(super) enum Note {
 /// The reply to `Note::Arrived`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
-    Welcome,
+    Admit,
     Duplicate,
     Refuse(String),
 }
@@ -108,18 +108,18 @@ struct Location {
 pub(super) struct Registry {
     shared: Arc<Shared>,
     /// The settings last announced to peers.
-    told: Arc<Live>,
+    last_announced: Arc<LiveSettings>,
     connections: BTreeMap<u64, Connection>,
     /// Kept for keys that are connected or on the allowlist.
     locations: BTreeMap<PublicKey, Location>,
     dialers: BTreeMap<HostPort, Dialer>,
     /// The last reported result for each dialed address.
-    lines: BTreeMap<HostPort, DialResult>,
+    dial_results: BTreeMap<HostPort, DialResult>,
     /// Addresses that led to ourselves, and when.
-    own: BTreeMap<HostPort, MonoTime>,
+    own_addresses: BTreeMap<HostPort, MonoTime>,
     liveness: Liveness,
     warnings: Warnings,
-    unknown: RateLimit,
+    anonymous_limit: RateLimit,
     /// The previous set of dial targets, including this node's own addresses.
     wanted: Arc<BTreeSet<HostPort>>,
 }
@@ -127,32 +127,32 @@ pub(super) struct Registry {
 impl Registry {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
-            told: shared.live.load_full(),
+            last_announced: shared.live.load_full(),
             connections: BTreeMap::new(),
             locations: BTreeMap::new(),
             dialers: BTreeMap::new(),
-            lines: BTreeMap::new(),
-            own: BTreeMap::new(),
+            dial_results: BTreeMap::new(),
+            own_addresses: BTreeMap::new(),
             liveness: Liveness::default(),
             warnings: Warnings::default(),
-            unknown: RateLimit::new(UNKNOWN_AT_ONCE, UNKNOWN_EVERY_MS, shared.clock.mono()),
+            anonymous_limit: RateLimit::new(ANONYMOUS_BURST, ANONYMOUS_EVERY_MS, shared.clock.mono()),
             wanted: Arc::default(),
             shared,
         }
     }
 
     pub(super) async fn run(mut self, mut inbox: mpsc::Receiver<Note>) {
-        let mut look = crate::clock::ticks(POLL_EVERY);
+        let mut poll = crate::clock::ticks(POLL_EVERY);
         loop {
             let changes = tokio::select! {
                 note = inbox.recv() => match note {
                     Some(note) => self.on_note(note),
                     None => return,
                 },
-                _ = look.tick() => true,
+                _ = poll.tick() => true,
             };
             if changes {
-                self.look();
+                self.refresh();
             }
         }
     }
@@ -166,23 +166,23 @@ impl Registry {
                 statement,
                 verdict,
             } => {
-                let answer = self.judge(&link, &hello);
-                let is_welcome = answer == Verdict::Welcome;
-                if is_welcome {
-                    self.arrived(Connection {
+                let answer = self.check_admission(&link, &hello);
+                let is_admitted = answer == Verdict::Admit;
+                if is_admitted {
+                    self.on_connected(Connection {
                         link,
                         hello,
                         statement,
                     });
                 }
                 let _ = verdict.send(answer);
-                return is_welcome;
+                return is_admitted;
             }
-            Note::Hello { connection, hello } => self.announced(connection, hello),
-            Note::Stated {
+            Note::Hello { connection, hello } => self.on_hello(connection, hello),
+            Note::Statement {
                 connection,
                 statement,
-            } => self.stated(connection, statement),
+            } => self.on_statement(connection, statement),
             Note::Supported { connection, support } => {
                 if let Some(key) = self.key(connection) {
                     self.shared.ports.supported(key, support);
@@ -211,13 +211,13 @@ impl Registry {
                 }
             }
             Note::Gone { connection, reason } => {
-                self.gone(connection, &reason);
+                self.on_closed(connection, &reason);
                 return true;
             }
-            Note::Line(address, is) => return self.line(address, is),
+            Note::Dialed(address, result) => return self.on_dial_result(address, result),
             Note::Copied(address, text) => {
-                self.complain(&address, &text);
-                self.shared.ports.copied(address);
+                self.warn(&address, &text);
+                self.shared.ports.own_key_found(address);
             }
             Note::Refresh => return true,
         }
@@ -232,11 +232,11 @@ impl Registry {
         self.connections.values().filter(move |c| c.link.key == *key)
     }
 
-    fn judge(&mut self, link: &Link, hello: &PeerHello) -> Verdict {
+    fn check_admission(&mut self, link: &Link, hello: &PeerHello) -> Verdict {
         let address = link.via.address(hello);
         if let Some(location) = self.locations.get(&link.key) {
             let is_other = location.boot != link.boot && location.address != address;
-            if is_other && self.of_key(&link.key).any(|c| c.link.answers()) {
+            if is_other && self.of_key(&link.key).any(|c| c.link.is_responsive()) {
                 return Verdict::Refuse(format!(
                     "the key {} is in use at {} and at {address}: one data directory is a copy of the other. Stop one of the \
                      two and remove its data directory",
@@ -249,14 +249,14 @@ impl Registry {
         if is_dialed && self.shared.dialed_link(&link.key, link.boot).is_some() {
             return Verdict::Duplicate;
         }
-        let is_unknown = !is_dialed && !link.secret && !self.shared.allowed.load().has(&link.key);
-        if is_unknown && !self.unknown.take(self.shared.clock.mono()) {
+        let is_anonymous = !is_dialed && !link.has_secret && !self.shared.allowed.load().has(&link.key);
+        if is_anonymous && !self.anonymous_limit.take(self.shared.clock.mono()) {
             return Verdict::Refuse("too many non-member sentinels are connecting at once".to_owned());
         }
-        Verdict::Welcome
+        Verdict::Admit
     }
 
-    fn arrived(&mut self, connection: Connection) {
+    fn on_connected(&mut self, connection: Connection) {
         let link = Arc::clone(&connection.link);
         let key = link.key;
         let address = link.via.address(&connection.hello);
@@ -278,7 +278,7 @@ impl Registry {
         }
         match link.via.dialed() {
             Some(dialed) => {
-                self.line(dialed.clone(), DialResult::Key(key));
+                self.on_dial_result(dialed.clone(), DialResult::Key(key));
             }
             // The peer is alive, so dial it now instead of after the backoff.
             None => {
@@ -292,7 +292,7 @@ impl Registry {
             tracing::info!(target: "sentinel::peers", "sentinel {myid} connected at {address}");
         }
         self.connections.insert(link.id, connection);
-        self.make_room(&key);
+        self.enforce_limits(&key);
         // Publish the routes before the connection starts, so that its first messages find it registered.
         self.publish_routes();
         self.report(link.id);
@@ -309,33 +309,33 @@ impl Registry {
             return;
         };
         let is_dialed = link.via.dialed().is_some();
-        self.shared.ports.met(PeerConnected {
+        self.shared.ports.peer_connected(PeerConnected {
             key: link.key,
             boot: link.boot,
             address: link.via.address(hello),
             dialed: link.via.dialed().cloned(),
             dialed_as: hello.dialed.clone().filter(|_| !is_dialed),
             local_ip: link.local.map(|local| local.ip().to_canonical()),
-            secret: self.of_key(&link.key).any(|c| c.link.secret),
+            has_secret: self.of_key(&link.key).any(|c| c.link.has_secret),
             statement: Arc::clone(statement),
         });
     }
 
     /// Closes connections above the limits for this key and for keys that are not on the allowlist.
-    fn make_room(&self, key: &PublicKey) {
+    fn enforce_limits(&self, key: &PublicKey) {
         let is_incoming = |c: &&Connection| c.link.via.dialed().is_none() && c.link.is_open();
         let of_key: Vec<&Connection> = self.of_key(key).filter(is_incoming).collect();
         if of_key.len() > MAX_OF_ONE_KEY {
             of_key[0].link.close("a newer connection has this key");
         }
         let allowed = self.shared.allowed.load();
-        for (total, all) in [(MAX_UNKNOWN, false), (MAX_STRANGERS, true)] {
-            let strangers = self.connections.values().filter(is_incoming);
-            let strangers = strangers.filter(|c| !allowed.has(&c.link.key) && (all || !c.link.secret));
-            let present: Vec<(u64, IpAddr)> = strangers
-                .filter_map(|c| Some((c.link.id, seen(&c.link)?)))
+        for (total, all) in [(MAX_ANONYMOUS, false), (MAX_UNLISTED, true)] {
+            let unlisted = self.connections.values().filter(is_incoming);
+            let unlisted = unlisted.filter(|c| !allowed.has(&c.link.key) && (all || !c.link.has_secret));
+            let present: Vec<(u64, IpAddr)> = unlisted
+                .filter_map(|c| Some((c.link.id, source_ip(&c.link)?)))
                 .collect();
-            let one = one_too_many(&present, total, total);
+            let one = choose_eviction(&present, total, total);
             if let Some(connection) = one.and_then(|id| self.connections.get(&id)) {
                 connection
                     .link
@@ -344,7 +344,7 @@ impl Registry {
         }
     }
 
-    fn announced(&mut self, connection: u64, hello: PeerHello) {
+    fn on_hello(&mut self, connection: u64, hello: PeerHello) {
         let Some(known) = self.connections.get_mut(&connection) else {
             return;
         };
@@ -361,7 +361,7 @@ impl Registry {
     }
 
     /// Applies a statement to all of the peer's connections, because their own copies may still be in flight.
-    fn stated(&mut self, connection: u64, statement: Arc<Statement>) {
+    fn on_statement(&mut self, connection: u64, statement: Arc<Statement>) {
         let Some(key) = self.key(connection) else {
             return;
         };
@@ -371,11 +371,11 @@ impl Registry {
             one.statement = Arc::clone(&statement);
         }
         if is_new {
-            self.shared.ports.stated(key, statement);
+            self.shared.ports.statement_changed(key, statement);
         }
     }
 
-    fn gone(&mut self, connection: u64, reason: &str) {
+    fn on_closed(&mut self, connection: u64, reason: &str) {
         let Some(Connection { link, hello, .. }) = self.connections.remove(&connection) else {
             return;
         };
@@ -385,46 +385,50 @@ impl Registry {
                 None => link.via.address(&hello),
             };
             tracing::info!(target: "sentinel::peers", "connection to the sentinel at {address} lost: {reason}");
-            self.shared.ports.lost(link.key, reason);
+            self.shared.ports.peer_lost(link.key, reason);
         }
     }
 
     /// Reports the result of dialing an address, if it changed. Returns whether to stop dialing that address.
-    fn line(&mut self, address: HostPort, is: DialResult) -> bool {
-        if !self.dialers.contains_key(&address) || self.lines.get(&address) == Some(&is) {
+    fn on_dial_result(&mut self, address: HostPort, result: DialResult) -> bool {
+        if !self.dialers.contains_key(&address) || self.dial_results.get(&address) == Some(&result) {
             return false;
         }
-        let is_own = is == DialResult::Myself;
-        match &is {
+        let is_own = result == DialResult::Myself;
+        match &result {
             DialResult::Myself => {
                 tracing::info!(target: "sentinel::peers", "{address} is this node itself");
-                self.own.insert(address.clone(), self.shared.clock.mono());
+                self.own_addresses
+                    .insert(address.clone(), self.shared.clock.mono());
             }
             DialResult::Key(_) => self.warnings.clear(&address.to_string()),
-            DialResult::Refused(reason) => self.complain(&address, reason),
+            DialResult::Refused(reason) => self.warn(&address, reason),
             DialResult::Failed(_) => {}
         }
-        self.lines.insert(address.clone(), is.clone());
-        let refusals = self.lines.iter().filter_map(|(address, is)| match is {
-            DialResult::Refused(why) => Some((address.clone(), why.clone())),
-            _ => None,
-        });
+        self.dial_results.insert(address.clone(), result.clone());
+        let refusals = self
+            .dial_results
+            .iter()
+            .filter_map(|(address, result)| match result {
+                DialResult::Refused(why) => Some((address.clone(), why.clone())),
+                _ => None,
+            });
         self.shared.view.refusals.store(Arc::new(refusals.collect()));
-        self.shared.ports.line(address, is);
+        self.shared.ports.dialed(address, result);
         is_own
     }
 
-    fn complain(&mut self, address: &HostPort, text: &str) {
+    fn warn(&mut self, address: &HostPort, text: &str) {
         let now = self.shared.clock.mono();
-        if let Some(text) = self.warnings.say(now, &address.to_string(), text) {
+        if let Some(text) = self.warnings.filter(now, &address.to_string(), text) {
             tracing::warn!(target: "sentinel::peers", "{text}");
         }
     }
 
     /// Brings everything that is derived up to date.
-    fn look(&mut self) {
-        self.tell_announced();
-        self.keep_dialers();
+    fn refresh(&mut self) {
+        self.announce_address();
+        self.update_dialers();
         let allowed = self.shared.allowed.load();
         let connections = &self.connections;
         let is_connected = |key: &PublicKey| connections.values().any(|c| c.link.key == *key);
@@ -436,27 +440,27 @@ impl Registry {
     }
 
     /// Notifies all peers at once when this node's announced address changes.
-    fn tell_announced(&mut self) {
+    fn announce_address(&mut self) {
         let live = self.shared.live.load_full();
-        let is_same =
-            self.told.announce_host == live.announce_host && self.told.announce_port == live.announce_port;
-        self.told = live;
+        let is_same = self.last_announced.announce_host == live.announce_host
+            && self.last_announced.announce_port == live.announce_port;
+        self.last_announced = live;
         if is_same {
             return;
         }
         for Connection { link, .. } in self.connections.values() {
-            link.tell(PeerBody::Hello(self.shared.hello(link.via.dialed())));
+            link.send(PeerBody::Hello(self.shared.hello(link.via.dialed())));
         }
     }
 
-    fn keep_dialers(&mut self) {
+    fn update_dialers(&mut self) {
         let now = self.shared.clock.mono();
         let is_known = |since: &MonoTime| now.ms_since(*since) < MYSELF_FOR_MS;
         // Forget expired own addresses, so that their next result is reported again.
-        self.lines
-            .retain(|address, _| self.own.get(address).is_none_or(is_known));
-        self.own.retain(|_, since| is_known(since));
-        self.tell_own_again();
+        self.dial_results
+            .retain(|address, _| self.own_addresses.get(address).is_none_or(is_known));
+        self.own_addresses.retain(|_, since| is_known(since));
+        self.report_own_addresses();
         let targets = self.targets();
         self.dialers.retain(|address, dialer| {
             let wanted = targets.contains(address);
@@ -465,8 +469,8 @@ impl Registry {
             }
             wanted
         });
-        self.lines
-            .retain(|address, _| targets.contains(address) || self.own.contains_key(address));
+        self.dial_results
+            .retain(|address, _| targets.contains(address) || self.own_addresses.contains_key(address));
         for address in &targets {
             let shared = &self.shared;
             self.dialers
@@ -477,16 +481,16 @@ impl Registry {
     }
 
     /// This node's own address is not dialed again, so its result is repeated when it returns to the targets.
-    fn tell_own_again(&mut self) {
+    fn report_own_addresses(&mut self) {
         let wanted = self.shared.targets.load_full();
         if Arc::ptr_eq(&wanted, &self.wanted) {
             return;
         }
         for address in wanted
             .difference(&self.wanted)
-            .filter(|a| self.own.contains_key(*a))
+            .filter(|a| self.own_addresses.contains_key(*a))
         {
-            self.shared.ports.line(address.clone(), DialResult::Myself);
+            self.shared.ports.dialed(address.clone(), DialResult::Myself);
         }
         self.wanted = wanted;
     }
@@ -495,10 +499,13 @@ impl Registry {
     fn targets(&self) -> BTreeSet<HostPort> {
         let wanted = self.shared.targets.load();
         let allowed = self.shared.allowed.load();
-        let members: BTreeSet<&HostPort> = allowed.fellows().map(|(_, member)| &member.address).collect();
+        let members: BTreeSet<&HostPort> = allowed
+            .other_members()
+            .map(|(_, member)| &member.address)
+            .collect();
         let (first, others): (Vec<_>, Vec<_>) = wanted
             .iter()
-            .filter(|address| !self.own.contains_key(*address))
+            .filter(|address| !self.own_addresses.contains_key(*address))
             .partition(|address| members.contains(address));
         first
             .into_iter()
@@ -515,7 +522,7 @@ impl Registry {
         for Connection { link, .. } in self.connections.values().filter(|c| !is_wanted(&c.link)) {
             let has_other = self
                 .of_key(&link.key)
-                .any(|c| is_wanted(&c.link) && c.link.answers());
+                .any(|c| is_wanted(&c.link) && c.link.is_responsive());
             if has_other || !allowed.has(&link.key) {
                 link.close("the connection is no longer needed");
             }
@@ -543,7 +550,7 @@ impl Registry {
         let allowed = self.shared.allowed.load();
         let routes = self.shared.routes.load();
         let links = |key: &PublicKey| routes.get(key).map_or(&[][..], Vec::as_slice);
-        let heard = allowed.fellows().map(|(node, member)| {
+        let heard = allowed.other_members().map(|(node, member)| {
             let links = links(&member.key).iter();
             (node, links.map(|l| l.last_heard()).max())
         });
@@ -553,7 +560,7 @@ impl Registry {
         let old = self.shared.view.peers.load();
         let mut views: BTreeMap<NodeId, Arc<PeerView>> = BTreeMap::new();
         let mut measured = Measurements::new();
-        for (node, member) in allowed.fellows() {
+        for (node, member) in allowed.other_members() {
             let links = links(&member.key);
             let life = self.liveness.get(node);
             let location = self.locations.get(&member.key).map(|location| &location.address);
@@ -563,7 +570,7 @@ impl Registry {
                 node,
                 myid: member.myid.clone(),
                 address: location.unwrap_or(&member.address).clone(),
-                connected: links.iter().any(|link| link.answers()),
+                connected: links.iter().any(|link| link.is_responsive()),
                 ping_pending_since: links.first().and_then(|l| l.ping_pending_since()),
                 last_ok: life.map_or(now, |l| l.last_ok),
                 last_opinions: last_opinions.max(known_opinions).unwrap_or_default(),
@@ -573,7 +580,7 @@ impl Registry {
             measured.extend(
                 links
                     .iter()
-                    .find(|link| link.answers())
+                    .find(|link| link.is_responsive())
                     .map(|link| (node, link.measured())),
             );
         }
@@ -586,7 +593,7 @@ impl Registry {
                 v.sdown_since,
             )
         };
-        let is_changed = show_measured(&self.shared, measured)
+        let is_changed = publish_measured(&self.shared, measured)
             | old.values().map(|v| key(v)).ne(views.values().map(|v| key(v)));
         let down: Vec<(SentinelId, HostPort, bool)> = changes
             .into_iter()
@@ -607,7 +614,7 @@ impl Registry {
 }
 
 /// Publishes the other members' measurements with this node's own. Returns whether their summary has changed.
-fn show_measured(shared: &Shared, mut measured: Measurements) -> bool {
+fn publish_measured(shared: &Shared, mut measured: Measurements) -> bool {
     let own = Measured {
         round_trip_us: None,
         disk: shared.raft.get().map(|raft| raft.disk()),
@@ -629,7 +636,7 @@ impl Drop for Registry {
 }
 
 /// Where an incoming connection comes from.
-fn seen(link: &Link) -> Option<IpAddr> {
+fn source_ip(link: &Link) -> Option<IpAddr> {
     match &link.via {
         Via::Accepted(remote) => Some(remote.ip().to_canonical()),
         Via::Dialed(_) => None,

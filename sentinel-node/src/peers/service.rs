@@ -23,18 +23,18 @@ use super::handshake_limit::HandshakeLimit;
 use super::link::{Link, ONE_WAY};
 use super::ports::{PeerPorts, RaftService};
 use super::registry::{Note, Registry};
-use super::settings::{Live, PeerSettings};
+use super::settings::{LiveSettings, PeerSettings};
 use super::transport::PeerTransport;
 
 /// Capacity of the registry's queue. Connections wait when it is full.
-const NOTES: usize = 256;
+const QUEUE_CAPACITY: usize = 256;
 
 /// Usable connections of each key, the preferred one first.
 pub(super) type Routes = BTreeMap<PublicKey, Vec<Arc<Link>>>;
 
 /// This node's statement (its identity, cluster and masters), encoded once for all connections.
 #[derive(Debug)]
-pub(super) struct Said {
+pub(super) struct OwnStatement {
     pub(super) statement: Arc<Statement>,
     pub(super) frame: Encoded,
 }
@@ -47,10 +47,10 @@ pub(super) struct Shared {
     pub(super) clock: SharedClock,
     pub(super) view: Arc<NodeView>,
     pub(super) ports: Arc<dyn PeerPorts>,
-    pub(super) live: ArcSwap<Live>,
+    pub(super) live: ArcSwap<LiveSettings>,
     pub(super) targets: ArcSwap<BTreeSet<HostPort>>,
     pub(super) allowed: ArcSwap<AllowlistIndex>,
-    pub(super) said: watch::Sender<Option<Arc<Said>>>,
+    pub(super) own_statement: watch::Sender<Option<Arc<OwnStatement>>>,
     pub(super) routes: ArcSwap<Routes>,
     pub(super) raft: OnceLock<Arc<dyn RaftService>>,
     pub(super) notes: mpsc::Sender<Note>,
@@ -97,7 +97,7 @@ impl Shared {
     pub(super) fn route(&self, key: &PublicKey) -> Option<Arc<Link>> {
         let routes = self.routes.load();
         let links = routes.get(key)?;
-        let answers = links.iter().find(|l| l.answers());
+        let answers = links.iter().find(|l| l.is_responsive());
         answers.or_else(|| links.iter().find(|l| l.is_open())).cloned()
     }
 
@@ -107,7 +107,7 @@ impl Shared {
     }
 
     /// Asks the registry to refresh. If its queue is full, its next refresh picks up the change.
-    pub(super) fn look(&self) {
+    pub(super) fn request_refresh(&self) {
         let _ = self.notes.try_send(Note::Refresh);
     }
 }
@@ -129,20 +129,20 @@ impl Peers {
         clock: SharedClock,
         ports: Arc<dyn PeerPorts>,
     ) -> Self {
-        if settings.secret.is_none() && !settings.tls_proves {
+        if settings.secret.is_none() && !settings.tls_authenticates {
             tracing::info!(
                 target: "sentinel::peers",
                 "No password is set for sentinels: any process that can publish on the monitored servers \
                  can join. Set requirepass, or sentinel-user and sentinel-pass, in every sentinel.conf"
             );
         }
-        let (notes, inbox) = mpsc::channel(NOTES);
+        let (notes, inbox) = mpsc::channel(QUEUE_CAPACITY);
         let shared = Arc::new(Shared {
             runtime: Handle::current(),
-            live: ArcSwap::from_pointee(Live::of(&settings)),
+            live: ArcSwap::from_pointee(LiveSettings::of(&settings)),
             targets: ArcSwap::default(),
             allowed: ArcSwap::default(),
-            said: watch::Sender::new(None),
+            own_statement: watch::Sender::new(None),
             handshake_limit: HandshakeLimit::start(Arc::clone(&clock)),
             settings,
             clock,
@@ -164,7 +164,7 @@ impl Peers {
     }
 
     /// Lets peers authenticate as ACL users, as well as with the cluster's secret. Only the first call has an effect.
-    pub fn check_users_of(&self, acl: Acl) {
+    pub fn set_acl(&self, acl: Acl) {
         let _ = self.shared.acl.set(acl);
     }
 
@@ -172,22 +172,24 @@ impl Peers {
     pub fn dial(&self, targets: BTreeSet<HostPort>) {
         if **self.shared.targets.load() != targets {
             self.shared.targets.store(Arc::new(targets));
-            self.shared.look();
+            self.shared.request_refresh();
         }
     }
 
     /// Sets this node's statement, which is sent on all open connections and in later handshakes.
-    pub fn say(&self, statement: Arc<Statement>) {
+    pub fn set_statement(&self, statement: Arc<Statement>) {
         let body = PeerBody::Statement(Box::new(Statement::clone(&statement)));
         let size = |frame: &Encoded| match frame {
             Encoded::Whole(bytes) | Encoded::Bulk(bytes) => bytes.len(),
         };
         match encode(&PeerFrame { id: ONE_WAY, body }) {
             Ok(frame) if size(&frame) <= MAX_STATEMENT_BYTES => {
-                self.shared.said.send_if_modified(|said| {
-                    let is_new = said.as_ref().is_none_or(|said| said.statement != statement);
+                self.shared.own_statement.send_if_modified(|current| {
+                    let is_new = current
+                        .as_ref()
+                        .is_none_or(|current| current.statement != statement);
                     if is_new {
-                        *said = Some(Arc::new(Said { statement, frame }));
+                        *current = Some(Arc::new(OwnStatement { statement, frame }));
                     }
                     is_new
                 });
@@ -208,33 +210,33 @@ impl Peers {
         if self.shared.allowed.load().allowlist() != allowlist.as_ref() {
             let allowed = AllowlistIndex::new(allowlist, self.shared.settings.key.public());
             self.shared.allowed.store(Arc::new(allowed));
-            self.shared.look();
+            self.shared.request_refresh();
         }
     }
 
     /// Sends a join request, if the peer is connected. Any answer arrives through [`PeerPorts::join_answer`].
     pub fn ask_join(&self, key: PublicKey, cluster_id: u64) {
-        self.tell(&key, PeerBody::Join { cluster_id });
+        self.send(&key, PeerBody::Join { cluster_id });
     }
 
     /// Answers a join request, if the peer is still connected.
     pub fn answer_join(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
-        self.tell(&key, PeerBody::JoinAnswer { cluster_id, answer });
+        self.send(&key, PeerBody::JoinAnswer { cluster_id, answer });
     }
 
     /// Sends support or an objection to a connected survivor: a peer that wants to rebuild a cluster that has lost its majority.
-    pub fn back(&self, key: PublicKey, support: sentinel_proto::peer::Support) {
-        self.tell(&key, PeerBody::Back(support));
+    pub fn send_support(&self, key: PublicKey, support: sentinel_proto::peer::Support) {
+        self.send(&key, PeerBody::RecoverySupport(support));
     }
 
     /// Offers a former cluster's state or acknowledges such an offer, if the peer is connected.
-    pub fn merge(&self, key: PublicKey, message: sentinel_proto::peer::MergeMessage) {
-        self.tell(&key, PeerBody::Merge(message));
+    pub fn send_merge(&self, key: PublicKey, message: sentinel_proto::peer::MergeMessage) {
+        self.send(&key, PeerBody::Merge(message));
     }
 
-    fn tell(&self, key: &PublicKey, body: PeerBody) {
+    fn send(&self, key: &PublicKey, body: PeerBody) {
         if let Some(link) = self.shared.route(key) {
-            link.tell(body);
+            link.send(body);
         }
     }
 
@@ -263,7 +265,9 @@ impl Peers {
     /// Whether a node on the allowlist is connected and answers.
     #[must_use]
     pub fn is_connected(&self, node: NodeId) -> bool {
-        self.shared.route_to(node).is_some_and(|link| link.answers())
+        self.shared
+            .route_to(node)
+            .is_some_and(|link| link.is_responsive())
     }
 
     /// The transport for `raft-store`.
@@ -286,7 +290,7 @@ impl Peers {
     pub fn broadcast_digest(&self, digest: &Digest) {
         for key in self.shared.allowed.load().all_keys() {
             if let Some(link) = self.shared.route(key).filter(|link| link.version >= DIGEST_SINCE) {
-                link.tell(PeerBody::Digest(digest.clone()));
+                link.send(PeerBody::Digest(digest.clone()));
             }
         }
     }

@@ -25,14 +25,14 @@ pub struct PeerSettings {
     /// Source address and TLS of connections to peers.
     pub outgoing: Outgoing,
     /// A verified certificate stands for the secret: `tls-replication yes`, and clients are asked for theirs.
-    pub tls_proves: bool,
+    pub tls_authenticates: bool,
     /// Timers.
     pub timing: PeerTiming,
 }
 
 /// The part of the settings that changes while the node runs.
 #[derive(Debug, Clone)]
-pub(super) struct Live {
+pub(super) struct LiveSettings {
     /// See [`PeerSettings::announce_host`].
     pub(super) announce_host: Option<String>,
     /// See [`PeerSettings::announce_port`].
@@ -41,7 +41,7 @@ pub(super) struct Live {
     pub(super) secret: PeerSecret,
 }
 
-impl Live {
+impl LiveSettings {
     pub(super) fn of(settings: &PeerSettings) -> Self {
         Self {
             announce_host: settings.announce_host.clone(),

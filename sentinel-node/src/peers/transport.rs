@@ -48,6 +48,8 @@ impl Transport for PeerTransport {
     }
 
     fn is_connected(&self, target: NodeId) -> bool {
-        self.shared.route_to(target).is_some_and(|link| link.answers())
+        self.shared
+            .route_to(target)
+            .is_some_and(|link| link.is_responsive())
     }
 }

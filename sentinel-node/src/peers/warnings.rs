@@ -12,25 +12,25 @@ const FORGET_AFTER_MS: u64 = 600_000;
 /// The warnings already logged in this period.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
-    said: BTreeSet<(String, String)>,
+    logged: BTreeSet<(String, String)>,
     since: MonoTime,
     full: bool,
 }
 
 impl Warnings {
     /// Returns the text to log about `address`, unless it is suppressed.
-    pub(super) fn say(&mut self, now: MonoTime, place: &str, text: &str) -> Option<String> {
+    pub(super) fn filter(&mut self, now: MonoTime, address: &str, text: &str) -> Option<String> {
         if now.ms_since(self.since) >= FORGET_AFTER_MS {
             *self = Self {
                 since: now,
                 ..Self::default()
             };
         }
-        if self.said.contains(&(place.to_owned(), text.to_owned())) {
+        if self.logged.contains(&(address.to_owned(), text.to_owned())) {
             return None;
         }
-        if self.said.len() < MAX {
-            self.said.insert((place.to_owned(), text.to_owned()));
+        if self.logged.len() < MAX {
+            self.logged.insert((address.to_owned(), text.to_owned()));
             return Some(text.to_owned());
         }
         let last = (!self.full).then(|| "similar messages are suppressed for a few minutes".to_owned());
@@ -39,8 +39,8 @@ impl Warnings {
     }
 
     /// Forgets the warnings about an address that works again.
-    pub(super) fn clear(&mut self, place: &str) {
-        self.said.retain(|(about, _)| about != place);
+    pub(super) fn clear(&mut self, address: &str) {
+        self.logged.retain(|(about, _)| about != address);
     }
 }
 
@@ -53,20 +53,20 @@ mod tests {
     #[test]
     fn a_warning_repeats_only_after_its_address_is_cleared() {
         let mut all = Warnings::default();
-        assert_eq!(all.say(NOW, "a", "x").as_deref(), Some("x"));
-        assert_eq!(all.say(NOW, "a", "y").as_deref(), Some("y"));
-        assert_eq!(all.say(NOW, "a", "x"), None, "in turns with another");
-        assert_eq!(all.say(NOW, "b", "x").as_deref(), Some("x"));
+        assert_eq!(all.filter(NOW, "a", "x").as_deref(), Some("x"));
+        assert_eq!(all.filter(NOW, "a", "y").as_deref(), Some("y"));
+        assert_eq!(all.filter(NOW, "a", "x"), None, "in turns with another");
+        assert_eq!(all.filter(NOW, "b", "x").as_deref(), Some("x"));
         all.clear("a");
-        assert_eq!(all.say(NOW, "a", "x").as_deref(), Some("x"));
-        assert_eq!(all.say(NOW, "b", "x"), None);
-        assert!(all.say(NOW.plus(FORGET_AFTER_MS), "b", "x").is_some());
+        assert_eq!(all.filter(NOW, "a", "x").as_deref(), Some("x"));
+        assert_eq!(all.filter(NOW, "b", "x"), None);
+        assert!(all.filter(NOW.plus(FORGET_AFTER_MS), "b", "x").is_some());
     }
 
     #[test]
     fn the_number_of_distinct_warnings_is_limited() {
         let mut all = Warnings::default();
-        let said = (0..10_000).filter(|n| all.say(NOW, &format!("{n}"), "x").is_some());
-        assert_eq!(said.count(), MAX + 1);
+        let logged = (0..10_000).filter(|n| all.filter(NOW, &format!("{n}"), "x").is_some());
+        assert_eq!(logged.count(), MAX + 1);
     }
 }

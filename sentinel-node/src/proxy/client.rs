@@ -23,15 +23,15 @@ use super::pool::{Lease, Pool};
 use super::relay::{Client, End};
 use super::session::{Offer, Session};
 use super::status;
-use super::upstream::tune;
+use super::upstream::set_socket_options;
 
 const RETRY: Duration = Duration::from_millis(100);
-const UNBLOCK_AGAIN: Duration = Duration::from_millis(5);
+const UNBLOCK_RETRY: Duration = Duration::from_millis(5);
 /// Idle clients move after a random delay of up to this long, so that busy clients go first.
 const IDLE_MOVE_MS: u64 = 1_000;
 
 /// State shared by all clients.
-pub(super) struct Front {
+pub(super) struct Frontend {
     pub(super) tls: Option<Tls>,
     pub(super) servers: Rc<Servers>,
     pub(super) pool: Rc<Pool>,
@@ -39,7 +39,7 @@ pub(super) struct Front {
     pub(super) handshakes: Option<Rc<Handshakes>>,
     pub(super) sessions: watch::Receiver<Offer>,
     /// How long a client waits for a master.
-    pub(super) hold: Duration,
+    pub(super) master_wait: Duration,
     pub(super) closes_on_switch: bool,
     pub(super) gate: Rc<Gate>,
     pub(super) clock: SystemClock,
@@ -52,7 +52,7 @@ pub(super) struct Target {
     pub(super) lease: Option<Lease>,
 }
 
-impl Front {
+impl Frontend {
     pub(super) async fn serve(
         self: Rc<Self>,
         stream: TcpStream,
@@ -95,7 +95,7 @@ impl Front {
     }
 
     async fn secure(&self, stream: TcpStream) -> Option<Stream> {
-        tune(&stream);
+        set_socket_options(&stream);
         let Some(tls) = &self.tls else {
             return Some(Stream::Tcp(stream));
         };
@@ -107,7 +107,7 @@ impl Front {
     async fn follow_servers(&self, client: &mut Client) -> Result<(), &'static str> {
         let mut previous = None;
         loop {
-            let reached = timeout(self.hold, Box::pin(self.reach(client, previous))).await;
+            let reached = timeout(self.master_wait, Box::pin(self.connect_any(client, previous))).await;
             let (server, target) = reached.map_err(|_| "no-master")??;
             let session = &target.session;
             if previous.replace(session.route.config_epoch).is_some() {
@@ -117,12 +117,12 @@ impl Front {
                 metrics::counter!("sentinel_proxy_replica_fallbacks_total").increment(1);
             }
             let obstacle = match client.relay(server, &target, self).await {
-                End::Left => return Ok(()),
+                End::ClientGone => return Ok(()),
                 End::Moving => continue,
                 End::Closed(reason) => return Err(reason),
-                End::Lost(_) if client.connection.has_quit() => return Ok(()),
-                End::Lost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
-                End::Lost(reason) => {
+                End::ServerLost(_) if client.connection.has_quit() => return Ok(()),
+                End::ServerLost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
+                End::ServerLost(reason) => {
                     reason.or(client.connection.obstacle(&self.servers.memory.borrow(), true))
                 }
             };
@@ -158,13 +158,17 @@ impl Front {
     pub(super) async fn unblock(&self, session: &Session, id: u64) -> Option<bool> {
         let was_blocked = self.same_server(session)?.unblock(id).await?;
         if !was_blocked {
-            sleep(UNBLOCK_AGAIN).await;
+            sleep(UNBLOCK_RETRY).await;
         }
         Some(was_blocked)
     }
 
     /// Connects to a server. `previous` is the config epoch of the one that the client has left.
-    async fn reach(&self, client: &Client, previous: Option<u64>) -> Result<(Stream, Target), &'static str> {
+    async fn connect_any(
+        &self,
+        client: &Client,
+        previous: Option<u64>,
+    ) -> Result<(Stream, Target), &'static str> {
         let mut sessions = self.sessions.clone();
         loop {
             let master = sessions
@@ -246,7 +250,7 @@ impl Front {
             lease.as_ref().map_or(with_master, |lease| &lease.0.handshakes),
             Moment::now(),
         );
-        let turn = handshakes.turn(session.route.down_after_ms).await;
+        let turn = handshakes.acquire(session.route.down_after_ms).await;
         // Handshakes for clients that have timed out would make their next attempts time out too.
         if arrived.elapsed() >= RETRY && client.has_hung_up() {
             return None;
@@ -269,6 +273,9 @@ impl Front {
                 .as_ref()
                 .is_ok_and(|offer| offer.address == session.address && !offer.requests.is_closed())
         };
-        matches!(timeout(self.hold, sessions.wait_for(is_back)).await, Ok(Ok(_)))
+        matches!(
+            timeout(self.master_wait, sessions.wait_for(is_back)).await,
+            Ok(Ok(_))
+        )
     }
 }

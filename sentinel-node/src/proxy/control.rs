@@ -186,8 +186,8 @@ impl Control<'_> {
 
     /// Returns how many replicas acknowledged, or the server's error.
     pub(super) async fn barrier(&mut self, replicas: &str) -> Result<Result<i64, String>> {
-        self.server.say(&["SPUBLISH", "__sentinel__:barrier", "x"]);
-        self.server.say(&["WAIT", replicas, WAIT_MS]);
+        self.server.queue(&["SPUBLISH", "__sentinel__:barrier", "x"]);
+        self.server.queue(&["WAIT", replicas, WAIT_MS]);
         let (published, waited) = (self.reply().await?, self.reply().await?);
         Ok(match published.as_error().or(waited.as_error()) {
             Some(error) => Err(error.to_owned()),
@@ -197,7 +197,8 @@ impl Control<'_> {
 
     async fn unblock(&mut self, clients: Vec<(u64, oneshot::Sender<bool>)>) -> Result<()> {
         for (id, _) in &clients {
-            self.server.say(&["CLIENT", "UNBLOCK", &id.to_string(), "ERROR"]);
+            self.server
+                .queue(&["CLIENT", "UNBLOCK", &id.to_string(), "ERROR"]);
         }
         for (_, done) in clients {
             let reply = self.reply().await?;
@@ -223,7 +224,7 @@ impl Control<'_> {
         }
         let load = |body: &[u8]| encode_command(&[b"SCRIPT", &b"LOAD"[..], body], &mut requests);
         let count = memory.borrow().scripts().map(load).count();
-        self.server.say_encoded(&requests);
+        self.server.queue_encoded(&requests);
         self.has_scripts = true;
         for _ in 0..count {
             let reply = self.reply().await?;

@@ -10,17 +10,17 @@ use std::process::Command;
 use anyhow::{Context as _, Result};
 
 /// Set for the new process, whose standard input is a socket that leads to its parent.
-const MARK: &str = "SENTINEL_PROXY_DETACHED";
+const DETACHED_ENV: &str = "SENTINEL_PROXY_DETACHED";
 
 pub(super) fn is_detached() -> bool {
-    std::env::var_os(MARK).is_some()
+    std::env::var_os(DETACHED_ENV).is_some()
 }
 
 pub(super) fn start() -> Result<()> {
     let (mut parent, child) = UnixStream::pair()?;
     Command::new(std::env::current_exe()?)
         .args(std::env::args_os().skip(1))
-        .env(MARK, "1")
+        .env(DETACHED_ENV, "1")
         .stdin(OwnedFd::from(child))
         .process_group(0)
         .spawn()

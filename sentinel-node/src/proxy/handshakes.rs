@@ -20,14 +20,14 @@ pub(super) struct Handshakes {
 }
 
 impl Handshakes {
-    pub(super) async fn turn(self: &Rc<Self>, down_after_ms: u64) -> Turn {
+    pub(super) async fn acquire(self: &Rc<Self>, down_after_ms: u64) -> Permit {
         let _next = self.queue.lock().await;
         while self.running.get() >= self.pace.get().limit(down_after_ms) {
             self.ended.notified().await;
         }
         self.running.update(|running| running + 1);
-        Turn {
-            of: Rc::clone(self),
+        Permit {
+            limiter: Rc::clone(self),
             running_at_start: self.running.get(),
             began: Moment::now(),
         }
@@ -35,31 +35,31 @@ impl Handshakes {
 }
 
 /// Permission to run one handshake.
-pub(super) struct Turn {
-    of: Rc<Handshakes>,
+pub(super) struct Permit {
+    limiter: Rc<Handshakes>,
     running_at_start: u64,
     began: Moment,
 }
 
-impl Turn {
+impl Permit {
     /// Ends when the master has also answered a command. Redis accepts up to 1,000 connections in a row and answers their
     /// first messages at once, so a quick handshake does not show that anyone else is served.
     ///
     /// After a failure, the pace starts again from its minimum.
     pub(super) async fn finish(self, has_connected: bool, session: Session) {
         let has_succeeded = has_connected && session.check().await.is_some();
-        let concurrent = self.running_at_start.max(self.of.running.get());
+        let concurrent = self.running_at_start.max(self.limiter.running.get());
         let took_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        self.of.pace.update(|pace| match has_succeeded {
+        self.limiter.pace.update(|pace| match has_succeeded {
             true => pace.after(concurrent, took_ms, session.route.down_after_ms),
             false => Pace::default(),
         });
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.of.running.update(|running| running - 1);
-        self.of.ended.notify_one();
+        self.limiter.running.update(|running| running - 1);
+        self.limiter.ended.notify_one();
     }
 }

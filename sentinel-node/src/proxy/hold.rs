@@ -23,7 +23,7 @@ use crate::deadlines::STEP;
 
 const RECONNECT: Duration = Duration::from_millis(500);
 /// How soon a refused command is tried again: the proxy's rights may have changed.
-const REFUSED: Duration = Duration::from_secs(30);
+const RETRY_REFUSED: Duration = Duration::from_secs(30);
 const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
 
 /// Tells the connections to pause, and counts those that are still draining.
@@ -91,7 +91,7 @@ struct HoldGuard<'a> {
     gate: &'a Gate,
     config_epoch: u64,
     since: Moment,
-    heard: Moment,
+    renewed_at: Moment,
 }
 
 impl<'a> HoldGuard<'a> {
@@ -102,7 +102,7 @@ impl<'a> HoldGuard<'a> {
             gate,
             config_epoch,
             since: Moment::now(),
-            heard: Moment::now(),
+            renewed_at: Moment::now(),
         }
     }
 }
@@ -116,7 +116,7 @@ impl Drop for HoldGuard<'_> {
 }
 
 /// Follows the holds of all sentinels.
-pub(super) struct Holder {
+pub(super) struct HoldPoller {
     pub(super) sentinels: Upstream,
     pub(super) master: MasterName,
     pub(super) routes: watch::Receiver<Option<Route>>,
@@ -124,13 +124,13 @@ pub(super) struct Holder {
     pub(super) has_warned: Cell<bool>,
 }
 
-impl Holder {
+impl HoldPoller {
     pub(super) async fn follow(self: Rc<Self>, address: String) {
-        let mut seen = 0;
+        let mut last_hold = 0;
         loop {
             let mut hold = None;
             // `discovery` logs unreachable sentinels.
-            let Err(_) = self.poll(&address, &mut seen, &mut hold).await;
+            let Err(_) = self.poll(&address, &mut last_hold, &mut hold).await;
             // Keep holding, because the next failover leader may still switch the master.
             if let Some(hold) = hold {
                 self.expired(&hold).await;
@@ -142,12 +142,12 @@ impl Holder {
     async fn poll<'a>(
         &'a self,
         address: &str,
-        seen: &mut u64,
+        last_hold: &mut u64,
         hold: &mut Option<HoldGuard<'a>>,
     ) -> Result<Infallible> {
         let (mut sentinel, _) = self.sentinels.log_in(address).await?;
         loop {
-            let drained = seen.to_string();
+            let drained = last_hold.to_string();
             let words = ["SENTINEL", "HOLD", self.master.as_str(), &drained];
             let reply = {
                 let mut reply = pin!(ask(&mut sentinel, &words, STEP));
@@ -166,13 +166,13 @@ impl Holder {
             }
             let field = |index: usize| u64::try_from(reply.elements()?.get(index)?.as_i64()?).ok();
             let (number, config_epoch) = field(0).zip(field(1)).context("its answer is not a hold")?;
-            if std::mem::replace(seen, number) == number {
-                hold.iter_mut().for_each(|hold| hold.heard = Moment::now());
+            if std::mem::replace(last_hold, number) == number {
+                hold.iter_mut().for_each(|hold| hold.renewed_at = Moment::now());
                 continue;
             }
             // Keep the current hold until the route has caught up, so that no request goes to the old master.
             if hold.is_some() {
-                let _ = timeout(LEASE, self.reached(config_epoch)).await;
+                let _ = timeout(LEASE, self.wait_for_epoch(config_epoch)).await;
             }
             *hold = (number != 0).then(|| HoldGuard::begin(&self.gate, config_epoch));
             if let Some(hold) = hold {
@@ -194,16 +194,16 @@ impl Holder {
                 "The sentinel at {address} refuses SENTINEL HOLD ({error}), so its planned failovers close busy connections. Upgrade it, and give the proxy's user +sentinel|hold"
             );
         }
-        REFUSED
+        RETRY_REFUSED
     }
 
     async fn expired(&self, hold: &HoldGuard<'_>) {
         let left = Duration::from_millis(LONGEST_HOLD_MS).saturating_sub(hold.since.elapsed());
-        let left = left.min(LEASE.saturating_sub(hold.heard.elapsed()));
-        let _ = timeout(left, self.reached(hold.config_epoch.saturating_add(1))).await;
+        let left = left.min(LEASE.saturating_sub(hold.renewed_at.elapsed()));
+        let _ = timeout(left, self.wait_for_epoch(hold.config_epoch.saturating_add(1))).await;
     }
 
-    async fn reached(&self, config_epoch: u64) {
+    async fn wait_for_epoch(&self, config_epoch: u64) {
         let is_reached = |route: &Option<Route>| {
             route
                 .as_ref()

@@ -23,12 +23,12 @@ use crate::deadlines::STEP;
 const LOGIN_EVERY: Duration = Duration::from_secs(5);
 
 /// Offers a session whenever the route leads to a usable master.
-pub(super) struct Keeper {
+pub(super) struct MasterConnector {
     pub(super) servers: Rc<Servers>,
     pub(super) offer: watch::Sender<Offer>,
 }
 
-impl Keeper {
+impl MasterConnector {
     pub(super) async fn run(self) {
         let mut routes = self.servers.routes.clone();
         while let Some(route) = routes
@@ -43,7 +43,7 @@ impl Keeper {
             };
             tokio::select! {
                 _ = routes.wait_for(|next| !next.as_ref().is_some_and(stays)) => {}
-                () = self.keep(&route, &moved) => {}
+                () = self.keep_connected(&route, &moved) => {}
                 () = self.test_login(&route) => {}
             }
             self.withdraw("the master or its durability has changed".to_owned());
@@ -65,9 +65,9 @@ impl Keeper {
             sleep(LOGIN_EVERY).await;
             let address = route.address.to_string();
             let login = async {
-                let (mut dialogue, _) = self.servers.upstream.log_in(&address).await?;
+                let (mut connection, _) = self.servers.upstream.log_in(&address).await?;
                 // Under TLS 1.3, a server rejects a client's certificate only after the handshake.
-                let reply = ask(&mut dialogue, &["ROLE"], STEP).await?;
+                let reply = ask(&mut connection, &["ROLE"], STEP).await?;
                 ensure!(route.mode == Mode::Async || !has_code(&reply, "NOAUTH"), Rejected);
                 Ok(())
             };
@@ -87,7 +87,7 @@ impl Keeper {
         }
     }
 
-    async fn keep(&self, route: &Route, moved: &CancellationToken) {
+    async fn keep_connected(&self, route: &Route, moved: &CancellationToken) {
         let mut clients = (String::new(), moved.child_token());
         loop {
             let Err(error) = self.serve(route, &mut clients, moved).await;

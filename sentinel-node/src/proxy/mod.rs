@@ -38,19 +38,19 @@ use crate::clock::{Moment, SystemClock};
 use crate::config::Config;
 use crate::service::signals::stop_on_signals;
 
-use client::Front;
+use client::Frontend;
 use control::Servers;
 use handover::Handover;
-use hold::Holder;
+use hold::HoldPoller;
 use listeners::{Listeners, register};
-use master::Keeper;
+use master::MasterConnector;
 pub(crate) use options::ProxyArgs;
 use replicas::Replicas;
 
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// How many clients over the limit can be sent an error concurrently. Further clients are closed without a reply.
-const REFUSALS: usize = 64;
+const MAX_REFUSALS: usize = 64;
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Runs until SIGTERM or SIGINT, or until another proxy takes over.
@@ -137,7 +137,7 @@ async fn serve(args: &ProxyArgs, mut inherited: Vec<std::net::TcpListener>) -> a
 }
 
 /// Starts the tasks that follow the sentinels and the servers.
-fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow::Result<Rc<Front>> {
+fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow::Result<Rc<Frontend>> {
     let (tls, upstream, sentinels) = args.links(stop)?;
     let (routes, route) = watch::channel(None);
     let (offer, sessions) = watch::channel(Err("no sentinel has named the master yet".to_owned()));
@@ -149,19 +149,19 @@ fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow
         require_sync: args.require_sync,
         has_warned: Default::default(),
     });
-    let front = Rc::new(Front {
+    let front = Rc::new(Frontend {
         tls,
         servers: Rc::clone(&servers),
         pool: Rc::default(),
         handshakes: args.tls_servers.then(Rc::default),
         sessions,
-        hold: Duration::from_secs(args.hold.into()),
+        master_wait: Duration::from_secs(args.hold.into()),
         closes_on_switch: args.close_on_switch,
         gate: Rc::default(),
         clock: SystemClock::start(),
     });
     follow_sentinels(args, &sentinels, &routes, &front);
-    spawn_local(Keeper { servers, offer }.run());
+    spawn_local(MasterConnector { servers, offer }.run());
     Ok(front)
 }
 
@@ -169,9 +169,9 @@ fn follow_sentinels(
     args: &ProxyArgs,
     sentinels: &upstream::Upstream,
     routes: &watch::Sender<Option<sentinel_core::proxy::route::Route>>,
-    front: &Front,
+    front: &Frontend,
 ) {
-    let holder = Rc::new(Holder {
+    let poller = Rc::new(HoldPoller {
         sentinels: sentinels.clone(),
         master: args.master.clone(),
         routes: routes.subscribe(),
@@ -199,7 +199,7 @@ fn follow_sentinels(
             routes.clone(),
         ));
         if !args.close_on_switch {
-            spawn_local(Rc::clone(&holder).follow(address.to_string()));
+            spawn_local(Rc::clone(&poller).follow(address.to_string()));
         }
     }
 }
@@ -208,7 +208,7 @@ fn follow_sentinels(
 fn connection_limit(wanted: u32) -> anyhow::Result<u32> {
     match raise_open_files(wanted * 2, 0) {
         OpenFiles::Enough | OpenFiles::Raised(_) => Ok(wanted),
-        OpenFiles::Fewer(descriptors, _) => {
+        OpenFiles::ClientsReduced(descriptors, _) => {
             tracing::warn!(
                 "The open file limit allows only {} clients. Raise it with 'ulimit -n' or LimitNOFILE",
                 descriptors / 2
@@ -219,8 +219,8 @@ fn connection_limit(wanted: u32) -> anyhow::Result<u32> {
     }
 }
 
-async fn accept(listener: TcpListener, is_reader: bool, front: Rc<Front>, slots: Arc<Semaphore>) {
-    let (refusals, mut warned) = (Arc::new(Semaphore::new(REFUSALS)), None::<Moment>);
+async fn accept(listener: TcpListener, is_reader: bool, front: Rc<Frontend>, slots: Arc<Semaphore>) {
+    let (refusals, mut warned) = (Arc::new(Semaphore::new(MAX_REFUSALS)), None::<Moment>);
     loop {
         match (listener.accept().await, Arc::clone(&slots).try_acquire_owned()) {
             (Ok((stream, _)), Ok(slot)) => {

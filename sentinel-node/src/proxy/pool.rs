@@ -12,7 +12,7 @@ use super::session::Session;
 use crate::clock::Moment;
 
 /// Rebalancing stops this long after a replica opens. Otherwise short-lived connections would keep the others moving.
-const SPREADING: Duration = Duration::from_secs(10);
+const REBALANCE_FOR: Duration = Duration::from_secs(10);
 
 /// A replica with a working control connection.
 pub(super) struct Replica {
@@ -129,14 +129,14 @@ impl Pool {
     /// Whether a client should leave its replica, or the master if it has no lease. The argument of `can_move` says whether the
     /// next server is expected to have the clients' Lua scripts.
     pub(super) fn should_move(&self, from: Option<&Lease>, can_move: impl FnOnce(bool) -> bool) -> bool {
-        let is_spreading = || self.grown_at.get().is_some_and(|at| at.elapsed() < SPREADING);
+        let is_rebalancing = || self.grown_at.get().is_some_and(|at| at.elapsed() < REBALANCE_FOR);
         match (from, self.least_loaded()) {
             (Some(Lease(own)), next) if !own.is_usable() => {
                 can_move(next.as_ref().unwrap_or(own).has_scripts.get())
             }
             (Some(Lease(own)), Some(next)) => {
                 own.clients.get() > next.clients.get() + 1
-                    && is_spreading()
+                    && is_rebalancing()
                     && can_move(next.has_scripts.get())
             }
             (None, Some(next)) => can_move(next.has_scripts.get()),

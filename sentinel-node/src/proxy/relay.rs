@@ -16,7 +16,7 @@ use sentinel_core::proxy::{Connection, Reason};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, Interest, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::client::{Front, Target};
+use super::client::{Frontend, Target};
 use super::hold::Draining;
 use super::pool::Lease;
 use super::session::Session;
@@ -48,13 +48,13 @@ pub(super) struct Client {
 /// Why the relay has stopped.
 pub(super) enum End {
     /// The client has gone.
-    Left,
+    ClientGone,
     /// Nothing is in flight, and the client should move to another server.
     Moving,
     /// The client must be closed, for the reason that the metric shows.
     Closed(&'static str),
     /// The server connection ended, or the master was replaced. Holds a reason if that interrupted a reply.
-    Lost(Option<Reason>),
+    ServerLost(Option<Reason>),
 }
 
 impl Client {
@@ -78,10 +78,10 @@ impl Client {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.unread.is_empty() && self.replies.bytes.is_empty() && self.connection.is_at_rest()
+        self.unread.is_empty() && self.replies.bytes.is_empty() && self.connection.is_idle()
     }
 
-    pub(super) async fn relay(&mut self, server: Stream, target: &Target, front: &Front) -> End {
+    pub(super) async fn relay(&mut self, server: Stream, target: &Target, front: &Frontend) -> End {
         let (session, mut requests) = (&target.session, Outbox::default());
         // A barrier proves the role too.
         let needs_check = !session.is_replica && !session.has_barriers;
@@ -147,7 +147,7 @@ struct Relay<'a> {
     client: &'a mut Client,
     server: Stream,
     session: &'a Session,
-    front: &'a Front,
+    front: &'a Frontend,
     requests: Outbox,
     sending: Sending,
     lease: Option<&'a Lease>,
@@ -173,7 +173,7 @@ impl Relay<'_> {
                 return Poll::Ready(End::Moving);
             }
             let steps = [Self::poll_replies, Self::poll_unblock, Self::poll_requests];
-            let (mut has_progressed, was_sending) = (false, self.client.replies.state());
+            let (mut has_progressed, outbox_before) = (false, self.client.replies.state());
             for step in steps {
                 match step(self, cx) {
                     Poll::Ready(Err(end)) => return Poll::Ready(end),
@@ -181,7 +181,7 @@ impl Relay<'_> {
                     Poll::Pending => {}
                 }
             }
-            if !has_progressed && (!self.client.is_reader || self.client.replies.state() == was_sending) {
+            if !has_progressed && (!self.client.is_reader || self.client.replies.state() == outbox_before) {
                 break;
             }
             if self.sending == Sending::Open {
@@ -197,7 +197,7 @@ impl Relay<'_> {
             self.timer = Some(Box::pin(sleep(IDLE)));
         }
         match &mut self.timer {
-            Some(timer) => timer.as_mut().poll(cx).map(|()| End::Left),
+            Some(timer) => timer.as_mut().poll(cx).map(|()| End::ClientGone),
             None => Poll::Pending,
         }
     }
@@ -228,8 +228,8 @@ impl Relay<'_> {
 
     fn lost(&self) -> End {
         match self.sending {
-            Sending::Ending | Sending::Ended => End::Left,
-            _ => End::Lost(self.closing.or(self.barrier.as_ref().map(|_| Reason::InFlight))),
+            Sending::Ending | Sending::Ended => End::ClientGone,
+            _ => End::ServerLost(self.closing.or(self.barrier.as_ref().map(|_| Reason::InFlight))),
         }
     }
 
@@ -282,7 +282,7 @@ impl Relay<'_> {
     }
 
     fn end_requests(&mut self, sending: Sending) -> Poll<Result<(), End>> {
-        (self.sending, self.timer) = (sending, Some(Box::pin(sleep(self.front.hold))));
+        (self.sending, self.timer) = (sending, Some(Box::pin(sleep(self.front.master_wait))));
         Poll::Ready(Ok(()))
     }
 
@@ -299,7 +299,7 @@ impl Relay<'_> {
             replies,
             ..
         } = &mut *self.client;
-        ready!(replies.poll_send(cx, stream)).map_err(|_| End::Left)?;
+        ready!(replies.poll_send(cx, stream)).map_err(|_| End::ClientGone)?;
         if let Some(reason) = self.closing {
             return Poll::Ready(Err(End::Closed(reason.name())));
         }

@@ -87,13 +87,13 @@ impl Replicas {
         for name in wanted {
             chosen.entry(name.clone()).or_insert_with(|| {
                 let dropped = CancellationToken::new();
-                spawn_local(Rc::clone(self).keep(name, route.clone(), dropped.clone()));
+                spawn_local(Rc::clone(self).keep_connected(name, route.clone(), dropped.clone()));
                 (route.clone(), dropped.drop_guard())
             });
         }
     }
 
-    async fn keep(self: Rc<Self>, name: HostPort, route: Route, dropped: CancellationToken) {
+    async fn keep_connected(self: Rc<Self>, name: HostPort, route: Route, dropped: CancellationToken) {
         let mut logged = String::new();
         while !dropped.is_cancelled() {
             if let Err(error) = self.serve(&name, &route, &dropped).await {

@@ -62,7 +62,7 @@ pub(super) struct Upstream {
 }
 
 /// Keepalives free the slot of a peer that has vanished. The connection works without these options too.
-pub(super) fn tune(stream: &TcpStream) {
+pub(super) fn set_socket_options(stream: &TcpStream) {
     let _ = (
         stream.set_nodelay(true),
         sockopt::set_socket_keepalive(stream, true),
@@ -74,7 +74,7 @@ impl Upstream {
     /// Connects without authenticating.
     pub(super) async fn connect(&self, address: &str) -> Result<Stream> {
         let stream = dial::connect(address).await?;
-        tune(&stream);
+        set_socket_options(&stream);
         Ok(timeout(STEP, self.outgoing.secure(stream))
             .await
             .context("no TLS handshake")??)
@@ -84,17 +84,17 @@ impl Upstream {
     pub(super) async fn log_in(&self, address: &str) -> Result<(PipelinedConnection, SocketAddr)> {
         let stream = self.connect(address).await?;
         let reached = stream.peer_addr().context("the connection was closed")?;
-        let mut dialogue = PipelinedConnection::new(stream);
+        let mut connection = PipelinedConnection::new(stream);
         let password = self.password.get().await?;
         let words = ["AUTH", self.user.as_deref().unwrap_or_default(), &password];
         let words: Vec<&str> = words.into_iter().filter(|word| !word.is_empty()).collect();
         if words.len() > 1 {
             // Other errors mean that no password is needed. They are not logged, because they can quote it.
-            if has_code(&ask(&mut dialogue, &words, STEP).await?, "WRONGPASS") {
+            if has_code(&ask(&mut connection, &words, STEP).await?, "WRONGPASS") {
                 bail!(Rejected);
             }
         }
-        Ok((dialogue, reached))
+        Ok((connection, reached))
     }
 }
 
@@ -103,19 +103,19 @@ pub(super) fn has_code(reply: &Frame, code: &str) -> bool {
 }
 
 pub(super) async fn ask(
-    dialogue: &mut PipelinedConnection,
+    connection: &mut PipelinedConnection,
     words: &[&str],
     limit: Duration,
 ) -> Result<Frame> {
-    dialogue.say(words);
-    timeout(limit, next(dialogue))
+    connection.queue(words);
+    timeout(limit, next(connection))
         .await
         .ok()
         .context("no answer in time")?
 }
 
-pub(super) async fn next(dialogue: &mut PipelinedConnection) -> Result<Frame> {
-    match dialogue
+pub(super) async fn next(connection: &mut PipelinedConnection) -> Result<Frame> {
+    match connection
         .next()
         .await
         .map_err(|(_, why)| anyhow!("the connection was closed ({why})"))?

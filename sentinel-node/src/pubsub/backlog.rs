@@ -17,7 +17,7 @@ pub struct Backlog {
     reply_bytes: AtomicUsize,
     /// When the output rose above the soft limit, in [`MonoTime`] milliseconds; 0 while it is within the limit.
     soft_since: AtomicU64,
-    cut: AtomicBool,
+    overflowed: AtomicBool,
 }
 
 impl Backlog {
@@ -30,7 +30,7 @@ impl Backlog {
             queued_bytes: AtomicUsize::new(0),
             reply_bytes: AtomicUsize::new(0),
             soft_since: AtomicU64::new(0),
-            cut: AtomicBool::new(false),
+            overflowed: AtomicBool::new(false),
         }
     }
 
@@ -38,7 +38,7 @@ impl Backlog {
     pub(super) fn add(&self, bytes: usize, now: MonoTime) -> bool {
         self.queued.fetch_add(1, Ordering::Relaxed);
         self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
-        self.judge(&self.limit, now)
+        self.exceeds(&self.limit, now)
     }
 
     /// Records that the connection has dequeued a message.
@@ -54,11 +54,11 @@ impl Backlog {
 
     /// Whether a subscriber is too far behind.
     pub fn is_over(&self, now: MonoTime) -> bool {
-        self.judge(&self.limit, now)
+        self.exceeds(&self.limit, now)
     }
 
     /// Whether the pending output exceeds `limit`. If it does, `has_overflowed` is true from then on.
-    pub fn judge(&self, limit: &OutputLimit, now: MonoTime) -> bool {
+    pub fn exceeds(&self, limit: &OutputLimit, now: MonoTime) -> bool {
         let waiting = self.reply_bytes().saturating_add(self.queued_bytes());
         let waiting = u64::try_from(waiting).unwrap_or(u64::MAX);
         let mut over = limit.hard != 0 && waiting > limit.hard;
@@ -71,19 +71,19 @@ impl Backlog {
                 since => since,
             };
             self.soft_since.store(since, Ordering::Relaxed);
-            let patience_ms = u64::from(limit.soft_s).saturating_mul(1000);
-            over |= now.ms_since(MonoTime(since)) > patience_ms;
+            let grace_ms = u64::from(limit.soft_s).saturating_mul(1000);
+            over |= now.ms_since(MonoTime(since)) > grace_ms;
         }
         if over {
-            self.cut.store(true, Ordering::Relaxed);
+            self.overflowed.store(true, Ordering::Relaxed);
         }
         over
     }
 
     /// Whether the client has ever exceeded its limit, and is therefore being closed.
     #[must_use]
-    pub fn was_cut(&self) -> bool {
-        self.cut.load(Ordering::Relaxed)
+    pub fn has_overflowed(&self) -> bool {
+        self.overflowed.load(Ordering::Relaxed)
     }
 
     /// Messages in the queue.
@@ -124,8 +124,8 @@ mod tests {
         // Falling below the soft limit resets its timer.
         backlog.take(50);
         assert!(!backlog.is_over(at(9000)) && !backlog.add(40, at(9000)));
-        assert!(!backlog.is_over(at(11_000)) && !backlog.was_cut());
-        assert!(backlog.is_over(at(11_001)) && backlog.was_cut());
+        assert!(!backlog.is_over(at(11_000)) && !backlog.has_overflowed());
+        assert!(backlog.is_over(at(11_001)) && backlog.has_overflowed());
         let backlog = Backlog::new(LIMIT);
         backlog.set_reply_bytes(60);
         assert!(backlog.add(41, at(0)));

@@ -91,11 +91,11 @@ pub enum Subscription {
     /// SUBSCRIBE.
     Channel(Bytes),
     /// UNSUBSCRIBE.
-    NoChannel(Bytes),
+    RemoveChannel(Bytes),
     /// PSUBSCRIBE.
     Pattern(Bytes),
     /// PUNSUBSCRIBE.
-    NoPattern(Bytes),
+    RemovePattern(Bytes),
 }
 
 /// Counters of the hub.

@@ -18,7 +18,7 @@ pub fn replayed(subscription: &Subscription, state: &State, at: WallTime) -> Vec
     let matches = match subscription {
         Subscription::Channel(name) => name == CHANNEL,
         Subscription::Pattern(pattern) => glob::matches(pattern, CHANNEL),
-        Subscription::NoChannel(_) | Subscription::NoPattern(_) => false,
+        Subscription::RemoveChannel(_) | Subscription::RemovePattern(_) => false,
     };
     let groups = state.groups.values().filter(|_| matches);
     groups

@@ -32,7 +32,7 @@ pub(super) async fn run(
     clock: SharedClock,
 ) {
     let mut subscribers: BTreeMap<u64, Subscriber> = BTreeMap::new();
-    let mut names = Subscribed::default();
+    let mut subscribed = Subscribed::default();
     let mut recent: VecDeque<Arc<Published>> = VecDeque::new();
     // Starting at Unix milliseconds keeps indexes increasing across restarts, below an average of 1,000 events per second.
     let mut index = clock.wall().0;
@@ -43,14 +43,14 @@ pub(super) async fn run(
                 event.set_index(index);
                 let now = clock.mono();
                 subscribers.retain(|_, subscriber| {
-                    let reads = deliver(subscriber, &event, &counters, now);
-                    if !reads {
+                    let keeps_up = deliver(subscriber, &event, &counters, now);
+                    if !keeps_up {
                         counters.overflowed.fetch_add(1, Ordering::Relaxed);
                         subscriber.close.cancel();
-                        names.forget(subscriber);
-                        names.show(&counters);
+                        subscribed.forget(subscriber);
+                        subscribed.update_counters(&counters);
                     }
-                    reads
+                    keeps_up
                 });
                 if recent.len() == RECENT_EVENTS {
                     recent.pop_front();
@@ -74,15 +74,15 @@ pub(super) async fn run(
             }
             Input::Change(client, change) => {
                 if let Some(subscriber) = subscribers.get_mut(&client) {
-                    names.change(subscriber, change);
+                    subscribed.change(subscriber, change);
                 }
-                names.show(&counters);
+                subscribed.update_counters(&counters);
             }
             Input::Detach(client) => {
                 if let Some(subscriber) = subscribers.remove(&client) {
-                    names.forget(&subscriber);
+                    subscribed.forget(&subscriber);
                 }
-                names.show(&counters);
+                subscribed.update_counters(&counters);
             }
             Input::Recent(limit, reply) => {
                 let skip = recent.len().saturating_sub(limit);
@@ -96,9 +96,9 @@ pub(super) async fn run(
 
 /// How many subscribers each channel or pattern has, for INFO.
 #[derive(Default)]
-struct Names(BTreeMap<Bytes, usize>);
+struct SubscriberCounts(BTreeMap<Bytes, usize>);
 
-impl Names {
+impl SubscriberCounts {
     fn add(&mut self, name: &Bytes) {
         let count = self.0.entry(name.clone()).or_default();
         *count = count.saturating_add(1);
@@ -113,7 +113,7 @@ impl Names {
         }
     }
 
-    fn shown(&self, counter: &AtomicU64) {
+    fn store_len(&self, counter: &AtomicU64) {
         let count = u64::try_from(self.0.len()).unwrap_or(u64::MAX);
         counter.store(count, Ordering::Relaxed);
     }
@@ -122,8 +122,8 @@ impl Names {
 /// The subscriber counts of all channels and patterns.
 #[derive(Default)]
 struct Subscribed {
-    channels: Names,
-    patterns: Names,
+    channels: SubscriberCounts,
+    patterns: SubscriberCounts,
 }
 
 impl Subscribed {
@@ -134,7 +134,7 @@ impl Subscribed {
                     self.channels.add(&name);
                 }
             }
-            Subscription::NoChannel(name) => {
+            Subscription::RemoveChannel(name) => {
                 if subscriber.channels.remove(&name) {
                     self.channels.remove(&name);
                 }
@@ -144,7 +144,7 @@ impl Subscribed {
                     self.patterns.add(&pattern);
                 }
             }
-            Subscription::NoPattern(pattern) => {
+            Subscription::RemovePattern(pattern) => {
                 if subscriber.patterns.remove(&pattern) {
                     self.patterns.remove(&pattern);
                 }
@@ -163,9 +163,9 @@ impl Subscribed {
             .for_each(|pattern| self.patterns.remove(pattern));
     }
 
-    fn show(&self, counters: &HubCounters) {
-        self.channels.shown(&counters.channels);
-        self.patterns.shown(&counters.patterns);
+    fn update_counters(&self, counters: &HubCounters) {
+        self.channels.store_len(&counters.channels);
+        self.patterns.store_len(&counters.patterns);
     }
 }
 

@@ -60,8 +60,11 @@ async fn channels_and_patterns_get_events_in_order() {
         (count(&counters.channels), count(&counters.patterns))
     };
     assert_eq!(names(hub.counters()), (1, 2));
-    hub.change(1, Subscription::NoPattern(Bytes::from_static(b"+sw*")));
-    hub.change(1, Subscription::NoChannel(Bytes::from_static(b"+switch-master")));
+    hub.change(1, Subscription::RemovePattern(Bytes::from_static(b"+sw*")));
+    hub.change(
+        1,
+        Subscription::RemoveChannel(Bytes::from_static(b"+switch-master")),
+    );
     hub.publish(switch(4));
     assert_eq!(hub.recent(2).await.len(), 2);
     assert!(queue.try_recv().is_err());

@@ -23,7 +23,7 @@ use super::connect::{Connection, connect};
 use super::hello::PublishResult;
 use super::link::{CommandRequest, Deliver, LeaseCheck, LinkPorts, LinkSettings, Retirement};
 use super::operate;
-use super::recheck::{FRESH_FOR, look, prefetch_info};
+use super::recheck::{FRESH_FOR, prefetch_info, run_recheck};
 
 use crate::clock::Moment;
 use crate::deadlines::{CONNECT, PROBE_REPLY, PUBLISH_REPLY};
@@ -39,19 +39,19 @@ type Link = (Arc<LinkSettings>, Connection);
 /// A PUBLISH in progress. It also yields the connection if it had to open one.
 type Publishing = BoxFuture<'static, (Option<Link>, PublishResult)>;
 
-pub(super) struct Commands {
+pub(super) struct CommandTask {
     settings: Arc<ArcSwap<LinkSettings>>,
     ports: LinkPorts,
     relay: Relay,
     link: Option<Link>,
     publishing: Option<Publishing>,
     /// The timer for a deferred `CONFIG REWRITE`. See [`Operation::rewrite_after_ms`].
-    file_due: Option<Pin<Box<Sleep>>>,
+    rewrite_timer: Option<Pin<Box<Sleep>>>,
     /// The task has received a request, and not only hellos.
-    was_asked: bool,
+    had_request: bool,
 }
 
-impl Commands {
+impl CommandTask {
     pub(super) fn new(settings: Arc<ArcSwap<LinkSettings>>, ports: LinkPorts, relay: Relay) -> Self {
         Self {
             settings,
@@ -59,8 +59,8 @@ impl Commands {
             relay,
             link: None,
             publishing: None,
-            file_due: None,
-            was_asked: false,
+            rewrite_timer: None,
+            had_request: false,
         }
     }
 
@@ -68,13 +68,13 @@ impl Commands {
     pub(super) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Box<CommandRequest>>,
-        mut texts: watch::Receiver<Option<Arc<str>>>,
+        mut hellos: watch::Receiver<Option<Arc<str>>>,
         mut retirement: Retirement,
     ) {
         loop {
             let is_publishing = self.publishing.is_some();
-            let longest = if self.was_asked { IDLE } else { IDLE_AFTER_HELLO };
-            let idle = (!is_publishing && self.file_due.is_none()).then_some(longest);
+            let longest = if self.had_request { IDLE } else { IDLE_AFTER_HELLO };
+            let idle = (!is_publishing && self.rewrite_timer.is_none()).then_some(longest);
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
@@ -85,27 +85,27 @@ impl Commands {
                         Box::pin(self.serve(*request)).await;
                     }
                 },
-                () = come(&mut self.file_due) => Box::pin(self.rewrite_file()).await,
-                (link, result) = ended(&mut self.publishing) => self.published(link, result),
-                changed = texts.changed(), if !is_publishing => {
-                    let text = texts.borrow_and_update().clone();
+                () = timer_fired(&mut self.rewrite_timer) => Box::pin(self.rewrite_file()).await,
+                (link, result) = publish_result(&mut self.publishing) => self.published(link, result),
+                changed = hellos.changed(), if !is_publishing => {
+                    let text = hellos.borrow_and_update().clone();
                     match (changed, text) {
                         (Err(_), _) => break,
                         (Ok(()), Some(text)) => self.publish(text),
                         (Ok(()), None) => {}
                     }
                 }
-                () = rested(idle) => retirement.begin(),
+                () = sleep_or_pend(idle) => retirement.begin(),
             }
         }
         // A server that is no longer monitored must still save its new role.
-        if self.file_due.is_some() {
+        if self.rewrite_timer.is_some() {
             Box::pin(self.rewrite_file()).await;
         }
     }
 
     /// Returns the current settings. Drops the connection if it is closed, used other settings, or leads to an outdated IP.
-    fn current(&mut self) -> Arc<LinkSettings> {
+    fn refresh_settings(&mut self) -> Arc<LinkSettings> {
         let current = self.settings.load_full();
         let usable = |(with, connection): &Link| {
             **with == *current && !connection.is_closed() && !current.has_moved_from(connection.peer_ip)
@@ -115,21 +115,21 @@ impl Commands {
     }
 
     async fn serve(&mut self, request: CommandRequest) {
-        self.was_asked = true;
-        let current = self.current();
+        self.had_request = true;
+        let current = self.refresh_settings();
         let connection = match connected(&mut self.link, &current, &self.relay).await {
             Ok(connection) => connection,
             Err(why) => return refuse(request, why),
         };
         let CommandRequest::Operate {
-            what,
+            operation,
             lease_check,
             answer,
         } = request
         else {
             return;
         };
-        let result = carry_out(&current, connection, &what, &lease_check).await;
+        let result = carry_out(&current, connection, &operation, &lease_check).await;
         if matches!(
             result,
             OperationResult::Unfit(Unfit::OtherProcess)
@@ -142,16 +142,16 @@ impl Commands {
             result,
             OperationResult::Done { .. } | OperationResult::Unanswered(_)
         );
-        if let Some(after) = what.rewrite_after_ms().filter(|_| may_be_done) {
-            self.file_due = Some(Box::pin(tokio::time::sleep(Duration::from_millis(after))));
+        if let Some(after) = operation.rewrite_after_ms().filter(|_| may_be_done) {
+            self.rewrite_timer = Some(Box::pin(tokio::time::sleep(Duration::from_millis(after))));
         }
         let deliver = &self.ports.deliver;
         // Reply first after a promotion: clients are waiting for the next failover step, not for the monitor.
-        if matches!(what, Operation::Promote { .. }) {
+        if matches!(operation, Operation::Promote { .. }) {
             let _ = answer.send(result.clone());
-            tell(&what, &result, deliver).await;
+            notify_monitor(&operation, &result, deliver).await;
         } else {
-            tell(&what, &result, deliver).await;
+            notify_monitor(&operation, &result, deliver).await;
             // The caller may have given up.
             let _ = answer.send(result);
         }
@@ -159,8 +159,8 @@ impl Commands {
 
     /// Runs a deferred `CONFIG REWRITE`. It needs no lease, because it only saves whichever role the server has by now.
     async fn rewrite_file(&mut self) {
-        self.file_due = None;
-        let current = self.current();
+        self.rewrite_timer = None;
+        let current = self.refresh_settings();
         let result = match connected(&mut self.link, &current, &self.relay).await {
             Ok(connection) => operate_within(&current, connection, &Operation::RewriteFile).await,
             Err(why) => OperationResult::Unreachable(why),
@@ -181,7 +181,7 @@ impl Commands {
     }
 
     fn publish(&mut self, text: Arc<str>) {
-        let settings = self.current();
+        let settings = self.refresh_settings();
         // A paused PUBLISH would hold up the probes.
         let own = self.link.as_ref().filter(|(_, link)| !link.is_borrowed());
         let commands = own.map(|(_, link)| link.commands.clone());
@@ -205,7 +205,7 @@ impl Commands {
         if self.publishing.is_none() {
             return;
         }
-        let ending = tokio::time::timeout(PUBLISH_REPLY, ended(&mut self.publishing));
+        let ending = tokio::time::timeout(PUBLISH_REPLY, publish_result(&mut self.publishing));
         let (link, result) = ending.await.unwrap_or_else(|_| {
             let why = "superseded by a newer command";
             (None, PublishResult::Unreachable(why.to_owned()))
@@ -229,8 +229,8 @@ async fn connected<'l>(
     settings: &Arc<LinkSettings>,
     relay: &Relay,
 ) -> Result<&'l mut Connection, String> {
-    let present = match link.take() {
-        Some(present) => present,
+    let open = match link.take() {
+        Some(open) => open,
         None => {
             let made = match connect(settings, "cmd", CONNECT).await {
                 Ok(connection) => Ok(connection),
@@ -239,7 +239,7 @@ async fn connected<'l>(
                     // Silence usually means that the server is gone, and the failover must not wait for it twice.
                     let limit = match failure {
                         LinkFailure::ConnectTimeout | LinkFailure::HandshakeTimeout => PROBE_REPLY,
-                        _ => settings.answer_limit,
+                        _ => settings.reply_timeout,
                     };
                     Connection::borrow(relay, settings, limit).await.ok_or(why)
                 }
@@ -247,24 +247,24 @@ async fn connected<'l>(
             (Arc::clone(settings), made?)
         }
     };
-    Ok(&mut link.insert(present).1)
+    Ok(&mut link.insert(open).1)
 }
 
 /// Runs one operation. Before clients are paused, it also prefetches `INFO` for the rechecks that follow.
 async fn carry_out(
     settings: &LinkSettings,
     connection: &mut Connection,
-    what: &Operation,
+    operation: &Operation,
     lease_check: &LeaseCheck,
 ) -> OperationResult {
-    if matches!(what, Operation::PauseWrites { .. }) {
+    if matches!(operation, Operation::PauseWrites { .. }) {
         let _ = tokio::time::timeout(FRESH_FOR, prefetch_info(connection, settings)).await;
     }
-    if let Err(why) = prepare(settings, connection, what, lease_check).await {
+    if let Err(why) = prepare(settings, connection, operation, lease_check).await {
         return why;
     }
-    let result = operate_within(settings, connection, what).await;
-    if *what == Operation::RewriteFile && !matches!(result, OperationResult::Unanswered(_)) {
+    let result = operate_within(settings, connection, operation).await;
+    if *operation == Operation::RewriteFile && !matches!(result, OperationResult::Unanswered(_)) {
         let _ = tokio::time::timeout(FRESH_FOR, prefetch_info(connection, settings)).await;
     }
     result
@@ -275,7 +275,7 @@ async fn carry_out(
 async fn prepare(
     settings: &LinkSettings,
     connection: &mut Connection,
-    what: &Operation,
+    operation: &Operation,
     lease_check: &LeaseCheck,
 ) -> Result<(), OperationResult> {
     let permitted = || async {
@@ -283,13 +283,13 @@ async fn prepare(
         Ok(Moment::now().plus(FRESH_FOR))
     };
     // A strict (`durability sync`) change needs a lease that was requested after the server answered on this connection.
-    if what.strict_role().is_some() {
-        check(settings, connection, what).await?;
+    if operation.sync_role_change().is_some() {
+        check(settings, connection, operation).await?;
     } else {
         let (permitted_until, checked_until) =
-            tokio::try_join!(permitted(), check(settings, connection, what))?;
+            tokio::try_join!(permitted(), check(settings, connection, operation))?;
         if !checked_until.is_future() {
-            check(settings, connection, what).await?;
+            check(settings, connection, operation).await?;
         }
         if permitted_until.is_future() {
             return Ok(());
@@ -302,22 +302,26 @@ async fn prepare(
 async fn check(
     settings: &LinkSettings,
     connection: &mut Connection,
-    what: &Operation,
+    operation: &Operation,
 ) -> Result<Moment, OperationResult> {
     let began = Moment::now();
-    let looked = tokio::time::timeout(settings.answer_limit, look(connection, settings, what)).await;
-    looked.unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
+    let checked = tokio::time::timeout(
+        settings.reply_timeout,
+        run_recheck(connection, settings, operation),
+    )
+    .await;
+    checked.unwrap_or_else(|_| Err(OperationResult::Unanswered("no answer in time".to_owned())))?;
     Ok(Moment::now().plus(FRESH_FOR + began.elapsed() * 3))
 }
 
 /// Passes the server's report to its monitor.
-async fn tell(what: &Operation, result: &OperationResult, deliver: &Deliver) {
-    for input in MonitorInput::from_reply(what, result) {
+async fn notify_monitor(operation: &Operation, result: &OperationResult, deliver: &Deliver) {
+    for input in MonitorInput::from_reply(operation, result) {
         deliver(input).await;
     }
 }
 
-async fn ended(publishing: &mut Option<Publishing>) -> (Option<Link>, PublishResult) {
+async fn publish_result(publishing: &mut Option<Publishing>) -> (Option<Link>, PublishResult) {
     match publishing {
         Some(publishing) => publishing.await,
         None => std::future::pending().await,
@@ -328,7 +332,7 @@ async fn publish_within(settings: &LinkSettings, mut commands: Channel, text: &s
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("PUBLISH")).arg(HELLO_CHANNEL).arg(text);
     let answer = super::channel::send(&mut commands, &pipe);
-    match tokio::time::timeout(settings.answer_limit, answer).await {
+    match tokio::time::timeout(settings.reply_timeout, answer).await {
         Err(_) => PublishResult::Unreachable("no answer in time".to_owned()),
         Ok(Err(error)) => PublishResult::Unreachable(error.to_string()),
         Ok(Ok(replies)) => match super::reply::first_error_text(&replies) {
@@ -341,10 +345,10 @@ async fn publish_within(settings: &LinkSettings, mut commands: Channel, text: &s
 async fn operate_within(
     settings: &LinkSettings,
     connection: &mut Connection,
-    what: &Operation,
+    operation: &Operation,
 ) -> OperationResult {
-    let work = operate::operate(&mut connection.commands, settings, what);
-    tokio::time::timeout(settings.answer_limit, work)
+    let work = operate::operate(&mut connection.commands, settings, operation);
+    tokio::time::timeout(settings.reply_timeout, work)
         .await
         .unwrap_or_else(|_| OperationResult::Unanswered("no answer in time".to_owned()))
 }
@@ -355,14 +359,14 @@ fn refuse(request: CommandRequest, why: String) {
     }
 }
 
-async fn come(time: &mut Option<Pin<Box<Sleep>>>) {
+async fn timer_fired(time: &mut Option<Pin<Box<Sleep>>>) {
     match time {
         Some(time) => time.await,
         None => std::future::pending().await,
     }
 }
 
-async fn rested(time: Option<Duration>) {
+async fn sleep_or_pend(time: Option<Duration>) {
     match time {
         Some(time) => tokio::time::sleep(time).await,
         None => std::future::pending().await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, ErrorKind, RedisConnectionInfo, RedisError};
-use sentinel_core::observe::monitor::{Greeting, LinkFailure};
+use sentinel_core::observe::monitor::{HandshakeStep, LinkFailure};
 use sentinel_proto::resp::Frame;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
@@ -15,7 +15,7 @@ use super::channel::{Channel, Relay, send};
 use super::link::LinkSettings;
 use super::local_errors;
 use super::pipeline::{Failure, PipelinedConnection};
-use super::recheck::Ahead;
+use super::recheck::Prefetched;
 use super::reply;
 use crate::clock::Moment;
 use crate::deadlines::STEP;
@@ -28,7 +28,7 @@ pub(super) struct Connection {
     owner: Owner,
     pub(super) peer_ip: Option<std::net::IpAddr>,
     /// The `INFO` that was prefetched for a command that clients will wait for.
-    pub(super) ahead: Option<Ahead>,
+    pub(super) prefetched: Option<Prefetched>,
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Connection {
             commands,
             owner: Owner::Probe(Moment::now().plus(STEP)),
             peer_ip: None,
-            ahead: None,
+            prefetched: None,
         })
     }
 }
@@ -83,37 +83,37 @@ impl Drop for Connection {
 /// Connects within `limit`, then authenticates and names the connection within `reply_timeout`. `purpose` ends the name.
 pub(super) async fn connect(
     settings: &LinkSettings,
-    role: &str,
+    purpose: &str,
     limit: Duration,
 ) -> Result<Connection, Failure> {
     let stream = dial(settings, limit).await?;
     let prepare = async {
         let stream = secure(settings, stream).await?;
-        let connection = handshake(settings, role, stream).await;
+        let connection = handshake(settings, purpose, stream).await;
         connection.map_err(|error| (classify(&error), without_arguments(error.to_string())))
     };
-    tokio::time::timeout(settings.answer_limit, prepare)
+    tokio::time::timeout(settings.reply_timeout, prepare)
         .await
-        .map_err(late)?
+        .map_err(handshake_timed_out)?
 }
 
 /// A connection that bypasses the `redis` crate, with the `AUTH` error if the server is usable despite one.
-pub(super) type Conversation = (PipelinedConnection, Option<String>);
+pub(super) type Connected = (PipelinedConnection, Option<String>);
 
 /// Like [`connect`], without the `redis` crate.
-pub(super) async fn converse(
+pub(super) async fn connect_pipelined(
     settings: &LinkSettings,
-    role: &str,
+    purpose: &str,
     limit: Duration,
-) -> Result<Conversation, Failure> {
+) -> Result<Connected, Failure> {
     let stream = dial(settings, limit).await?;
     let prepare = async {
         let stream = secure(settings, stream).await?;
-        introduce(settings, role, PipelinedConnection::new(stream)).await
+        handshake_pipelined(settings, purpose, PipelinedConnection::new(stream)).await
     };
-    tokio::time::timeout(settings.answer_limit, prepare)
+    tokio::time::timeout(settings.reply_timeout, prepare)
         .await
-        .map_err(late)?
+        .map_err(handshake_timed_out)?
 }
 
 async fn dial(settings: &LinkSettings, limit: Duration) -> Result<TcpStream, Failure> {
@@ -131,46 +131,52 @@ async fn secure(settings: &LinkSettings, stream: TcpStream) -> Result<Stream, Fa
     secured.map_err(|error| (LinkFailure::Protocol, error.to_string()))
 }
 
-fn late(_: Elapsed) -> Failure {
+fn handshake_timed_out(_: Elapsed) -> Failure {
     (LinkFailure::HandshakeTimeout, "handshake timed out".to_owned())
 }
 
-/// Authenticates and names the connection. [`Greeting`] decides which errors are fatal.
-async fn introduce(
+/// Authenticates and names the connection. [`HandshakeStep`] decides which errors are fatal.
+async fn handshake_pipelined(
     settings: &LinkSettings,
-    role: &str,
-    mut dialogue: PipelinedConnection,
-) -> Result<Conversation, Failure> {
+    purpose: &str,
+    mut connection: PipelinedConnection,
+) -> Result<Connected, Failure> {
     let mut refused = None;
     if let Some(password) = &settings.password {
         let auth = settings.name("AUTH");
         let mut words = vec![auth];
         words.extend(settings.user.as_deref());
         words.push(password);
-        let mut answer = dialogue.ask(&words).await?;
+        let mut answer = connection.ask(&words).await?;
         if settings.user.is_some() && has_no_users(answer.as_error().unwrap_or_default()) {
-            answer = dialogue.ask(&[auth, password]).await?;
+            answer = connection.ask(&[auth, password]).await?;
         }
         refused = reply::frame_error(&answer).map(without_arguments);
         match &refused {
             None if answer != Frame::OK => {
                 return Err((LinkFailure::Protocol, "AUTH was not answered with OK".to_owned()));
             }
-            Some(error) if Greeting::Auth.failure(error.split(' ').next(), error).is_some() => {
+            Some(error)
+                if HandshakeStep::Auth
+                    .failure(error.split(' ').next(), error)
+                    .is_some() =>
+            {
                 return Err((LinkFailure::Protocol, error.clone()));
             }
             _ => {}
         }
     }
-    let name = format!("sentinel-{}-{role}", settings.short_id);
-    let answer = dialogue.ask(&[settings.name("CLIENT"), "SETNAME", &name]).await?;
+    let name = format!("sentinel-{}-{purpose}", settings.short_id);
+    let answer = connection
+        .ask(&[settings.name("CLIENT"), "SETNAME", &name])
+        .await?;
     let Some(error) = reply::frame_error(&answer) else {
-        return Ok((dialogue, refused));
+        return Ok((connection, refused));
     };
-    match Greeting::Name.failure(error.split(' ').next(), &error) {
+    match HandshakeStep::Name.failure(error.split(' ').next(), &error) {
         Some(LinkFailure::Auth) => Err((LinkFailure::Auth, refused.unwrap_or(error))),
         Some(failure) => Err((failure, error)),
-        None => Ok((dialogue, refused)),
+        None => Ok((connection, refused)),
     }
 }
 
@@ -206,12 +212,18 @@ async fn log_in(
         Ok(_) => Err((ErrorKind::UnexpectedReturnType, "AUTH was not answered with OK").into()),
         Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
         // The peer is not a Redis server, or is not accepting clients.
-        Err(error) if Greeting::Auth.failure(error.code(), &error.to_string()).is_some() => Err(error),
+        Err(error)
+            if HandshakeStep::Auth
+                .failure(error.code(), &error.to_string())
+                .is_some() =>
+        {
+            Err(error)
+        }
         Err(error) => Ok(Some(error)),
     }
 }
 
-async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Result<Connection, RedisError> {
+async fn handshake(settings: &LinkSettings, purpose: &str, stream: Stream) -> Result<Connection, RedisError> {
     let peer_ip = stream.peer_addr().map(|end| end.ip());
     let info = RedisConnectionInfo::default().set_skip_set_lib_name();
     let config = AsyncConnectionConfig::new().set_response_timeout(None);
@@ -221,11 +233,11 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
         commands: Channel::Own(commands.clone()),
         owner: Owner::Driver(driver),
         peer_ip,
-        ahead: None,
+        prefetched: None,
     };
     let refused = log_in(settings, &mut commands).await?;
     // As in Redis Sentinel, a user that may not name its connection can still use it.
-    let name = format!("sentinel-{}-{role}", settings.short_id);
+    let name = format!("sentinel-{}-{purpose}", settings.short_id);
     let named = redis::cmd(settings.name("CLIENT"))
         .arg("SETNAME")
         .arg(name)
@@ -237,7 +249,13 @@ async fn handshake(settings: &LinkSettings, role: &str, stream: Stream) -> Resul
             Err(refused.unwrap_or(error))
         }
         // The peer is not a Redis server, or is not accepting clients.
-        Err(error) if Greeting::Name.failure(error.code(), &error.to_string()).is_some() => Err(error),
+        Err(error)
+            if HandshakeStep::Name
+                .failure(error.code(), &error.to_string())
+                .is_some() =>
+        {
+            Err(error)
+        }
         _ => Ok(connection),
     }
 }

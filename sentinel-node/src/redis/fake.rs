@@ -13,24 +13,24 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use super::hello::{HelloEvent, HelloHeard, HelloPort};
+use super::hello::{HelloEvent, HelloPort, ReceivedHello};
 use super::link::{LinkPorts, LinkSettings};
 use crate::net::outgoing::Outgoing;
 
 /// The timeout for every wait.
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 
-pub(super) async fn soon<T>(what: impl Future<Output = T>) -> T {
-    tokio::time::timeout(DEADLINE, what)
+pub(super) async fn in_time<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(DEADLINE, future)
         .await
         .expect("it should have happened by now")
 }
 
-pub(super) struct Fake {
+pub(super) struct FakeServer {
     listener: TcpListener,
 }
 
-impl Fake {
+impl FakeServer {
     pub(super) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         Self { listener }
@@ -51,7 +51,7 @@ impl Fake {
     }
 
     pub(super) async fn accept(&self) -> Peer {
-        let (stream, _) = soon(self.listener.accept()).await.unwrap();
+        let (stream, _) = in_time(self.listener.accept()).await.unwrap();
         Peer {
             stream,
             decoder: FrameDecoder::new(Limits::CLIENT),
@@ -64,7 +64,7 @@ impl Fake {
         let mut peer = self.accept().await;
         peer.expect(&["CLIENT", "SETNAME", &format!("sentinel-01010101-{role}")])
             .await;
-        peer.say("+OK\r\n").await;
+        peer.send("+OK\r\n").await;
         peer
     }
 }
@@ -84,7 +84,7 @@ impl Peer {
                 let words = frame.elements().unwrap().iter();
                 return Some(words.map(|word| word.as_str().unwrap().to_owned()).collect());
             }
-            match soon(self.stream.read_buf(&mut self.buffer)).await {
+            match in_time(self.stream.read_buf(&mut self.buffer)).await {
                 Ok(length) if length > 0 => {}
                 _ => return None,
             }
@@ -95,7 +95,7 @@ impl Peer {
         assert_eq!(self.next().await.unwrap_or_default(), words);
     }
 
-    pub(super) async fn say(&mut self, text: &str) {
+    pub(super) async fn send(&mut self, text: &str) {
         self.stream.write_all(text.as_bytes()).await.unwrap();
     }
 }
@@ -103,43 +103,43 @@ impl Peer {
 /// What a link reports.
 pub(super) struct Reports {
     pub(super) inputs: mpsc::UnboundedReceiver<MonitorInput>,
-    pub(super) notice: mpsc::UnboundedReceiver<HelloEvent>,
+    pub(super) hello_events: mpsc::UnboundedReceiver<HelloEvent>,
 }
 
 impl Reports {
     pub(super) fn new() -> (LinkPorts, Self) {
         let (input, inputs) = mpsc::unbounded_channel();
-        let (one, notice) = mpsc::unbounded_channel();
+        let (one, hello_events) = mpsc::unbounded_channel();
         let hellos = HelloPort {
             master: master(),
             sink: Arc::new(move |notice| drop(one.send(notice))),
-            hearing_changed: Arc::new(|| {}),
+            reception_changed: Arc::new(|| {}),
         };
         let deliver = Arc::new(move |notice| {
             let _ = input.send(notice);
             std::future::ready(()).boxed()
         });
         let hellos = Arc::new(hellos);
-        (LinkPorts { deliver, hellos }, Self { inputs, notice })
+        (LinkPorts { deliver, hellos }, Self { inputs, hello_events })
     }
 
     pub(super) async fn input(&mut self) -> MonitorInput {
-        soon(self.inputs.recv()).await.unwrap()
+        in_time(self.inputs.recv()).await.unwrap()
     }
 
     /// The next event, skipping the `Local` event with which each connection starts.
-    pub(super) async fn notice(&mut self) -> HelloEvent {
+    pub(super) async fn hello_event(&mut self) -> HelloEvent {
         loop {
-            match soon(self.notice.recv()).await.unwrap() {
-                HelloEvent::Local(_) => {}
+            match in_time(self.hello_events.recv()).await.unwrap() {
+                HelloEvent::LocalIp(_) => {}
                 other => return other,
             }
         }
     }
 
-    pub(super) async fn heard(&mut self) -> String {
-        match self.notice().await {
-            HelloEvent::Heard(HelloHeard { payload, .. }) => payload,
+    pub(super) async fn hello_payload(&mut self) -> String {
+        match self.hello_event().await {
+            HelloEvent::Received(ReceivedHello { payload, .. }) => payload,
             other => panic!("{other:?}"),
         }
     }

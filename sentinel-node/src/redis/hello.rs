@@ -13,11 +13,11 @@ pub const MAX_PAYLOAD: usize = 512;
 
 /// A raw message from the hello channel. It is untrusted, because any client may have published it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HelloHeard {
+pub struct ReceivedHello {
     /// The server's group. The message may be about another one.
     pub master: MasterName,
     /// The server.
-    pub on: HostPort,
+    pub server: HostPort,
     /// At most [`MAX_PAYLOAD`] bytes.
     pub payload: String,
 }
@@ -37,18 +37,18 @@ pub enum PublishResult {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum HelloEvent {
     /// A hello was received.
-    Heard(HelloHeard),
+    Received(ReceivedHello),
     /// This node tried to publish a hello.
     Published {
         /// The group.
         master: MasterName,
         /// The server.
-        on: HostPort,
+        server: HostPort,
         /// The outcome.
         result: PublishResult,
     },
     /// The local IP of a new connection to a server. Other sentinels on that network may reach this node there.
-    Local(IpAddr),
+    LocalIp(IpAddr),
 }
 
 /// Receives hello events. Never blocks.
@@ -56,7 +56,7 @@ pub type HelloSink = Arc<dyn Fn(HelloEvent) + Send + Sync>;
 
 /// Whether a probe connection receives hellos.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Hearing {
+pub enum Reception {
     /// There is no connection, or it is not known yet.
     #[default]
     Unknown,
@@ -70,15 +70,15 @@ pub enum Hearing {
 
 /// Written by the probe, and read through the `LinkHandle`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SharedHearing(Arc<ArcSwap<Hearing>>);
+pub(super) struct SharedReception(Arc<ArcSwap<Reception>>);
 
-impl SharedHearing {
-    pub(super) fn get(&self) -> Hearing {
+impl SharedReception {
+    pub(super) fn get(&self) -> Reception {
         **self.0.load()
     }
 
-    pub(super) fn set(&self, hearing: Hearing) {
-        self.0.store(Arc::new(hearing));
+    pub(super) fn set(&self, reception: Reception) {
+        self.0.store(Arc::new(reception));
     }
 }
 
@@ -89,26 +89,26 @@ pub struct HelloPort {
     /// Receives the events.
     pub sink: HelloSink,
     /// Called when the link's `Reception` changes.
-    pub hearing_changed: Arc<dyn Fn() + Send + Sync>,
+    pub reception_changed: Arc<dyn Fn() + Send + Sync>,
 }
 
 impl HelloPort {
-    pub(super) fn heard(&self, on: &HostPort, payload: String) {
-        (self.sink)(HelloEvent::Heard(HelloHeard {
+    pub(super) fn received(&self, server: &HostPort, payload: String) {
+        (self.sink)(HelloEvent::Received(ReceivedHello {
             master: self.master.clone(),
-            on: on.clone(),
+            server: server.clone(),
             payload,
         }));
     }
 
-    pub(super) fn local(&self, ip: IpAddr) {
-        (self.sink)(HelloEvent::Local(ip));
+    pub(super) fn report_local_ip(&self, ip: IpAddr) {
+        (self.sink)(HelloEvent::LocalIp(ip));
     }
 
-    pub(super) fn published(&self, on: &HostPort, result: PublishResult) {
+    pub(super) fn published(&self, server: &HostPort, result: PublishResult) {
         (self.sink)(HelloEvent::Published {
             master: self.master.clone(),
-            on: on.clone(),
+            server: server.clone(),
             result,
         });
     }

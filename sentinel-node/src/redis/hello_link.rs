@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
-use super::hello::{HelloEvent, HelloHeard, HelloSink, payload};
+use super::hello::{HelloEvent, HelloSink, ReceivedHello, payload};
 use super::link::LinkSettings;
 use crate::deadlines::HELLO_SILENCE;
 use crate::net::stream::Stream;
@@ -47,22 +47,22 @@ impl HelloLink {
         master: MasterName,
         runtime: &Handle,
         sink: HelloSink,
-        failed: Failed,
+        failed: OnFailure,
     ) -> Self {
-        let (with, mut told) = (settings.clone(), false);
+        let (own_settings, mut failing) = (settings.clone(), false);
         let task = runtime.spawn(async move {
-            let heard = |payload| {
-                sink(HelloEvent::Heard(HelloHeard {
+            let on_hello = |payload| {
+                sink(HelloEvent::Received(ReceivedHello {
                     master: master.clone(),
-                    on: with.address.clone(),
+                    server: own_settings.address.clone(),
                     payload,
                 }));
             };
             loop {
-                let error = listen(&with, heard, &mut told).await;
+                let error = listen(&own_settings, on_hello, &mut failing).await;
                 let is_refused = error.to_string().starts_with("NOPERM");
                 // Report only the first of consecutive failures.
-                if !std::mem::replace(&mut told, true) {
+                if !std::mem::replace(&mut failing, true) {
                     failed(&error.to_string());
                 }
                 tokio::time::sleep(if is_refused { RETRY_REFUSED } else { RETRY }).await;
@@ -94,17 +94,17 @@ impl Drop for HelloLink {
 }
 
 /// Called with the reason when the connection fails, and not again until it has worked.
-pub type Failed = Arc<dyn Fn(&str) + Send + Sync>;
+pub type OnFailure = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Runs until the connection ends, and returns the reason.
-async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut bool) -> io::Error {
-    let connected = tokio::time::timeout(settings.answer_limit, subscribe(settings)).await;
+async fn listen(settings: &LinkSettings, on_hello: impl Fn(String), failing: &mut bool) -> io::Error {
+    let connected = tokio::time::timeout(settings.reply_timeout, subscribe(settings)).await;
     let mut stream = match connected {
         Ok(Ok(stream)) => stream,
         Ok(Err(error)) => return error,
         Err(_) => return io::ErrorKind::TimedOut.into(),
     };
-    let (mut decoder, mut buffer, mut asked) =
+    let (mut decoder, mut buffer, mut ping_sent) =
         (FrameDecoder::new(LIMITS), BytesMut::with_capacity(1024), false);
     loop {
         match decoder.decode(&mut buffer) {
@@ -114,7 +114,7 @@ async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut b
             Ok(Some(frame)) => {
                 *failing = false;
                 if let Some(payload) = payload(&frame) {
-                    heard(payload);
+                    on_hello(payload);
                 }
                 continue;
             }
@@ -123,11 +123,11 @@ async fn listen(settings: &LinkSettings, heard: impl Fn(String), failing: &mut b
         }
         match tokio::time::timeout(HELLO_SILENCE, stream.read_buf(&mut buffer)).await {
             Ok(Ok(0)) => return io::ErrorKind::UnexpectedEof.into(),
-            Ok(Ok(_)) => asked = false,
+            Ok(Ok(_)) => ping_sent = false,
             Ok(Err(error)) => return error,
-            Err(_) if asked => return io::ErrorKind::TimedOut.into(),
+            Err(_) if ping_sent => return io::ErrorKind::TimedOut.into(),
             Err(_) => {
-                asked = true;
+                ping_sent = true;
                 if let Err(error) = stream.write_all(&encoded(&[settings.name("PING")])).await {
                     return error;
                 }
@@ -225,12 +225,12 @@ mod tests {
                     .await
                     .unwrap();
             }
-            let expected = HelloHeard {
+            let expected = ReceivedHello {
                 master: MasterName::new("m").unwrap(),
-                on: address.clone(),
+                server: address.clone(),
                 payload: text,
             };
-            assert_eq!(heard.recv().await, Some(HelloEvent::Heard(expected)));
+            assert_eq!(heard.recv().await, Some(HelloEvent::Received(expected)));
         }
         assert!(failures.recv().await.is_some());
         drop(link);

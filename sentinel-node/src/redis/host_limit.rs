@@ -11,21 +11,21 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// The maximum number of concurrent commands per host.
-const FRESH_FOR: usize = 64;
+const SLOTS_PER_HOST: usize = 64;
 /// A command that takes longer releases its slot, so that hung servers do not block the promotion of their neighbours.
-const TURN: Duration = Duration::from_millis(100);
+const SLOT_TIMEOUT: Duration = Duration::from_millis(100);
 /// A command that has been queued for this long is dropped, and decided again.
-const WAIT: Duration = Duration::from_secs(1);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A command. Nothing is sent until it is polled.
-type Order = BoxFuture<'static, OperationResult>;
+type PendingCommand = BoxFuture<'static, OperationResult>;
 
 /// Whether the limit applies. These commands come in hundreds, rewrite a file, and recheck their server after queueing.
 /// Others must not be delayed, because they rely on an earlier observation or clients are waiting for them.
 #[must_use]
-pub fn takes_turns(what: &Operation) -> bool {
+pub fn is_host_limited(operation: &Operation) -> bool {
     matches!(
-        what,
+        operation,
         Operation::Promote { .. }
             | Operation::Follow {
                 resume_writes: false,
@@ -36,26 +36,26 @@ pub fn takes_turns(what: &Operation) -> bool {
 
 /// A semaphore for each host with commands in flight, keyed by the host's recorded name.
 #[derive(Debug, Default)]
-pub struct Hosts(BTreeMap<String, Weak<Semaphore>>);
+pub struct HostLimits(BTreeMap<String, Weak<Semaphore>>);
 
-impl Hosts {
+impl HostLimits {
     /// Runs the command once the host has a free slot. Yields [`OperationResult::Denied`] if the wait times out.
-    pub fn in_turn(&mut self, host: &str, mut order: Order) -> Order {
-        let places = self.0.get(host).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let places = Arc::new(Semaphore::new(FRESH_FOR));
-            self.0.retain(|_, places| places.strong_count() > 0);
-            self.0.insert(host.to_owned(), Arc::downgrade(&places));
-            places
+    pub fn limit(&mut self, host: &str, mut command: PendingCommand) -> PendingCommand {
+        let slots = self.0.get(host).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let slots = Arc::new(Semaphore::new(SLOTS_PER_HOST));
+            self.0.retain(|_, slots| slots.strong_count() > 0);
+            self.0.insert(host.to_owned(), Arc::downgrade(&slots));
+            slots
         });
         Box::pin(async move {
-            let Ok(place) = timeout(WAIT, places.acquire()).await else {
+            let Ok(slot) = timeout(QUEUE_TIMEOUT, slots.acquire()).await else {
                 return OperationResult::Denied("too many commands are waiting for its host".to_owned());
             };
-            if let Ok(result) = timeout(TURN, &mut order).await {
+            if let Ok(result) = timeout(SLOT_TIMEOUT, &mut command).await {
                 return result;
             }
-            drop(place);
-            order.await
+            drop(slot);
+            command.await
         })
     }
 }
@@ -73,15 +73,15 @@ mod tests {
             report: None,
         };
         let quick = || std::future::ready(answer.clone()).boxed();
-        let mut hosts = Hosts::default();
-        for _ in 0..FRESH_FOR {
-            let mut hangs = hosts.in_turn("a", std::future::pending().boxed());
+        let mut hosts = HostLimits::default();
+        for _ in 0..SLOTS_PER_HOST {
+            let mut hangs = hosts.limit("a", std::future::pending().boxed());
             assert_eq!(tokio::task::unconstrained(&mut hangs).now_or_never(), None);
             tokio::spawn(hangs);
         }
-        let mut next = hosts.in_turn("a", quick());
+        let mut next = hosts.limit("a", quick());
         assert_eq!((&mut next).now_or_never(), None);
-        assert!(hosts.in_turn("b", quick()).now_or_never().is_some());
+        assert!(hosts.limit("b", quick()).now_or_never().is_some());
         assert_eq!(next.await, answer);
     }
 }

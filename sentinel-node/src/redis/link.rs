@@ -12,8 +12,8 @@ use sentinel_proto::{HostPort, SentinelId};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::command::Commands;
-use super::hello::{Hearing, HelloPort, SharedHearing};
+use super::command::CommandTask;
+use super::hello::{HelloPort, Reception, SharedReception};
 use super::probe::Probe;
 use crate::net::outgoing::Outgoing;
 
@@ -36,7 +36,7 @@ pub struct LinkSettings {
     /// Source address and TLS.
     pub outgoing: Outgoing,
     /// The deadline for a handshake, and for the answer to a command.
-    pub answer_limit: std::time::Duration,
+    pub reply_timeout: std::time::Duration,
 }
 
 impl std::fmt::Debug for LinkSettings {
@@ -59,7 +59,7 @@ impl LinkSettings {
             renamed: options.rename_commands.clone(),
             short_id: myid.short().to_owned(),
             outgoing: outgoing.clone(),
-            answer_limit: std::time::Duration::from_millis(sentinel_core::deadlines::answer_ms(
+            reply_timeout: std::time::Duration::from_millis(sentinel_core::deadlines::answer_ms(
                 options.down_after_ms,
             )),
         }
@@ -68,7 +68,7 @@ impl LinkSettings {
     /// Whether the server's host name no longer resolves to the IP of a connection. Container networks reuse IPs.
     pub(super) fn has_moved_from(&self, ip: Option<std::net::IpAddr>) -> bool {
         ip.filter(|_| self.address.ip().is_none()).is_some_and(|ip| {
-            let ips = self.outgoing.names().ips(&self.address.host);
+            let ips = self.outgoing.resolver().ips(&self.address.host);
             !ips.is_empty() && !ips.contains(&ip.to_canonical())
         })
     }
@@ -85,7 +85,7 @@ pub(super) enum CommandRequest {
     /// Connect now, because an operation may follow.
     Connect,
     Operate {
-        what: Operation,
+        operation: Operation,
         lease_check: LeaseCheck,
         answer: oneshot::Sender<OperationResult>,
     },
@@ -113,7 +113,7 @@ pub struct LinkHandle(Arc<Links>);
 
 struct Links {
     settings: Arc<ArcSwap<LinkSettings>>,
-    hearing: SharedHearing,
+    reception: SharedReception,
     runtime: Handle,
     ports: LinkPorts,
     relay: super::channel::Relay,
@@ -149,12 +149,12 @@ impl LinkHandle {
     /// Creates the handle and the probe, without connecting. Commands run on `runtime`, and the caller must poll the probe.
     #[must_use]
     pub fn start(settings: Arc<LinkSettings>, runtime: &Handle, ports: LinkPorts) -> (Self, Probe) {
-        let hearing = SharedHearing::default();
+        let reception = SharedReception::default();
         let settings = Arc::new(ArcSwap::new(settings));
-        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), hearing.clone());
+        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos.clone(), reception.clone());
         let links = Links {
             settings,
-            hearing,
+            reception,
             runtime: runtime.clone(),
             ports,
             relay: probe.relay(),
@@ -168,21 +168,21 @@ impl LinkHandle {
         if let Some(queues) = links.commands.load_full() {
             return queues;
         }
-        let (requests, asked) = mpsc::channel(QUEUE);
-        let (hello, texts) = watch::channel(None);
+        let (requests, inbox) = mpsc::channel(QUEUE);
+        let (hello, hellos) = watch::channel(None);
         let queues = Arc::new(Queues { requests, hello });
         let none = &None::<Arc<Queues>>;
         if let Some(theirs) = &*links.commands.compare_and_swap(none, Some(Arc::clone(&queues))) {
             return Arc::clone(theirs);
         }
-        let task = Commands::new(
+        let task = CommandTask::new(
             Arc::clone(&links.settings),
             links.ports.clone(),
             links.relay.clone(),
         );
         links
             .runtime
-            .spawn(task.run(asked, texts, Retirement(Arc::downgrade(links))));
+            .spawn(task.run(inbox, hellos, Retirement(Arc::downgrade(links))));
         queues
     }
 
@@ -203,7 +203,7 @@ impl LinkHandle {
     }
 
     /// Opens the command connection ahead of the first operation. It is closed again when idle.
-    pub fn prepare(&self) {
+    pub fn preconnect(&self) {
         // If the queue is full, its requests open the connection anyway.
         let _ = self
             .commands()
@@ -225,15 +225,15 @@ impl LinkHandle {
 
     /// Whether the probe connection receives hellos.
     #[must_use]
-    pub fn hearing(&self) -> Hearing {
-        self.0.hearing.get()
+    pub fn reception(&self) -> Reception {
+        self.0.reception.get()
     }
 
     /// Runs one operation. Always returns within a few seconds.
-    pub async fn operate(&self, what: Operation, lease_check: LeaseCheck) -> OperationResult {
+    pub async fn operate(&self, operation: Operation, lease_check: LeaseCheck) -> OperationResult {
         let (answer, result) = oneshot::channel();
         let request = Box::new(CommandRequest::Operate {
-            what,
+            operation,
             lease_check,
             answer,
         });

@@ -21,24 +21,27 @@ const DONE: OperationResult = OperationResult::Done {
 pub(super) async fn operate(
     channel: &mut Channel,
     settings: &LinkSettings,
-    what: &Operation,
+    operation: &Operation,
 ) -> OperationResult {
-    let may_be_blocked = matches!(what, Operation::PauseWrites { .. } | Operation::HandOver { .. });
+    let may_be_blocked = matches!(
+        operation,
+        Operation::PauseWrites { .. } | Operation::HandOver { .. }
+    );
     if may_be_blocked && let Err(error) = abort_failover(channel, settings).await {
         return OperationResult::Unreachable(error.to_string());
     }
     // The connection was open, so the commands may have arrived.
-    let result = run(channel, settings, what).await;
+    let result = run(channel, settings, operation).await;
     result.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string()))
 }
 
-async fn run(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -> Answer {
-    match what {
-        Operation::CutConnections { of } => cut(channel, settings, of.short()).await,
+async fn run(channel: &mut Channel, settings: &LinkSettings, operation: &Operation) -> Answer {
+    match operation {
+        Operation::CutConnections { of } => kill_connections(channel, settings, of.short()).await,
         Operation::ReadRole => read_role(channel, settings).await,
         Operation::ReadReplication => read_replication(channel, settings).await,
         Operation::AbortHandOver => {
-            if let OperationResult::Refused(error) = plain(channel, settings, what).await? {
+            if let OperationResult::Refused(error) = run_bare(channel, settings, operation).await? {
                 tracing::info!("{}: FAILOVER ABORT: {error}", settings.address);
             }
             read_replication(channel, settings).await
@@ -48,16 +51,16 @@ async fn run(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -
                 role: Some(RoleReport::Master { .. }),
                 ..
             } => Ok(OperationResult::Refused("it is still a master".to_owned())),
-            _ => reconfigure(channel, settings, what).await,
+            _ => reconfigure(channel, settings, operation).await,
         },
-        _ if what.is_transaction() => reconfigure(channel, settings, what).await,
-        _ => plain(channel, settings, what).await,
+        _ if operation.is_transaction() => reconfigure(channel, settings, operation).await,
+        _ => run_bare(channel, settings, operation).await,
     }
 }
 
 /// Runs an operation that needs no transaction.
-async fn plain(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -> Answer {
-    let commands = what.commands();
+async fn run_bare(channel: &mut Channel, settings: &LinkSettings, operation: &Operation) -> Answer {
+    let commands = operation.commands();
     let replies = send_bare(channel, settings, &commands).await?;
     Ok(match first_error_text(&replies) {
         Some(error) => OperationResult::Refused(error),
@@ -76,10 +79,11 @@ fn report_in<'a>(
 }
 
 /// Like `sentinelSendSlaveOf` in sentinel.c, but with every reply checked.
-async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, what: &Operation) -> Answer {
+async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, operation: &Operation) -> Answer {
     // Under `durability sync` a role change is strict: every command must succeed, and `INFO` must show the new role.
-    let strict_role = what.strict_role();
-    let executed = transaction::execute(channel, settings, what.commands(), strict_role.is_some()).await?;
+    let strict_role = operation.sync_role_change();
+    let executed =
+        transaction::execute(channel, settings, operation.commands(), strict_role.is_some()).await?;
     let Executed { results, role } = match executed {
         Ok(executed) => executed,
         Err(error) => {
@@ -103,7 +107,7 @@ async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, what: &Oper
         );
     }
     // Only `INFO` shows the progress of a hand-over, which is Redis's own `FAILOVER` command.
-    let role = role.filter(|_| !matches!(what, Operation::HandOver { .. }));
+    let role = role.filter(|_| !matches!(operation, Operation::HandOver { .. }));
     if let Some(RoleAnswer::Role(role)) = role.as_ref().map(reply::role) {
         return Ok(OperationResult::Done {
             role: Some(role),
@@ -130,13 +134,13 @@ async fn abort_failover(channel: &mut Channel, settings: &LinkSettings) -> Resul
             "{}: aborting the FAILOVER command that is in progress there",
             settings.address
         );
-        plain(channel, settings, &Operation::AbortHandOver).await?;
+        run_bare(channel, settings, &Operation::AbortHandOver).await?;
     }
     Ok(())
 }
 
 pub(super) async fn read_all(channel: &mut Channel, settings: &LinkSettings) -> Answer {
-    plain(channel, settings, &Operation::ReadAll).await
+    run_bare(channel, settings, &Operation::ReadAll).await
 }
 
 /// Falls back to `INFO` if the user may not run `ROLE`.
@@ -152,7 +156,7 @@ async fn read_role(channel: &mut Channel, settings: &LinkSettings) -> Answer {
 }
 
 async fn read_replication(channel: &mut Channel, settings: &LinkSettings) -> Answer {
-    let mut result = plain(channel, settings, &Operation::ReadReplication).await?;
+    let mut result = run_bare(channel, settings, &Operation::ReadReplication).await?;
     if let OperationResult::Done { role, report } = &mut result {
         *role = report.as_deref().and_then(RoleReport::from_info);
     }
@@ -160,7 +164,7 @@ async fn read_replication(channel: &mut Channel, settings: &LinkSettings) -> Ans
 }
 
 /// Closes the command connections of a former failover leader, which may be this node, except for the current connection.
-async fn cut(channel: &mut Channel, settings: &LinkSettings, short_id: &str) -> Answer {
+async fn kill_connections(channel: &mut Channel, settings: &LinkSettings, short_id: &str) -> Answer {
     let client = settings.name("CLIENT");
     let mut pipe = redis::pipe();
     pipe.cmd(client).arg("ID");

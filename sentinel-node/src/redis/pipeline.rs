@@ -27,20 +27,20 @@ const LIMITS: Limits = Limits {
     max_total: 16 * 1024 * 1024,
 };
 /// The size of the read buffer.
-const ROOM: usize = 16 * 1024;
+const READ_BYTES: usize = 16 * 1024;
 /// Enough for a probe. An output buffer that grew to this size, for a hello or a login, is freed afterwards.
 const PROBE_BYTES: usize = 128;
 
 thread_local! {
     /// The read buffer that a thread's connections share. Separate buffers would each stay as large as their longest reply.
-    static READ: RefCell<[u8; ROOM]> = const { RefCell::new([0; ROOM]) };
+    static READ: RefCell<[u8; READ_BYTES]> = const { RefCell::new([0; READ_BYTES]) };
 }
 
 const PONG: &[u8] = b"+PONG\r\n";
 /// The prefix of a push message on the hello channel.
-const HELLO: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
+const HELLO_PREFIX: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 /// The maximum size of a length field, including its CRLF.
-const LENGTH: usize = 12;
+const MAX_LENGTH_BYTES: usize = 12;
 
 /// Why a connection failed: the category for the monitor, and a text for the log.
 pub(crate) type Failure = (LinkFailure, String);
@@ -70,7 +70,7 @@ pub(crate) struct PipelinedConnection {
 struct Inbox {
     bytes: BytesMut,
     /// The decoder of a partly received value.
-    begun: Option<Box<FrameDecoder>>,
+    partial: Option<Box<FrameDecoder>>,
     /// Bytes to be dropped.
     skip: usize,
 }
@@ -96,25 +96,25 @@ impl PipelinedConnection {
     }
 
     /// Queues a command, which the next call of [`Self::next`] sends.
-    pub(crate) fn say(&mut self, words: &[&str]) {
+    pub(crate) fn queue(&mut self, words: &[&str]) {
         encode_command(words, &mut self.output);
         self.unflushed = true;
     }
 
     /// Queues an already encoded request.
-    pub(crate) fn say_encoded(&mut self, request: &[u8]) {
+    pub(crate) fn queue_encoded(&mut self, request: &[u8]) {
         self.output.extend_from_slice(request);
         self.unflushed = true;
     }
 
     /// Sends a command and waits for its reply. No other command may be outstanding.
     pub(crate) async fn ask(&mut self, words: &[&str]) -> Result<Frame, Failure> {
-        self.say(words);
-        self.answer().await
+        self.queue(words);
+        self.next_reply().await
     }
 
     /// The reply to the oldest command that has had none.
-    pub(super) async fn answer(&mut self) -> Result<Frame, Failure> {
+    pub(super) async fn next_reply(&mut self) -> Result<Frame, Failure> {
         loop {
             if let Incoming::Reply(reply) = self.next().await? {
                 return Ok(reply);
@@ -155,10 +155,10 @@ impl PipelinedConnection {
 
     /// Returns whether it consumed a leading PONG. That is the most common reply, so it is not copied.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        READ.with_borrow_mut(|room| {
-            let mut room = ReadBuf::new(room);
-            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut room))?;
-            let read = room.filled();
+        READ.with_borrow_mut(|buffer| {
+            let mut buffer = ReadBuf::new(buffer);
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
+            let read = buffer.filled();
             if read.is_empty() {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
@@ -190,7 +190,7 @@ impl PipelinedConnection {
 
 impl Inbox {
     fn is_between_values(&self) -> bool {
-        self.bytes.is_empty() && self.begun.is_none() && self.skip == 0
+        self.bytes.is_empty() && self.partial.is_none() && self.skip == 0
     }
 
     fn take(&mut self) -> Result<Option<Incoming>, ProtocolError> {
@@ -201,18 +201,18 @@ impl Inbox {
             if self.bytes.is_empty() {
                 return Ok(None);
             }
-            let begun = if self.begun.is_some() {
-                Begun::Other
+            let prefix = if self.partial.is_some() {
+                Prefix::Other
             } else {
-                Begun::of(&self.bytes)
+                Prefix::of(&self.bytes)
             };
-            match begun {
-                Begun::Unclear => return Ok(None),
-                Begun::Hello { header, length } if length > MAX_PAYLOAD => {
+            match prefix {
+                Prefix::Incomplete => return Ok(None),
+                Prefix::Hello { header, length } if length > MAX_PAYLOAD => {
                     self.bytes.advance(header);
                     self.skip = length.saturating_add(2);
                 }
-                Begun::Hello { header, length } => {
+                Prefix::Hello { header, length } => {
                     let whole = header.saturating_add(length).saturating_add(2);
                     if self.bytes.len() < whole {
                         return Ok(None);
@@ -224,11 +224,11 @@ impl Inbox {
                         return Ok(Some(Incoming::Hello(text.to_owned())));
                     }
                 }
-                Begun::Other => {
-                    let begun = self.begun.take();
-                    let mut decoder = begun.map_or_else(|| FrameDecoder::new(LIMITS), |begun| *begun);
+                Prefix::Other => {
+                    let partial = self.partial.take();
+                    let mut decoder = partial.map_or_else(|| FrameDecoder::new(LIMITS), |begun| *begun);
                     let frame = decoder.decode(&mut self.bytes)?;
-                    self.begun = frame.is_none().then(|| Box::new(decoder));
+                    self.partial = frame.is_none().then(|| Box::new(decoder));
                     return Ok(frame.map(|frame| match frame {
                         Frame::Push(_) => payload(&frame).map_or(Incoming::Push(frame), Incoming::Hello),
                         reply => Incoming::Reply(reply),
@@ -240,7 +240,7 @@ impl Inbox {
 }
 
 /// The kind of message with which a buffer starts.
-enum Begun {
+enum Prefix {
     /// A message on the hello channel, with the lengths of its header and payload.
     Hello {
         header: usize,
@@ -248,21 +248,21 @@ enum Begun {
     },
     Other,
     /// More bytes are needed to decide.
-    Unclear,
+    Incomplete,
 }
 
-impl Begun {
+impl Prefix {
     fn of(bytes: &[u8]) -> Self {
-        let Some(rest) = bytes.strip_prefix(HELLO) else {
-            return if HELLO.starts_with(bytes) {
-                Self::Unclear
+        let Some(rest) = bytes.strip_prefix(HELLO_PREFIX) else {
+            return if HELLO_PREFIX.starts_with(bytes) {
+                Self::Incomplete
             } else {
                 Self::Other
             };
         };
-        let Some(end) = rest.iter().take(LENGTH).position(|byte| *byte == b'\n') else {
-            return if rest.len() < LENGTH {
-                Self::Unclear
+        let Some(end) = rest.iter().take(MAX_LENGTH_BYTES).position(|byte| *byte == b'\n') else {
+            return if rest.len() < MAX_LENGTH_BYTES {
+                Self::Incomplete
             } else {
                 Self::Other
             };
@@ -273,7 +273,7 @@ impl Begun {
             .and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
         match length {
             Some(length) => Self::Hello {
-                header: HELLO.len().saturating_add(end).saturating_add(1),
+                header: HELLO_PREFIX.len().saturating_add(end).saturating_add(1),
                 length,
             },
             None => Self::Other,

@@ -2,7 +2,7 @@ use sentinel_proto::resp::Protocol;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::super::fake::{pushed, soon};
+use super::super::fake::{in_time, pushed};
 use super::*;
 
 async fn pair() -> (PipelinedConnection, TcpStream) {
@@ -103,21 +103,30 @@ fn invalid_utf8_is_dropped_and_invalid_resp_is_an_error() {
 
 #[tokio::test]
 async fn ask_skips_pushes_until_the_reply() {
-    let (mut dialogue, mut server) = pair().await;
+    let (mut connection, mut server) = pair().await;
     server.write_all(pushed("x").as_bytes()).await.unwrap();
     server.write_all(b">1\r\n$1\r\ny\r\n+PONG\r\n").await.unwrap();
-    assert_eq!(soon(dialogue.ask(&["PING"])).await, Ok(Frame::simple("PONG")));
+    assert_eq!(
+        in_time(connection.ask(&["PING"])).await,
+        Ok(Frame::simple("PONG"))
+    );
     let mut asked = [0; 14];
-    soon(server.read_exact(&mut asked)).await.unwrap();
+    in_time(server.read_exact(&mut asked)).await.unwrap();
     assert_eq!(&asked, b"*1\r\n$4\r\nPING\r\n");
 }
 
 #[tokio::test]
 async fn eof_and_protocol_errors_are_distinguished() {
-    let (mut dialogue, server) = pair().await;
+    let (mut connection, server) = pair().await;
     drop(server);
-    assert_eq!(soon(dialogue.next()).await.unwrap_err().0, LinkFailure::Closed);
-    let (mut dialogue, mut server) = pair().await;
+    assert_eq!(
+        in_time(connection.next()).await.unwrap_err().0,
+        LinkFailure::Closed
+    );
+    let (mut connection, mut server) = pair().await;
     server.write_all(b"SSH-2.0\r\n").await.unwrap();
-    assert_eq!(soon(dialogue.next()).await.unwrap_err().0, LinkFailure::Protocol);
+    assert_eq!(
+        in_time(connection.next()).await.unwrap_err().0,
+        LinkFailure::Protocol
+    );
 }

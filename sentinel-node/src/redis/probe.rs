@@ -32,16 +32,16 @@ use sentinel_proto::resp::Frame;
 use tokio::time::Sleep;
 
 use super::channel::{Relay, Relayed};
-use super::connect::{Conversation, converse};
-use super::hello::{Hearing, HelloPort, PublishResult, SharedHearing};
+use super::connect::{Connected, connect_pipelined};
+use super::hello::{HelloPort, PublishResult, Reception, SharedReception};
 use super::info_text::InfoText;
 use super::link::LinkSettings;
 use super::pipeline::{Failure, Incoming, PipelinedConnection};
 use super::reply;
-use super::warnings::Complaint;
+use super::warnings::Warnings;
 
 /// The delays before subscribing to hellos is tried again.
-struct Waits {
+struct RetryDelays {
     /// After a refusal. The server may be upgraded, or the user may be granted permission.
     refused: Duration,
     /// After the connection has repeatedly ended during the attempt.
@@ -50,7 +50,7 @@ struct Waits {
     busy: Duration,
 }
 
-const WAITS: Waits = Waits {
+const RETRY_DELAYS: RetryDelays = RetryDelays {
     refused: Duration::from_secs(300),
     unanswered: Duration::from_secs(60),
     busy: Duration::from_secs(5),
@@ -61,7 +61,7 @@ const NEW_FOR_PROBES: u32 = 30;
 
 /// A command that is waiting for its reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum Sent {
     Ping { with_role: bool },
     Role,
     Info { full: bool },
@@ -73,30 +73,30 @@ enum Asked {
 }
 
 /// An open connection and the commands in flight on it.
-struct Present {
+struct Session {
     generation: u64,
     settings: Arc<LinkSettings>,
     /// Whether any command is renamed. Copied here, because reading the settings would cost each probe a cache miss.
     has_renamed: bool,
-    dialogue: PipelinedConnection,
-    unanswered: VecDeque<Asked>,
+    connection: PipelinedConnection,
+    unanswered: VecDeque<Sent>,
     /// The reply to PING, kept until the reply to ROLE arrives.
     ping: Option<PingAnswer>,
     /// A subscription has been attempted on this connection.
-    listens: bool,
+    tried_subscribe: bool,
     relayed: Option<Box<Relayed>>,
     /// Where the address is a host name: the IP that answered, and the number of probes sent.
-    named: Option<Box<(std::net::IpAddr, u32)>>,
+    resolved: Option<Box<(std::net::IpAddr, u32)>>,
 }
 
 /// A failed subscription, and the timer for retrying it.
 struct Refusal {
     settings: Arc<LinkSettings>,
-    hearing: Hearing,
-    over: Pin<Box<Sleep>>,
+    reception: Reception,
+    retry_timer: Pin<Box<Sleep>>,
 }
 
-type Connecting = BoxFuture<'static, (u64, Arc<LinkSettings>, Result<Conversation, Failure>)>;
+type Connecting = BoxFuture<'static, (u64, Arc<LinkSettings>, Result<Connected, Failure>)>;
 
 /// A request from the monitor.
 #[derive(Debug)]
@@ -130,17 +130,17 @@ pub enum ProbeRequest {
 pub struct Probe {
     settings: Arc<ArcSwap<LinkSettings>>,
     hellos: Arc<HelloPort>,
-    hearing: SharedHearing,
-    present: Option<Present>,
+    reception: SharedReception,
+    session: Option<Session>,
     connecting: Option<Connecting>,
     refusal: Option<Box<Refusal>>,
     /// The last connection ended during the subscription. Once may be a coincidence, since reconfiguring a server kills its
     /// clients, and backing off then would lose a minute of hellos.
     ended_unanswered: bool,
-    complaint: Complaint,
-    waits: &'static Waits,
+    warnings: Warnings,
+    retry_delays: &'static RetryDelays,
     /// The generation of a closed connection on which a probe was requested.
-    gone: Option<u64>,
+    closed_generation: Option<u64>,
     info: Option<InfoText>,
     relayed: Option<mpsc::Receiver<Box<Relayed>>>,
 }
@@ -149,19 +149,19 @@ impl Probe {
     pub(super) fn new(
         settings: Arc<ArcSwap<LinkSettings>>,
         hellos: Arc<HelloPort>,
-        hearing: SharedHearing,
+        reception: SharedReception,
     ) -> Self {
         Self {
             settings,
             hellos,
-            hearing,
-            present: None,
+            reception,
+            session: None,
             connecting: None,
             refusal: None,
             ended_unanswered: false,
-            complaint: Complaint::default(),
-            waits: &WAITS,
-            gone: None,
+            warnings: Warnings::default(),
+            retry_delays: &RETRY_DELAYS,
+            closed_generation: None,
             info: None,
             relayed: None,
         }
@@ -182,7 +182,7 @@ impl Probe {
 
     /// Sends queued requests and returns the next observation. Must be called after each request.
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<MonitorInput> {
-        if self.present.as_ref().is_some_and(Present::has_moved) {
+        if self.session.as_ref().is_some_and(Session::has_moved) {
             self.close();
             self.info = None;
             return Poll::Ready(MonitorInput::Moved);
@@ -190,12 +190,12 @@ impl Probe {
         while let Some(Poll::Ready(Some(relayed))) =
             self.relayed.as_mut().map(|queue| queue.poll_next_unpin(cx))
         {
-            if let Some(present) = &mut self.present {
-                present.relay(relayed);
+            if let Some(session) = &mut self.session {
+                session.relay(relayed);
             }
         }
         loop {
-            if let Some(generation) = self.gone.take() {
+            if let Some(generation) = self.closed_generation.take() {
                 let failure = LinkFailure::Closed;
                 return Poll::Ready(MonitorInput::LinkFailed { generation, failure });
             }
@@ -208,21 +208,21 @@ impl Probe {
                 return Poll::Ready(self.connected(generation, settings, result));
             }
             let incoming = self
-                .present
+                .session
                 .as_mut()
-                .map(|present| present.dialogue.poll_next(cx));
+                .map(|session| session.connection.poll_next(cx));
             if let Some(Poll::Ready(incoming)) = incoming {
                 match self.received(incoming) {
                     Some(input) => return Poll::Ready(input),
                     None => continue,
                 }
             }
-            let is_over = |refusal: &mut Box<Refusal>| refusal.over.as_mut().poll(cx).is_ready();
+            let is_over = |refusal: &mut Box<Refusal>| refusal.retry_timer.as_mut().poll(cx).is_ready();
             if !self.refusal.as_mut().is_some_and(is_over) {
                 return Poll::Pending;
             }
             self.refusal = None;
-            self.listen();
+            self.subscribe();
         }
     }
 
@@ -236,7 +236,7 @@ impl Probe {
                 let settings = self.settings.load_full();
                 let limit = Duration::from_millis(timeout_ms);
                 self.connecting = Some(Box::pin(async move {
-                    let result = converse(&settings, "probe", limit).await;
+                    let result = connect_pipelined(&settings, "probe", limit).await;
                     (generation, settings, result)
                 }));
             }
@@ -244,28 +244,28 @@ impl Probe {
             ProbeRequest::Probe {
                 generation,
                 with_role,
-            } => match self.present.as_mut().filter(|p| p.generation == generation) {
-                Some(present) => {
+            } => match self.session.as_mut().filter(|p| p.generation == generation) {
+                Some(session) => {
                     self.connecting = None;
-                    present.probe(with_role);
+                    session.probe(with_role);
                 }
-                None => self.gone = Some(generation),
+                None => self.closed_generation = Some(generation),
             },
             ProbeRequest::Info { full } => {
-                if let Some(present) = self.present.as_mut().filter(|p| !p.awaits_info()) {
+                if let Some(session) = self.session.as_mut().filter(|p| !p.awaits_info()) {
                     let settings = self.settings.load();
                     let words = [settings.name("INFO"), "replication"];
                     let asked = if full { words.get(..1) } else { words.get(..) };
-                    present.ask(Asked::Info { full }, asked.unwrap_or_default());
+                    session.queue(Sent::Info { full }, asked.unwrap_or_default());
                 }
             }
-            ProbeRequest::Publish(text) => match &mut self.present {
+            ProbeRequest::Publish(text) => match &mut self.session {
                 // Skip this hello, because the next one repeats it.
-                Some(present) if present.unanswered.contains(&Asked::Publish) => {}
-                Some(present) => {
+                Some(session) if session.unanswered.contains(&Sent::Publish) => {}
+                Some(session) => {
                     let settings = self.settings.load();
                     let words = [settings.name("PUBLISH"), HELLO_CHANNEL, &text];
-                    present.ask(Asked::Publish, &words);
+                    session.queue(Sent::Publish, &words);
                 }
                 None => self.published(PublishResult::Unreachable("not connected".to_owned())),
             },
@@ -276,25 +276,25 @@ impl Probe {
         &mut self,
         generation: u64,
         settings: Arc<LinkSettings>,
-        result: Result<Conversation, Failure>,
+        result: Result<Connected, Failure>,
     ) -> MonitorInput {
         match result {
-            Ok((dialogue, refused)) => {
+            Ok((connection, refused)) => {
                 self.close();
-                if let Some(said) = self.complaint.of_login(refused) {
-                    tracing::warn!("{} {said}", settings.address);
+                if let Some(warning) = self.warnings.on_login(refused) {
+                    tracing::warn!("{} {warning}", settings.address);
                 }
-                if let Some(ip) = dialogue.local_ip() {
-                    self.hellos.local(ip);
+                if let Some(ip) = connection.local_ip() {
+                    self.hellos.report_local_ip(ip);
                 }
                 self.refusal = self.refusal.take().filter(|r| *r.settings == *settings);
-                self.present = Some(Present::new(generation, settings, dialogue));
-                self.show(self.refusal.as_ref().map_or(Hearing::Unknown, |r| r.hearing));
+                self.session = Some(Session::new(generation, settings, connection));
+                self.set_reception(self.refusal.as_ref().map_or(Reception::Unknown, |r| r.reception));
                 MonitorInput::LinkUp { generation }
             }
             Err((failure, text)) => {
-                if let Some(said) = self.complaint.of_connect(failure, &text) {
-                    tracing::warn!("{} {said}", settings.address);
+                if let Some(warning) = self.warnings.on_connect_error(failure, &text) {
+                    tracing::warn!("{} {warning}", settings.address);
                 }
                 MonitorInput::LinkFailed { generation, failure }
             }
@@ -302,19 +302,19 @@ impl Probe {
     }
 
     fn received(&mut self, incoming: Result<Incoming, Failure>) -> Option<MonitorInput> {
-        let present = self.present.as_mut()?;
+        let session = self.session.as_mut()?;
         match incoming {
             Ok(Incoming::Reply(reply)) => return self.replied(&reply),
-            Ok(Incoming::Hello(payload)) => self.hellos.heard(&present.settings.address, payload),
+            Ok(Incoming::Hello(payload)) => self.hellos.received(&session.settings.address, payload),
             Ok(Incoming::Push(push)) => {
-                if is_subscribed(&push) && present.unanswered.front() == Some(&Asked::Subscribe) {
-                    present.unanswered.pop_front();
+                if is_subscribed(&push) && session.unanswered.front() == Some(&Sent::Subscribe) {
+                    session.unanswered.pop_front();
                     self.ended_unanswered = false;
-                    self.show(Hearing::Pushed);
+                    self.set_reception(Reception::Pushed);
                 }
             }
             Err((failure, _)) => {
-                let generation = present.generation;
+                let generation = session.generation;
                 self.close();
                 return Some(MonitorInput::LinkFailed { generation, failure });
             }
@@ -323,46 +323,46 @@ impl Probe {
     }
 
     fn replied(&mut self, reply: &Frame) -> Option<MonitorInput> {
-        let present = self.present.as_mut()?;
-        match present.unanswered.pop_front() {
+        let session = self.session.as_mut()?;
+        match session.unanswered.pop_front() {
             // An unsolicited reply is a server's last message before it closes the connection.
-            None | Some(Asked::Resp2) => {}
-            Some(Asked::Ping { with_role: true }) => present.ping = Some(reply::ping(reply)),
-            Some(Asked::Ping { with_role: false }) => {
+            None | Some(Sent::Resp2) => {}
+            Some(Sent::Ping { with_role: true }) => session.ping = Some(reply::ping(reply)),
+            Some(Sent::Ping { with_role: false }) => {
                 return self.probed(reply::ping(reply), RoleAnswer::NotAsked);
             }
-            Some(Asked::Role) => {
-                let ping = present.ping.take()?;
+            Some(Sent::Role) => {
+                let ping = session.ping.take()?;
                 return self.probed(ping, reply::role_of(reply));
             }
-            Some(Asked::Info { full }) => return self.informed(full, reply),
-            Some(Asked::Relayed) => present.relay_reply(reply),
-            Some(Asked::Publish) => {
+            Some(Sent::Info { full }) => return self.on_info(full, reply),
+            Some(Sent::Relayed) => session.relay_reply(reply),
+            Some(Sent::Publish) => {
                 let refused = reply::frame_error(reply).map(PublishResult::Refused);
                 self.published(refused.unwrap_or(PublishResult::Published));
             }
-            Some(Asked::Resp3) if is_resp3(reply) => {
+            Some(Sent::Resp3) if is_resp3(reply) => {
                 let settings = self.settings.load();
                 let words = [settings.name("SUBSCRIBE"), HELLO_CHANNEL];
-                present.ask(Asked::Subscribe, &words);
+                session.queue(Sent::Subscribe, &words);
             }
-            Some(Asked::Resp3) => self.refused(reply, Hearing::NoResp3),
-            Some(Asked::Subscribe) => {
+            Some(Sent::Resp3) => self.refused(reply, Reception::NoResp3),
+            Some(Sent::Subscribe) => {
                 let settings = self.settings.load();
-                present.ask(Asked::Resp2, &[settings.name("HELLO"), "2"]);
-                self.refused(reply, Hearing::NoSubscription);
+                session.queue(Sent::Resp2, &[settings.name("HELLO"), "2"]);
+                self.refused(reply, Reception::NoSubscription);
             }
         }
         None
     }
 
     fn probed(&mut self, ping: PingAnswer, role: RoleAnswer) -> Option<MonitorInput> {
-        let generation = self.present.as_ref()?.generation;
-        if let Some(said) = self.complaint.of_ping(&ping) {
-            tracing::warn!("{} {said}", self.settings.load().address);
+        let generation = self.session.as_ref()?.generation;
+        if let Some(warning) = self.warnings.on_ping(&ping) {
+            tracing::warn!("{} {warning}", self.settings.load().address);
         }
         if self.refusal.is_none() {
-            self.listen();
+            self.subscribe();
         }
         Some(MonitorInput::Probed {
             generation,
@@ -371,7 +371,7 @@ impl Probe {
         })
     }
 
-    fn informed(&mut self, full: bool, reply: &Frame) -> Option<MonitorInput> {
+    fn on_info(&mut self, full: bool, reply: &Frame) -> Option<MonitorInput> {
         let text = reply.as_bytes().filter(|_| reply.as_error().is_none())?;
         Some(match full {
             true => {
@@ -388,84 +388,86 @@ impl Probe {
     }
 
     /// Starts the subscription to hellos, unless this connection has one already.
-    fn listen(&mut self) {
-        if let Some(present) = self.present.as_mut().filter(|p| !p.listens) {
-            present.listens = true;
-            present.ask(Asked::Resp3, &[self.settings.load().name("HELLO"), "3"]);
+    fn subscribe(&mut self) {
+        if let Some(session) = self.session.as_mut().filter(|p| !p.tried_subscribe) {
+            session.tried_subscribe = true;
+            session.queue(Sent::Resp3, &[self.settings.load().name("HELLO"), "3"]);
         }
     }
 
-    fn refused(&mut self, reply: &Frame, hearing: Hearing) {
+    fn refused(&mut self, reply: &Frame, reception: Reception) {
         let why = reply::frame_error(reply).unwrap_or_else(|| "an unexpected answer".to_owned());
         let code = why.split([' ', ':']).next().unwrap_or_default();
-        let (hearing, wait) = match code {
-            "BUSY" | "LOADING" | "MASTERDOWN" | "TRYAGAIN" => (Hearing::Unknown, self.waits.busy),
-            _ => (hearing, self.waits.refused),
+        let (reception, wait) = match code {
+            "BUSY" | "LOADING" | "MASTERDOWN" | "TRYAGAIN" => (Reception::Unknown, self.retry_delays.busy),
+            _ => (reception, self.retry_delays.refused),
         };
         tracing::debug!(
             "{}: cannot subscribe to hello messages on the probe connection: {why}",
             self.settings.load().address
         );
         self.ended_unanswered = false;
-        self.wait(hearing, wait);
-        self.show(hearing);
+        self.schedule_retry(reception, wait);
+        self.set_reception(reception);
     }
 
     /// Records a refusal and schedules the retry, which may use the same connection.
-    fn wait(&mut self, hearing: Hearing, wait: Duration) {
-        if let Some(present) = &mut self.present {
-            present.listens = false;
+    fn schedule_retry(&mut self, reception: Reception, wait: Duration) {
+        if let Some(session) = &mut self.session {
+            session.tried_subscribe = false;
             self.refusal = Some(Box::new(Refusal {
-                settings: Arc::clone(&present.settings),
-                hearing,
-                over: Box::pin(tokio::time::sleep(wait)),
+                settings: Arc::clone(&session.settings),
+                reception,
+                retry_timer: Box::pin(tokio::time::sleep(wait)),
             }));
         }
     }
 
     fn close(&mut self) {
-        let asks =
-            |p: &Present| p.unanswered.contains(&Asked::Resp3) || p.unanswered.contains(&Asked::Subscribe);
-        if self.present.as_ref().is_some_and(asks) && std::mem::replace(&mut self.ended_unanswered, true) {
-            self.wait(Hearing::NoResp3, self.waits.unanswered);
+        let is_subscribing =
+            |p: &Session| p.unanswered.contains(&Sent::Resp3) || p.unanswered.contains(&Sent::Subscribe);
+        if self.session.as_ref().is_some_and(is_subscribing)
+            && std::mem::replace(&mut self.ended_unanswered, true)
+        {
+            self.schedule_retry(Reception::NoResp3, self.retry_delays.unanswered);
         }
-        let unanswered = self.present.take().map(|present| present.unanswered);
-        if unanswered.is_some_and(|asked| asked.contains(&Asked::Publish)) {
+        let unanswered = self.session.take().map(|session| session.unanswered);
+        if unanswered.is_some_and(|asked| asked.contains(&Sent::Publish)) {
             self.published(PublishResult::Unreachable("the connection ended".to_owned()));
         }
-        self.show(Hearing::Unknown);
+        self.set_reception(Reception::Unknown);
     }
 
-    fn show(&self, hearing: Hearing) {
-        if self.hearing.get() != hearing {
-            self.hearing.set(hearing);
-            (self.hellos.hearing_changed)();
+    fn set_reception(&self, reception: Reception) {
+        if self.reception.get() != reception {
+            self.reception.set(reception);
+            (self.hellos.reception_changed)();
         }
     }
 }
 
-impl Present {
-    fn new(generation: u64, settings: Arc<LinkSettings>, dialogue: PipelinedConnection) -> Self {
+impl Session {
+    fn new(generation: u64, settings: Arc<LinkSettings>, connection: PipelinedConnection) -> Self {
         Self {
             generation,
-            named: dialogue
+            resolved: connection
                 .peer_ip()
                 .filter(|_| settings.address.ip().is_none())
                 .map(|ip| Box::new((ip, 0))),
             has_renamed: !settings.renamed.is_empty(),
             settings,
-            dialogue,
+            connection,
             unanswered: VecDeque::new(),
             ping: None,
-            listens: false,
+            tried_subscribe: false,
             relayed: None,
         }
     }
 
     fn has_moved(&self) -> bool {
-        self.named
+        self.resolved
             .as_ref()
-            .is_some_and(|named| self.settings.has_moved_from(Some(named.0)))
+            .is_some_and(|resolved| self.settings.has_moved_from(Some(resolved.0)))
     }
 
     /// Sends commands, unless they are meant for an earlier connection or nobody waits for them any more.
@@ -474,9 +476,9 @@ impl Present {
             .generation
             .is_none_or(|generation| generation == self.generation);
         if is_meant && self.relayed.is_none() && !relayed.answer.is_canceled() {
-            self.dialogue.say_encoded(&relayed.request);
+            self.connection.queue_encoded(&relayed.request);
             self.unanswered
-                .extend(std::iter::repeat_n(Asked::Relayed, relayed.count));
+                .extend(std::iter::repeat_n(Sent::Relayed, relayed.count));
             self.relayed = Some(relayed);
         }
     }
@@ -493,35 +495,35 @@ impl Present {
 
     fn awaits_info(&self) -> bool {
         let mut unanswered = self.unanswered.iter();
-        unanswered.any(|asked| matches!(asked, Asked::Info { .. }))
+        unanswered.any(|asked| matches!(asked, Sent::Info { .. }))
     }
 
     fn probe(&mut self, with_role: bool) {
-        if let Some((_, probes)) = self.named.as_deref_mut() {
+        if let Some((_, probes)) = self.resolved.as_deref_mut() {
             *probes = probes.saturating_add(1);
             self.settings
                 .outgoing
-                .names()
-                .watch(&self.settings.address.host, *probes < NEW_FOR_PROBES);
+                .resolver()
+                .keep_fresh(&self.settings.address.host, *probes < NEW_FOR_PROBES);
         }
-        self.ask_word(Asked::Ping { with_role }, "PING", b"*1\r\n$4\r\nPING\r\n");
+        self.queue_simple(Sent::Ping { with_role }, "PING", b"*1\r\n$4\r\nPING\r\n");
         if with_role {
-            self.ask_word(Asked::Role, "ROLE", b"*1\r\n$4\r\nROLE\r\n");
+            self.queue_simple(Sent::Role, "ROLE", b"*1\r\n$4\r\nROLE\r\n");
         }
     }
 
     /// `usual` is the encoded command, for use when no command is renamed.
-    fn ask_word(&mut self, what: Asked, command: &str, usual: &[u8]) {
+    fn queue_simple(&mut self, kind: Sent, command: &str, usual: &[u8]) {
         match self.has_renamed {
-            true => self.dialogue.say(&[self.settings.name(command)]),
-            false => self.dialogue.say_encoded(usual),
+            true => self.connection.queue(&[self.settings.name(command)]),
+            false => self.connection.queue_encoded(usual),
         }
-        self.unanswered.push_back(what);
+        self.unanswered.push_back(kind);
     }
 
-    fn ask(&mut self, what: Asked, words: &[&str]) {
-        self.dialogue.say(words);
-        self.unanswered.push_back(what);
+    fn queue(&mut self, kind: Sent, words: &[&str]) {
+        self.connection.queue(words);
+        self.unanswered.push_back(kind);
     }
 }
 

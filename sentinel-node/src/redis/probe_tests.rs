@@ -4,7 +4,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::RoleReport;
 use tokio::sync::mpsc;
 
-use super::super::fake::{Fake, Peer, Reports, pushed, soon};
+use super::super::fake::{FakeServer, Peer, Reports, in_time, pushed};
 use super::super::hello::HelloEvent;
 use super::super::link::Deliver;
 use super::*;
@@ -15,10 +15,10 @@ const ROLE: &str = "*3\r\n$6\r\nmaster\r\n:7\r\n*0\r\n";
 
 /// A probe that is driven as a monitor would drive it, and its fake server.
 struct World {
-    fake: Fake,
+    fake: FakeServer,
     requests: mpsc::Sender<ProbeRequest>,
     settings: Arc<ArcSwap<LinkSettings>>,
-    hearing: SharedHearing,
+    reception: SharedReception,
     reports: Reports,
     generation: u64,
 }
@@ -37,23 +37,23 @@ async fn run(mut probe: Probe, mut requests: mpsc::Receiver<ProbeRequest>, deliv
 
 impl World {
     async fn new() -> Self {
-        Self::with(WAITS).await
+        Self::with(RETRY_DELAYS).await
     }
 
-    async fn with(waits: Waits) -> Self {
-        let fake = Fake::start().await;
+    async fn with(waits: RetryDelays) -> Self {
+        let fake = FakeServer::start().await;
         let settings = Arc::new(ArcSwap::from_pointee(fake.settings()));
         let (ports, reports) = Reports::new();
-        let hearing = SharedHearing::default();
+        let reception = SharedReception::default();
         let (requests, asked) = mpsc::channel(8);
-        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos, hearing.clone());
-        probe.waits = Box::leak(Box::new(waits));
+        let mut probe = Probe::new(Arc::clone(&settings), ports.hellos, reception.clone());
+        probe.retry_delays = Box::leak(Box::new(waits));
         tokio::spawn(run(probe, asked, ports.deliver));
         Self {
             fake,
             requests,
             settings,
-            hearing,
+            reception,
             reports,
             generation: 0,
         }
@@ -110,7 +110,7 @@ impl World {
     async fn probe(&mut self, peer: &mut Peer, answer: &str) -> PingAnswer {
         self.ask_probe(false).await;
         peer.expect(&["PING"]).await;
-        peer.say(answer).await;
+        peer.send(answer).await;
         self.probed().await.0
     }
 
@@ -124,9 +124,9 @@ impl World {
         }
     }
 
-    async fn until(&mut self, hearing: Hearing) {
-        soon(async {
-            while self.hearing.get() != hearing {
+    async fn until(&mut self, reception: Reception) {
+        in_time(async {
+            while self.reception.get() != reception {
                 tokio::task::yield_now().await;
             }
         })
@@ -134,21 +134,21 @@ impl World {
     }
 
     /// Asserts that the server receives nothing but probes.
-    async fn is_not_asked(&mut self, peer: &mut Peer) {
+    async fn assert_only_probes(&mut self, peer: &mut Peer) {
         for _ in 0..2 {
             assert_eq!(self.probe(peer, "+PONG\r\n").await, Ok("PONG".into()));
         }
     }
 
     /// Opens a connection that is subscribed to hellos.
-    async fn listening(&mut self) -> Peer {
+    async fn connect_subscribed(&mut self) -> Peer {
         let mut peer = self.connect().await;
         self.probe(&mut peer, "+PONG\r\n").await.unwrap();
         peer.expect(&["HELLO", "3"]).await;
-        peer.say(RESP3).await;
+        peer.send(RESP3).await;
         peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
-        peer.say(SUBSCRIBED).await;
-        self.until(Hearing::Pushed).await;
+        peer.send(SUBSCRIBED).await;
+        self.until(Reception::Pushed).await;
         peer
     }
 }
@@ -156,7 +156,7 @@ impl World {
 #[tokio::test]
 async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
     let mut world = World::new().await;
-    let mut peer = world.listening().await;
+    let mut peer = world.connect_subscribed().await;
     world.request(ProbeRequest::Info { full: true }).await;
     world.ask_probe(true).await;
     world.request(ProbeRequest::Publish(Arc::from("2,a"))).await;
@@ -165,15 +165,15 @@ async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
     peer.expect(&["ROLE"]).await;
     peer.expect(&["PUBLISH", HELLO_CHANNEL, "2,a"]).await;
     let info = format!("role:master\r\nx:{}\r\n", "y".repeat(100_000));
-    peer.say(&format!("={}\r\ntxt:{info}\r\n", info.len() + 4)).await;
+    peer.send(&format!("={}\r\ntxt:{info}\r\n", info.len() + 4)).await;
     match world.reports.input().await {
         MonitorInput::FullInfo(report) => assert_eq!(report.role, Some(ReportedRole::Master)),
         other => panic!("{other:?}"),
     }
-    peer.say(&format!("+PONG\r\n{ROLE}")).await;
-    peer.say("-NOPERM no channel\r\n").await;
+    peer.send(&format!("+PONG\r\n{ROLE}")).await;
+    peer.send("-NOPERM no channel\r\n").await;
     assert_eq!(world.probed().await.0, Ok("PONG".into()));
-    match world.reports.notice().await {
+    match world.reports.hello_event().await {
         HelloEvent::Published { result, .. } => {
             assert_eq!(result, PublishResult::Refused("NOPERM no channel".to_owned()));
         }
@@ -186,13 +186,13 @@ async fn info_a_probe_and_a_hello_are_pipelined_on_one_connection() {
 #[tokio::test]
 async fn interleaved_hellos_are_not_taken_for_replies() {
     let mut world = World::new().await;
-    let mut peer = world.listening().await;
-    peer.say(&pushed("a")).await;
+    let mut peer = world.connect_subscribed().await;
+    peer.send(&pushed("a")).await;
     assert_eq!(
-        world.reports.notice().await,
-        HelloEvent::Heard(crate::redis::hello::HelloHeard {
+        world.reports.hello_event().await,
+        HelloEvent::Received(crate::redis::hello::ReceivedHello {
             master: crate::redis::fake::master(),
-            on: world.fake.address(),
+            server: world.fake.address(),
             payload: "a".to_owned(),
         })
     );
@@ -200,8 +200,8 @@ async fn interleaved_hellos_are_not_taken_for_replies() {
     peer.expect(&["PING"]).await;
     peer.expect(&["ROLE"]).await;
     // A push is never a reply, even if it looks like the confirmation of SUBSCRIBE.
-    peer.say(&(pushed("b") + SUBSCRIBED)).await;
-    peer.say(&("+PONG\r\n".to_owned() + &pushed("c") + ROLE + &pushed("d")))
+    peer.send(&(pushed("b") + SUBSCRIBED)).await;
+    peer.send(&("+PONG\r\n".to_owned() + &pushed("c") + ROLE + &pushed("d")))
         .await;
     let (ping, role) = world.probed().await;
     assert_eq!(ping, Ok("PONG".into()));
@@ -210,15 +210,15 @@ async fn interleaved_hellos_are_not_taken_for_replies() {
         RoleAnswer::Role(RoleReport::Master { offset: 7, .. })
     ));
     for text in ["b", "c", "d"] {
-        assert_eq!(world.reports.heard().await, text);
+        assert_eq!(world.reports.hello_payload().await, text);
     }
     // Only pushes: the probe stays unanswered.
     world.ask_probe(false).await;
     peer.expect(&["PING"]).await;
-    peer.say(&(pushed("+PONG") + ">1\r\n+PONG\r\n")).await;
-    assert_eq!(world.reports.heard().await, "+PONG");
+    peer.send(&(pushed("+PONG") + ">1\r\n+PONG\r\n")).await;
+    assert_eq!(world.reports.hello_payload().await, "+PONG");
     assert!(world.reports.inputs.is_empty());
-    peer.say("-LOADING Redis is loading\r\n").await;
+    peer.send("-LOADING Redis is loading\r\n").await;
     assert_eq!(world.probed().await.0, Err("LOADING Redis is loading".to_owned()));
 }
 
@@ -240,8 +240,8 @@ async fn a_probe_waits_for_the_answer_to_role_and_errors_are_handed_on() {
         world.ask_probe(true).await;
         peer.expect(&["PING"]).await;
         peer.expect(&["ROLE"]).await;
-        peer.say(ping).await;
-        peer.say(role).await;
+        peer.send(ping).await;
+        peer.send(role).await;
         let answered = world.probed().await;
         assert_eq!(answered.1, expected, "{role}");
         match ping.strip_prefix('-') {
@@ -251,7 +251,7 @@ async fn a_probe_waits_for_the_answer_to_role_and_errors_are_handed_on() {
         // HELLO follows the first probe, and this server does not support it.
         if ping == "+PONG\r\n" {
             peer.expect(&["HELLO", "3"]).await;
-            peer.say("-ERR unknown command 'HELLO'\r\n").await;
+            peer.send("-ERR unknown command 'HELLO'\r\n").await;
         }
     }
 }
@@ -268,15 +268,15 @@ async fn a_server_without_resp3_is_remembered_until_the_settings_change() {
         let mut peer = world.connect().await;
         world.probe(&mut peer, "+PONG\r\n").await.unwrap();
         peer.expect(&["HELLO", "3"]).await;
-        peer.say(refusal).await;
-        world.until(Hearing::NoResp3).await;
-        world.is_not_asked(&mut peer).await;
+        peer.send(refusal).await;
+        world.until(Reception::NoResp3).await;
+        world.assert_only_probes(&mut peer).await;
         drop(peer);
         assert_eq!(world.failed().await, LinkFailure::Closed);
-        world.until(Hearing::Unknown).await;
+        world.until(Reception::Unknown).await;
         let mut peer = world.connect().await;
-        world.until(Hearing::NoResp3).await;
-        world.is_not_asked(&mut peer).await;
+        world.until(Reception::NoResp3).await;
+        world.assert_only_probes(&mut peer).await;
 
         let mut settings = world.fake.settings();
         settings.renamed.insert("HELLO".to_owned(), "hi".to_owned());
@@ -293,27 +293,27 @@ async fn where_the_subscription_is_refused_the_connection_goes_back_to_resp2() {
     let mut peer = world.connect().await;
     world.probe(&mut peer, "+PONG\r\n").await.unwrap();
     peer.expect(&["HELLO", "3"]).await;
-    peer.say(RESP3).await;
+    peer.send(RESP3).await;
     peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
-    peer.say("-NOPERM No permissions to access a channel\r\n").await;
+    peer.send("-NOPERM No permissions to access a channel\r\n").await;
     peer.expect(&["HELLO", "2"]).await;
     // The reply to HELLO 2 must not be taken for the next probe's.
     world.ask_probe(false).await;
     peer.expect(&["PING"]).await;
-    peer.say("*2\r\n$5\r\nproto\r\n:2\r\n+PONG\r\n").await;
+    peer.send("*2\r\n$5\r\nproto\r\n:2\r\n+PONG\r\n").await;
     assert_eq!(world.probed().await.0, Ok("PONG".into()));
-    world.until(Hearing::NoSubscription).await;
-    world.is_not_asked(&mut peer).await;
+    world.until(Reception::NoSubscription).await;
+    world.assert_only_probes(&mut peer).await;
 }
 
 #[tokio::test]
 async fn a_refused_hello_is_retried_on_the_same_connection() {
     let short = Duration::from_millis(20);
     for (refusal, expected) in [
-        ("-BUSY x\r\n", Hearing::Unknown),
-        ("-ERR x\r\n", Hearing::NoResp3),
+        ("-BUSY x\r\n", Reception::Unknown),
+        ("-ERR x\r\n", Reception::NoResp3),
     ] {
-        let mut world = World::with(Waits {
+        let mut world = World::with(RetryDelays {
             refused: short,
             unanswered: short,
             busy: short,
@@ -322,13 +322,13 @@ async fn a_refused_hello_is_retried_on_the_same_connection() {
         let mut peer = world.connect().await;
         world.probe(&mut peer, "+PONG\r\n").await.unwrap();
         peer.expect(&["HELLO", "3"]).await;
-        peer.say(refusal).await;
+        peer.send(refusal).await;
         peer.expect(&["HELLO", "3"]).await;
-        assert_eq!(world.hearing.get(), expected);
-        peer.say(RESP3).await;
+        assert_eq!(world.reception.get(), expected);
+        peer.send(RESP3).await;
         peer.expect(&["SUBSCRIBE", HELLO_CHANNEL]).await;
-        peer.say(SUBSCRIBED).await;
-        world.until(Hearing::Pushed).await;
+        peer.send(SUBSCRIBED).await;
+        world.until(Reception::Pushed).await;
     }
 }
 
@@ -353,8 +353,8 @@ async fn hello_is_skipped_after_it_ended_the_connection_twice() {
         ends_unanswered(&mut world, silent).await;
         ends_unanswered(&mut world, silent).await;
         let mut peer = world.connect().await;
-        world.is_not_asked(&mut peer).await;
-        world.until(Hearing::NoResp3).await;
+        world.assert_only_probes(&mut peer).await;
+        world.until(Reception::NoResp3).await;
     }
 }
 
@@ -364,9 +364,9 @@ async fn one_disconnect_during_hello_does_not_stop_subscribing() {
     let mut world = World::new().await;
     for text in ["a", "b"] {
         ends_unanswered(&mut world, false).await;
-        let mut peer = world.listening().await;
-        peer.say(&pushed(text)).await;
-        assert_eq!(world.reports.heard().await, text);
+        let mut peer = world.connect_subscribed().await;
+        peer.send(&pushed(text)).await;
+        assert_eq!(world.reports.hello_payload().await, text);
         drop(peer);
         assert_eq!(world.failed().await, LinkFailure::Closed);
     }
@@ -376,12 +376,12 @@ async fn one_disconnect_during_hello_does_not_stop_subscribing() {
 async fn a_new_connection_subscribes_again() {
     let mut world = World::new().await;
     for text in ["a", "b"] {
-        let mut peer = world.listening().await;
-        peer.say(&pushed(text)).await;
-        assert_eq!(world.reports.heard().await, text);
+        let mut peer = world.connect_subscribed().await;
+        peer.send(&pushed(text)).await;
+        assert_eq!(world.reports.hello_payload().await, text);
         drop(peer);
         assert_eq!(world.failed().await, LinkFailure::Closed);
-        assert_eq!(world.hearing.get(), Hearing::Unknown);
+        assert_eq!(world.reception.get(), Reception::Unknown);
     }
 }
 
@@ -394,7 +394,7 @@ async fn logging_in(world: &mut World, answer: &str) -> Peer {
     world.ask_to_connect().await;
     let mut peer = world.fake.accept().await;
     peer.expect(&["login", "u", "p w"]).await;
-    peer.say(answer).await;
+    peer.send(answer).await;
     peer
 }
 
@@ -429,12 +429,12 @@ async fn rejected_credentials_matter_only_if_the_server_requires_auth() {
         let mut world = World::new().await;
         let mut peer = logging_in(&mut world, refused).await;
         assert_eq!(peer.next().await.unwrap()[..2], ["CLIENT", "SETNAME"]);
-        peer.say("-NOAUTH Authentication required.\r\n").await;
+        peer.send("-NOAUTH Authentication required.\r\n").await;
         assert_eq!(world.failed().await, LinkFailure::Auth, "{refused}");
 
         let mut peer = logging_in(&mut world, refused).await;
         peer.next().await.unwrap();
-        peer.say("+OK\r\n").await;
+        peer.send("+OK\r\n").await;
         assert!(
             matches!(world.reports.input().await, MonitorInput::LinkUp { .. }),
             "{refused}"
@@ -451,12 +451,12 @@ async fn a_server_without_users_gets_the_password_alone() {
     world.ask_to_connect().await;
     let mut peer = world.fake.accept().await;
     peer.expect(&["AUTH", "u", "p"]).await;
-    peer.say("-ERR wrong number of arguments for 'auth' command\r\n")
+    peer.send("-ERR wrong number of arguments for 'auth' command\r\n")
         .await;
     peer.expect(&["AUTH", "p"]).await;
-    peer.say("+OK\r\n").await;
+    peer.send("+OK\r\n").await;
     assert_eq!(peer.next().await.unwrap()[..2], ["CLIENT", "SETNAME"]);
-    peer.say("+OK\r\n").await;
+    peer.send("+OK\r\n").await;
     assert!(matches!(world.reports.input().await, MonitorInput::LinkUp { .. }));
 }
 
@@ -483,7 +483,7 @@ async fn the_setname_reply_shows_whether_the_server_accepts_clients() {
         world.ask_to_connect().await;
         let mut peer = world.fake.accept().await;
         peer.next().await.unwrap();
-        peer.say(answer).await;
+        peer.send(answer).await;
         if answer.is_empty() {
             drop(peer);
         }

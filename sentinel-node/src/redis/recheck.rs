@@ -18,7 +18,7 @@ pub(super) const FRESH_FOR: Duration = Duration::from_millis(LEASE_MS / 2);
 
 /// An `INFO` reply that was prefetched on this connection.
 #[derive(Debug)]
-pub(super) struct Ahead {
+pub(super) struct Prefetched {
     snapshot: Box<InstanceReport>,
     /// After this, the reply serves only to identify the process.
     fresh_until: Moment,
@@ -27,8 +27,8 @@ pub(super) struct Ahead {
 /// Fetches `INFO` for an upcoming command. If that fails, the command fetches its own.
 pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSettings) {
     let fresh_until = Moment::now().plus(FRESH_FOR);
-    connection.ahead = match read_all(&mut connection.commands, settings).await {
-        Ok(OperationResult::Done { report, .. }) => report.map(|snapshot| Ahead {
+    connection.prefetched = match read_all(&mut connection.commands, settings).await {
+        Ok(OperationResult::Done { report, .. }) => report.map(|snapshot| Prefetched {
             snapshot,
             fresh_until,
         }),
@@ -37,23 +37,26 @@ pub(super) async fn prefetch_info(connection: &mut Connection, settings: &LinkSe
 }
 
 /// Runs the operation's recheck. An error becomes the result of the operation.
-pub(super) async fn look(
+pub(super) async fn run_recheck(
     connection: &mut Connection,
     settings: &LinkSettings,
-    what: &Operation,
+    operation: &Operation,
 ) -> Result<(), OperationResult> {
-    let Some(recheck) = what.recheck() else {
+    let Some(recheck) = operation.recheck() else {
         return Ok(());
     };
-    let holds = |ahead: &&Ahead| recheck.condition == Condition::None || ahead.fresh_until.is_future();
-    if let Some(ahead) = connection.ahead.as_ref().filter(holds) {
-        return recheck.judge(&ahead.snapshot).map_err(OperationResult::Unfit);
+    let is_usable =
+        |prefetched: &&Prefetched| recheck.condition == Condition::None || prefetched.fresh_until.is_future();
+    if let Some(prefetched) = connection.prefetched.as_ref().filter(is_usable) {
+        return recheck
+            .check(&prefetched.snapshot)
+            .map_err(OperationResult::Unfit);
     }
     let result = read_all(&mut connection.commands, settings).await;
     match result.unwrap_or_else(|error| OperationResult::Unanswered(error.to_string())) {
         OperationResult::Done {
             report: Some(report), ..
-        } => recheck.judge(&report).map_err(OperationResult::Unfit),
+        } => recheck.check(&report).map_err(OperationResult::Unfit),
         // The recheck is skipped if the user may not run INFO.
         OperationResult::Refused(error)
             if error.starts_with("NOPERM") && recheck.condition != Condition::Strict =>

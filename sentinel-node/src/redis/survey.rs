@@ -9,7 +9,7 @@ use sentinel_core::time::WallTime;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
 
-use super::connect::converse;
+use super::connect::connect_pipelined;
 use super::link::LinkSettings;
 use super::pipeline::{Failure, PipelinedConnection};
 use super::reply::frame_error;
@@ -17,7 +17,7 @@ use super::reply::frame_error;
 use crate::deadlines::{CONNECT, STEP, TASK};
 
 /// The commands that a failover sends.
-const ORDERS: &[&[&str]] = &[
+const FAILOVER_COMMANDS: &[&[&str]] = &[
     &["SLAVEOF", "NO", "ONE"],
     &["CONFIG", "REWRITE"],
     &["CLIENT", "KILL", "TYPE", "normal"],
@@ -54,8 +54,8 @@ const OPTIONS: &[&str] = &[
 pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
-        let (mut dialogue, _) = converse(settings, "check", CONNECT).await?;
-        ask(settings, &mut dialogue, wall).await
+        let (mut connection, _) = connect_pipelined(settings, "check", CONNECT).await?;
+        run_checks(settings, &mut connection, wall).await
     };
     let (failure, text) = match tokio::time::timeout(TASK, asked).await {
         Ok(Ok(surveyed)) => return surveyed,
@@ -72,7 +72,7 @@ pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime)
 /// A server's `INFO replication`; `None` if it cannot be asked.
 pub(crate) async fn replication(settings: &LinkSettings) -> Option<InstanceReport> {
     let ask = async {
-        converse(settings, "check", CONNECT)
+        connect_pipelined(settings, "check", CONNECT)
             .await?
             .0
             .ask(&[settings.name("INFO"), "replication"])
@@ -90,8 +90,8 @@ pub(crate) async fn is_master(settings: &LinkSettings) -> bool {
 /// Whether a server lets these credentials run `INFO`; `None` if it may be running, but cannot be asked.
 pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
     let ask = async {
-        let (mut dialogue, _) = converse(settings, "check", CONNECT).await?;
-        dialogue.ask(&[settings.name("INFO"), "server"]).await
+        let (mut connection, _) = connect_pipelined(settings, "check", CONNECT).await?;
+        connection.ask(&[settings.name("INFO"), "server"]).await
     };
     match tokio::time::timeout(STEP, ask).await.ok()? {
         Ok(info) => Some(
@@ -102,13 +102,13 @@ pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
     }
 }
 
-async fn ask(
+async fn run_checks(
     settings: &LinkSettings,
-    dialogue: &mut PipelinedConnection,
+    connection: &mut PipelinedConnection,
     wall: impl Fn() -> WallTime,
 ) -> Result<Surveyed, Failure> {
     let mut surveyed = Surveyed::new(settings.address.clone(), Access::Open);
-    let info = dialogue.ask(&[settings.name("INFO")]).await?;
+    let info = connection.ask(&[settings.name("INFO")]).await?;
     if let Some(error) = frame_error(&info).filter(|error| error.starts_with("NOAUTH")) {
         surveyed.access = Access::Denied(error);
         return Ok(surveyed);
@@ -119,16 +119,18 @@ async fn ask(
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
     surveyed.received_per_s = sentinel_core::observe::preflight::received_per_s(&info);
-    let time = dialogue.ask(&[settings.name("TIME")]).await?;
-    surveyed.clock_off_ms = clock_off_ms(&time, wall()).unwrap_or(0);
-    surveyed.withheld.extend(is_denied(&time).then_some("time"));
-    match options(settings, dialogue).await? {
+    let time = connection.ask(&[settings.name("TIME")]).await?;
+    surveyed.clock_skew_ms = clock_off_ms(&time, wall()).unwrap_or(0);
+    surveyed
+        .missing_permissions
+        .extend(is_denied(&time).then_some("time"));
+    match options(settings, connection).await? {
         Some(options) => surveyed.config = options,
-        None => surveyed.withheld.push("config|get"),
+        None => surveyed.missing_permissions.push("config|get"),
     }
     let hand_over = report.failover_state.map(|_| HAND_OVER);
-    let orders: Vec<&[&str]> = ORDERS.iter().copied().chain(hand_over).collect();
-    surveyed.refused = refused(settings, dialogue, &orders).await?;
+    let commands: Vec<&[&str]> = FAILOVER_COMMANDS.iter().copied().chain(hand_over).collect();
+    surveyed.refused = refused_commands(settings, connection, &commands).await?;
     Ok(surveyed)
 }
 
@@ -139,15 +141,15 @@ fn is_denied(answer: &Frame) -> bool {
 /// Returns `None` if the user may not run `CONFIG GET`.
 async fn options(
     settings: &LinkSettings,
-    dialogue: &mut PipelinedConnection,
+    connection: &mut PipelinedConnection,
 ) -> Result<Option<BTreeMap<String, String>>, Failure> {
     let mut options = BTreeMap::new();
     for option in OPTIONS {
-        dialogue.say(&[settings.name("CONFIG"), "GET", option]);
+        connection.queue(&[settings.name("CONFIG"), "GET", option]);
     }
     let mut is_withheld = false;
     for option in OPTIONS {
-        let answer = dialogue.answer().await?;
+        let answer = connection.next_reply().await?;
         is_withheld |= is_denied(&answer);
         if let Some([_, value]) = answer.elements() {
             let value = value.as_str().unwrap_or_default();
@@ -158,42 +160,42 @@ async fn options(
 }
 
 /// Returns the refused commands with their errors. Stops if `MULTI` fails, because the commands would then be executed.
-async fn refused(
+async fn refused_commands(
     settings: &LinkSettings,
-    dialogue: &mut PipelinedConnection,
-    orders: &[&[&str]],
+    connection: &mut PipelinedConnection,
+    commands: &[&[&str]],
 ) -> Result<Vec<(String, String)>, Failure> {
-    let begun = dialogue.ask(&[settings.name("MULTI")]).await?;
+    let begun = connection.ask(&[settings.name("MULTI")]).await?;
     if begun != Frame::OK {
         let error = frame_error(&begun).unwrap_or_else(|| "an answer that is not OK".to_owned());
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
     // A proxy may accept MULTI and still execute what follows, so test with a harmless command.
-    let held = dialogue.ask(&[settings.name("PING")]).await?;
+    let queued = connection.ask(&[settings.name("PING")]).await?;
     // Over `maxmemory`, old servers queue nothing. A failover then does without the transaction.
-    if frame_error(&held).is_some_and(|error| error.starts_with("OOM")) {
+    if frame_error(&queued).is_some_and(|error| error.starts_with("OOM")) {
         return Ok(Vec::new());
     }
-    if held.as_str() != Some("QUEUED") {
-        let error = frame_error(&held).unwrap_or_else(|| "later commands are not queued".to_owned());
+    if queued.as_str() != Some("QUEUED") {
+        let error = frame_error(&queued).unwrap_or_else(|| "later commands are not queued".to_owned());
         return Ok(vec![("MULTI".to_owned(), error)]);
     }
     let mut refused = Vec::new();
-    for order in orders {
-        let (first, rest) = order.split_first().unwrap_or((&"", &[]));
+    for command in commands {
+        let (first, rest) = command.split_first().unwrap_or((&"", &[]));
         let mut words = vec![settings.name(first)];
         words.extend_from_slice(rest);
-        dialogue.say(&words);
+        connection.queue(&words);
     }
-    dialogue.say(&[settings.name("DISCARD")]);
-    for order in orders {
-        if let Some(error) = frame_error(&dialogue.answer().await?) {
-            let has_parts = matches!(order, ["CONFIG" | "CLIENT" | "SCRIPT", ..]);
-            let parts = order.iter().take(if has_parts { 2 } else { 1 });
+    connection.queue(&[settings.name("DISCARD")]);
+    for command in commands {
+        if let Some(error) = frame_error(&connection.next_reply().await?) {
+            let has_parts = matches!(command, ["CONFIG" | "CLIENT" | "SCRIPT", ..]);
+            let parts = command.iter().take(if has_parts { 2 } else { 1 });
             refused.push((parts.copied().collect::<Vec<_>>().join(" "), error));
         }
     }
-    dialogue.answer().await?;
+    connection.next_reply().await?;
     Ok(refused)
 }
 
@@ -202,8 +204,8 @@ fn clock_off_ms(time: &Frame, wall: WallTime) -> Option<i64> {
     let Frame::Array(words) = time else { return None };
     let mut numbers = words.iter().map(|word| word.as_str()?.parse::<i64>().ok());
     let (seconds, micros) = (numbers.next()??, numbers.next()??);
-    let there = seconds.checked_mul(1_000)?.checked_add(micros / 1_000)?;
-    there.checked_sub(i64::try_from(wall.0).ok()?)
+    let server_ms = seconds.checked_mul(1_000)?.checked_add(micros / 1_000)?;
+    server_ms.checked_sub(i64::try_from(wall.0).ok()?)
 }
 
 #[cfg(test)]

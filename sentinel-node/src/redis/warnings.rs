@@ -7,15 +7,15 @@ use sentinel_core::observe::monitor::{LinkFailure, PingAnswer};
 
 /// The last warning about a server, kept to suppress repeats until the problem is resolved.
 #[derive(Debug, Default)]
-pub(super) struct Complaint {
-    said: Option<Box<str>>,
+pub(super) struct Warnings {
+    last: Option<Box<str>>,
     /// The last `AUTH` error of a server that is usable despite it.
-    said_of_login: Option<Box<str>>,
+    last_auth_error: Option<Box<str>>,
 }
 
-impl Complaint {
+impl Warnings {
     /// Returns the warning for a failed connection, unless it is a repeat.
-    pub(super) fn of_connect(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
+    pub(super) fn on_connect_error(&mut self, failure: LinkFailure, text: &str) -> Option<String> {
         if failure == LinkFailure::OurFault {
             return self.if_changed(format!(
                 "is unreachable because of a fault of this host: {text}. It is not monitored, and not marked down"
@@ -41,10 +41,10 @@ impl Complaint {
     }
 
     /// Returns the warning for a connection that works despite the `AUTH` error `refused`, unless it is a repeat.
-    pub(super) fn of_login(&mut self, refused: Option<String>) -> Option<String> {
-        let is_change = self.said_of_login.as_deref() != refused.as_deref();
-        self.said_of_login = refused.map(Into::into);
-        let text = self.said_of_login.as_deref().filter(|_| is_change)?;
+    pub(super) fn on_login(&mut self, refused: Option<String>) -> Option<String> {
+        let is_change = self.last_auth_error.as_deref() != refused.as_deref();
+        self.last_auth_error = refused.map(Into::into);
+        let text = self.last_auth_error.as_deref().filter(|_| is_change)?;
         let first = text.split(". ").next().unwrap_or_default();
         Some(format!(
             "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
@@ -53,14 +53,14 @@ impl Complaint {
     }
 
     /// Returns the warning for a PING reply, unless it is a repeat. Transient errors such as BUSY and LOADING are ignored.
-    pub(super) fn of_ping(&mut self, ping: &PingAnswer) -> Option<String> {
+    pub(super) fn on_ping(&mut self, ping: &PingAnswer) -> Option<String> {
         let error = ping.as_ref().err().filter(|error| {
             let code = error.split([' ', ':']).next().unwrap_or_default();
             !matches!(code, "LOADING" | "BUSY" | "MASTERDOWN")
         });
         match error {
             None => {
-                self.said = None;
+                self.last = None;
                 None
             }
             Some(error) => {
@@ -71,8 +71,8 @@ impl Complaint {
     }
 
     fn if_changed(&mut self, line: String) -> Option<String> {
-        let is_change = self.said.as_deref() != Some(&line);
-        self.said = Some(line.as_str().into());
+        let is_change = self.last.as_deref() != Some(&line);
+        self.last = Some(line.as_str().into());
         is_change.then_some(line)
     }
 }
@@ -83,67 +83,67 @@ mod tests {
 
     #[test]
     fn each_warning_is_given_once_until_the_problem_is_resolved() {
-        let mut complaint = Complaint::default();
-        let refused = complaint.of_connect(LinkFailure::Auth, "WRONGPASS");
+        let mut warnings = Warnings::default();
+        let refused = warnings.on_connect_error(LinkFailure::Auth, "WRONGPASS");
         assert!(refused.is_some_and(|line| line.contains("WRONGPASS") && line.contains("auth-pass")));
-        assert_eq!(complaint.of_connect(LinkFailure::Auth, "WRONGPASS"), None);
+        assert_eq!(warnings.on_connect_error(LinkFailure::Auth, "WRONGPASS"), None);
         assert!(
-            complaint
-                .of_connect(LinkFailure::Protocol, "max number of clients")
+            warnings
+                .on_connect_error(LinkFailure::Protocol, "max number of clients")
                 .is_some()
         );
         let misconf = Err("MISCONF cannot save. Look at the log.".to_owned());
-        let said = complaint.of_ping(&misconf);
+        let warning = warnings.on_ping(&misconf);
         assert_eq!(
-            said.as_deref(),
+            warning.as_deref(),
             Some("answers PING with an error: MISCONF cannot save")
         );
-        assert_eq!(complaint.of_ping(&misconf), None);
-        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
-        assert!(complaint.of_ping(&misconf).is_some());
+        assert_eq!(warnings.on_ping(&misconf), None);
+        assert_eq!(warnings.on_ping(&Ok("PONG".into())), None);
+        assert!(warnings.on_ping(&misconf).is_some());
     }
 
     #[test]
     fn rejected_credentials_are_reported_once_until_accepted() {
-        let mut complaint = Complaint::default();
+        let mut warnings = Warnings::default();
         let refused = || Some("ERR AUTH <password> called without any password. Are you sure?".to_owned());
-        let said = complaint.of_login(refused());
+        let warning = warnings.on_login(refused());
         assert_eq!(
-            said.as_deref(),
+            warning.as_deref(),
             Some(
                 "does not accept 'sentinel auth-pass', and is monitored without a password: ERR AUTH <password> called without any password"
             )
         );
-        assert_eq!(complaint.of_ping(&Ok("PONG".into())), None);
-        assert_eq!(complaint.of_login(refused()), None);
-        assert_eq!(complaint.of_login(None), None);
-        assert!(complaint.of_login(refused()).is_some());
+        assert_eq!(warnings.on_ping(&Ok("PONG".into())), None);
+        assert_eq!(warnings.on_login(refused()), None);
+        assert_eq!(warnings.on_login(None), None);
+        assert!(warnings.on_login(refused()).is_some());
     }
 
     #[test]
     fn a_local_fault_is_reported_once_with_its_remedy() {
-        let mut complaint = Complaint::default();
+        let mut warnings = Warnings::default();
         let text = "Too many open files (os error 24): raise the limit of open files";
-        let said = complaint.of_connect(LinkFailure::OurFault, text).unwrap();
+        let warning = warnings.on_connect_error(LinkFailure::OurFault, text).unwrap();
         assert!(
-            said.contains("raise the limit") && said.contains("not marked down"),
-            "{said}"
+            warning.contains("raise the limit") && warning.contains("not marked down"),
+            "{warning}"
         );
-        assert_eq!(complaint.of_connect(LinkFailure::OurFault, text), None);
+        assert_eq!(warnings.on_connect_error(LinkFailure::OurFault, text), None);
     }
 
     #[test]
     fn transient_errors_and_down_servers_give_no_warning() {
-        let mut complaint = Complaint::default();
+        let mut warnings = Warnings::default();
         for text in ["LOADING x", "BUSY x", "MASTERDOWN x"] {
-            assert_eq!(complaint.of_ping(&Err(text.to_owned())), None);
+            assert_eq!(warnings.on_ping(&Err(text.to_owned())), None);
         }
         for failure in [
             LinkFailure::Refused,
             LinkFailure::Closed,
             LinkFailure::ConnectTimeout,
         ] {
-            assert_eq!(complaint.of_connect(failure, "x"), None);
+            assert_eq!(warnings.on_connect_error(failure, "x"), None);
         }
     }
 }

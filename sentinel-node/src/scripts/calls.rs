@@ -55,7 +55,7 @@ pub fn client_reconfigs(
     me: NodeId,
 ) -> Vec<ClientReconfig> {
     if changes.is_empty() {
-        return jumped(before, after);
+        return after_snapshot(before, after);
     }
     let calls = changes.iter().filter_map(|change| match change {
         Change::Switched {
@@ -75,7 +75,7 @@ pub fn client_reconfigs(
     calls.collect()
 }
 
-fn jumped(before: &State, after: &State) -> Vec<ClientReconfig> {
+fn after_snapshot(before: &State, after: &State) -> Vec<ClientReconfig> {
     let calls = after.groups_changed_since(before).filter_map(|group| {
         let known = before.groups.get(&group.name)?;
         let moved = group.config_epoch > known.config_epoch && group.address != known.address;

@@ -69,7 +69,7 @@ impl Scripts {
         };
         let state = self.view.state.load();
         let group = state.groups.get(master);
-        if group.is_some_and(|group| group.expects(event, self.clock.wall())) {
+        if group.is_some_and(|group| group.is_downtime_event(event, self.clock.wall())) {
             return;
         }
         let paths = self.view.script_paths.load();

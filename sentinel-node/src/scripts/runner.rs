@@ -145,8 +145,8 @@ fn spawn(dir: &Path, argv: &[String]) -> io::Result<Child> {
         .arg0(path)
         .args(arguments)
         .current_dir(dir)
-        .env_remove(crate::service::background::MARK)
-        .env_remove(title::MARK)
+        .env_remove(crate::service::background::CHILD_ENV)
+        .env_remove(title::TITLE_SET_ENV)
         .spawn()
 }
 

@@ -105,7 +105,7 @@ fn failover() -> [Command; 3] {
         cause: PlanCause::Forced,
         evidence: Vec::new(),
         choice: None,
-        before: Vec::new(),
+        earlier_steps: Vec::new(),
         at: WallTime(2),
     };
     let choose = Command::Choose {

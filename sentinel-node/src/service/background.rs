@@ -15,7 +15,7 @@ use crate::service::supervise::supervisor;
 use crate::service::title;
 
 /// The environment variable that marks the background child. It is removed from the environment of scripts.
-pub(crate) const MARK: &str = "SENTINEL_IN_BACKGROUND";
+pub(crate) const CHILD_ENV: &str = "SENTINEL_IN_BACKGROUND";
 /// The default `pidfile` of a background process.
 const DEFAULT_PIDFILE: &str = "/var/run/sentinel-node.pid";
 
@@ -23,30 +23,30 @@ const DEFAULT_PIDFILE: &str = "/var/run/sentinel-node.pid";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Process {
     /// This process runs the sentinel.
-    Runs,
+    Sentinel,
     /// This process has started the background child and must exit.
-    Ends,
+    Parent,
 }
 
 /// Starts a background child if the configuration asks for one. `stdin`, the input already read, is forwarded to it.
 ///
 /// # Errors
 /// The child could not be spawned, or failed during startup.
-pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
+pub fn daemonize(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
     // A supervising service manager would take the parent's exit for the end of the service.
     if !config.daemonize || supervisor(config.supervised).is_some() {
-        return Ok(Process::Runs);
+        return Ok(Process::Sentinel);
     }
-    if std::env::var_os(MARK).is_some() {
+    if std::env::var_os(CHILD_ENV).is_some() {
         // Fails only if this process already leads a process group, which is sufficient.
         let _ = rustix::process::setsid();
         config
             .pidfile
             .get_or_insert_with(|| PathBuf::from(DEFAULT_PIDFILE));
-        return Ok(Process::Runs);
+        return Ok(Process::Sentinel);
     }
     let mut child = Command::new(title::program()?);
-    title::give(config, &mut child);
+    title::set_title(config, &mut child);
     // Use a pipe only if there is input to forward, because scripts inherit the child's standard input.
     let input = if stdin.is_empty() {
         Stdio::null()
@@ -55,7 +55,7 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
     };
     let mut child = child
         .args(std::env::args_os().skip(1))
-        .env(MARK, "1")
+        .env(CHILD_ENV, "1")
         .stdin(input)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
@@ -71,7 +71,7 @@ pub fn enter(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
         .transpose()?
         .unwrap_or_default();
     match outcome.trim() {
-        said if said.ends_with(READY) => Ok(Process::Ends),
+        output if output.ends_with(READY) => Ok(Process::Parent),
         "" => Err(std::io::Error::other(
             "it exited; see its logfile, or run it with --daemonize no",
         )),
@@ -84,7 +84,7 @@ pub const READY: &str = "READY=1";
 
 /// Tells the waiting parent, if there is one, [`READY`] or why the start failed.
 pub fn report(outcome: &str) {
-    if std::env::var_os(MARK).is_some() {
+    if std::env::var_os(CHILD_ENV).is_some() {
         // The parent may have been interrupted.
         let _ = writeln!(std::io::stderr(), "{outcome}");
         if let Ok(null) = std::fs::File::options().write(true).open("/dev/null") {

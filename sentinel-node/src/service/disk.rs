@@ -9,7 +9,7 @@ use crate::deadlines::STEP;
 use crate::views::view::NodeView;
 
 /// Runs until the Raft store shuts down.
-pub async fn watch(raft: RaftHandle, view: Arc<NodeView>) {
+pub async fn resign_on_stall(raft: RaftHandle, view: Arc<NodeView>) {
     let mut status = raft.watch();
     while status.wait_for(|status| status.is_disk_stalled).await.is_ok() {
         loop {

@@ -18,7 +18,7 @@ pub fn stop_on_signals(stop: &CancellationToken) -> std::io::Result<()> {
     let mut hup = signal(SignalKind::hangup())?;
     let stop = stop.clone();
     tokio::spawn(async move {
-        let mut asked = false;
+        let mut is_stopping = false;
         loop {
             let name = tokio::select! {
                 _ = term.recv() => "SIGTERM",
@@ -28,11 +28,11 @@ pub fn stop_on_signals(stop: &CancellationToken) -> std::io::Result<()> {
                     continue;
                 }
             };
-            if asked {
+            if is_stopping {
                 tracing::warn!("You insist... exiting now.");
                 crate::log::exit(1);
             }
-            asked = true;
+            is_stopping = true;
             tracing::info!("Received {name} scheduling shutdown...");
             stop.cancel();
         }

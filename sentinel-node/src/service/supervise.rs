@@ -26,7 +26,7 @@ use crate::views::view::NodeView;
 const STATUS_PERIOD: Duration = Duration::from_secs(5);
 
 /// A liveness check. The receiver completes when all the checked threads have responded.
-pub type Pulse = Box<dyn Fn() -> oneshot::Receiver<()> + Send>;
+pub type LivenessCheck = Box<dyn Fn() -> oneshot::Receiver<()> + Send>;
 
 /// The service manager found in the environment, if `supervised` allows it. `INFO` reports this name.
 #[must_use]
@@ -67,43 +67,43 @@ impl Systemd {
     }
 
     /// Reports that the process is ready to serve clients.
-    pub fn say_ready(&self) {
+    pub fn notify_ready(&self) {
         if let Err(error) = notify(&self.socket, b"STATUS=Ready to accept connections\nREADY=1\n") {
             tracing::warn!("systemd supervision requested, but the notification failed: {error}");
         }
     }
 
     /// Reports that the process is shutting down.
-    pub fn say_stopping(&self) {
+    pub fn notify_stopping(&self) {
         // Best effort: systemd notices the exit in any case.
         let _ = notify(&self.socket, b"STATUS=Stopping\nSTOPPING=1\n");
     }
 
     /// Sends status and watchdog notifications until `stop` is cancelled.
-    pub async fn watch(self, pulse: Pulse, view: Arc<NodeView>, stop: CancellationToken) {
+    pub async fn run(self, check_liveness: LivenessCheck, view: Arc<NodeView>, stop: CancellationToken) {
         let period = self.watchdog.unwrap_or(STATUS_PERIOD);
-        let mut shown = String::new();
+        let mut last_status = String::new();
         let mut silent = false;
         loop {
             tokio::select! {
-                () = stop.cancelled() => return self.say_stopping(),
+                () = stop.cancelled() => return self.notify_stopping(),
                 () = tokio::time::sleep(period) => {}
             }
-            let answers = matches!(tokio::time::timeout(period, pulse()).await, Ok(Ok(())));
-            if !answers && !silent {
+            let is_responsive = matches!(tokio::time::timeout(period, check_liveness()).await, Ok(Ok(())));
+            if !is_responsive && !silent {
                 tracing::warn!(
                     "An internal thread is not responding; withholding the systemd watchdog notification"
                 );
             }
-            silent = !answers;
+            silent = !is_responsive;
             let mut text = String::new();
-            if answers && self.watchdog.is_some() {
+            if is_responsive && self.watchdog.is_some() {
                 text.push_str("WATCHDOG=1\n");
             }
             let status = status(&view);
-            if answers && status != shown {
+            if is_responsive && status != last_status {
                 text.push_str(&format!("STATUS={status}\n"));
-                shown = status;
+                last_status = status;
             }
             if !text.is_empty() {
                 let _ = notify(&self.socket, text.as_bytes());

@@ -12,16 +12,16 @@ use std::process::Command;
 use crate::config::Config;
 
 /// The environment variable that marks the title as set. It is removed from the environment of scripts.
-pub(crate) const MARK: &str = "SENTINEL_HAS_TITLE";
+pub(crate) const TITLE_SET_ENV: &str = "SENTINEL_HAS_TITLE";
 
 /// Re-executes the program under its title. Returns only if no title needs to be set, or setting it fails.
-pub fn take(config: &Config) {
+pub fn reexec_with_title(config: &Config) {
     let Ok(program) = program() else {
         return;
     };
     let mut command = Command::new(program);
     command.args(std::env::args_os().skip(1));
-    if give(config, &mut command) {
+    if set_title(config, &mut command) {
         // `exec` returns only on failure, and the process then keeps its name.
         let error = command.exec();
         eprintln!("cannot set the process title: {error}");
@@ -61,8 +61,8 @@ pub fn is_drop_in() -> bool {
 }
 
 /// Sets the title as the `argv[0]` of `command`. Returns false if it is disabled, invalid or already set.
-pub(crate) fn give(config: &Config, command: &mut Command) -> bool {
-    if !config.proc_title.set || std::env::var_os(MARK).is_some() {
+pub(crate) fn set_title(config: &Config, command: &mut Command) -> bool {
+    if !config.proc_title.set || std::env::var_os(TITLE_SET_ENV).is_some() {
         return false;
     }
     let own = std::env::args().next().unwrap_or_default();
@@ -70,7 +70,7 @@ pub(crate) fn give(config: &Config, command: &mut Command) -> bool {
     if title.is_empty() || title.contains('\0') {
         return false;
     }
-    command.arg0(title).env(MARK, "1");
+    command.arg0(title).env(TITLE_SET_ENV, "1");
     true
 }
 

@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actors::gateway::{Gateway, GatewayPorts};
-use crate::actors::messages::{EventSink, StateApplied, ToQuorum, ToSupervisor, Tuned};
+use crate::actors::messages::{EventSink, SetTimers, StateApplied, ToQuorum, ToSupervisor};
 use crate::actors::monitor::{KillScriptPort, MonitorPorts};
 use crate::actors::peers::{PeerReceivers, PeersActor, PeersPorts};
 use crate::actors::quorum::{AskFailover, ExecutePort, ProposePort, Quorum, QuorumPorts};
@@ -22,7 +22,7 @@ use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::peers::Peers;
 use crate::scripts::ReconfigSink;
-use crate::service::supervise::Pulse;
+use crate::service::supervise::LivenessCheck;
 use crate::views::tuning::Tuning;
 use crate::views::view::NodeView;
 
@@ -38,7 +38,7 @@ pub(super) struct ActorParts {
     /// The entries applied since then.
     pub(super) applied: mpsc::Receiver<Applied>,
     /// Notifications from the peer connections.
-    pub(super) notice: PeerReceivers,
+    pub(super) peer_events: PeerReceivers,
     pub(super) peers: Peers,
     pub(super) events: EventSink,
     /// Client-reconfig scripts.
@@ -99,21 +99,21 @@ impl Actors {
 
     /// Answers why masters are not failed over.
     #[must_use]
-    pub(super) fn explain(&self, view: &Arc<NodeView>) -> WhyPort {
+    pub(super) fn why_port(&self, view: &Arc<NodeView>) -> WhyPort {
         why::port(self.ask_why.clone(), Arc::clone(view))
     }
 
     /// Returns a liveness check for the actors' thread.
     #[must_use]
-    pub(super) fn pulse(&self) -> Pulse {
+    pub(super) fn liveness_check(&self) -> LivenessCheck {
         let arbiter = self.system.arbiter().clone();
         Box::new(move || {
-            let (beat, felt) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             // If the thread has ended, `sender` is dropped and the check fails.
             arbiter.spawn(async move {
-                let _ = beat.send(());
+                let _ = sender.send(());
             });
-            felt
+            receiver
         })
     }
 
@@ -128,7 +128,7 @@ impl Actors {
 }
 
 /// The supervisor starts its monitors from what was recovered, before the first entry is applied.
-fn announce(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
+fn send_initial_state(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
     let initial = StateApplied {
         index: recovered.last_applied,
         state: Arc::clone(recovered),
@@ -139,11 +139,11 @@ fn announce(supervisor: &Recipient<StateApplied>, recovered: &Arc<State>) {
     });
 }
 
-async fn tell_times(tuning: Arc<Tuning>, actor: Recipient<Tuned>) {
+async fn forward_tuning(tuning: Arc<Tuning>, actor: Recipient<SetTimers>) {
     let mut changes = tuning.changes();
     while changes.changed().await.is_ok() {
         // The actor may have stopped.
-        let _ = actor.send(Tuned(tuning.groups(), tuning.periods())).await;
+        let _ = actor.send(SetTimers(tuning.groups(), tuning.periods())).await;
     }
 }
 
@@ -175,9 +175,9 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             quorum_actor: quorum_actor.clone().recipient(),
             events: Arc::clone(&parts.events),
             kill_script: Arc::clone(&parts.kill_script),
-            names: view.names.clone(),
+            resolver: view.resolver.clone(),
         });
-        actix::spawn(tell_times(
+        actix::spawn(forward_tuning(
             Arc::clone(&view.tuning),
             quorum_actor.clone().recipient(),
         ));
@@ -188,14 +188,14 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
             clock,
             runtime: parts.runtime.clone(),
             view: Arc::clone(&view),
-            hellos: super::ports::hellos(ports.quorum_actor.clone(), parts.members.clone()),
+            hellos: super::ports::server_hellos(ports.quorum_actor.clone(), parts.members.clone()),
             ports,
             links,
             outgoing: parts.outgoing.clone(),
         })
     });
     let (quorum_actor, questions) = inner?;
-    announce(&supervisor.clone().recipient(), &recovered);
+    send_initial_state(&supervisor.clone().recipient(), &recovered);
     let ports = GatewayPorts {
         supervisor: supervisor.clone().recipient(),
         quorum_actor: quorum_actor.clone(),
@@ -214,6 +214,6 @@ fn start_all(parts: ActorParts) -> Option<Inboxes> {
         quorum_actor: quorum_actor.clone(),
         events: parts.events,
     };
-    PeersActor::start_with(&parts.runtime, view, ports, parts.notice);
+    PeersActor::start_with(&parts.runtime, view, ports, parts.peer_events);
     Some((quorum_actor, questions, supervisor.recipient()))
 }

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::ServerConfig;
 
 use crate::actors::why::WhyPort;
 use crate::admin;
-use crate::clients::{self, Bound, Context};
+use crate::clients::{self, ClientListeners, Context};
 use crate::config::{Config, os_text};
 use crate::net::outgoing::Outgoing;
 use crate::peers::ReachabilityPort;
@@ -21,11 +21,11 @@ use crate::tls::Tls;
 /// Open listeners: bound before anything is written to disk, so that a second process on the same port changes nothing.
 #[derive(Debug)]
 pub(super) struct Listeners {
-    clients: Bound,
+    clients: ClientListeners,
     admin: AdminPort,
     admin_runtime: Handle,
     /// The admin port's TLS configuration, or `None` for plain HTTP.
-    rules: Option<Arc<ArcSwap<ServerConfig>>>,
+    admin_tls: Option<Arc<ArcSwap<ServerConfig>>>,
 }
 
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Listeners {
         tls: Option<&Tls>,
         (clients, admin_runtime): (&Handle, &Handle),
     ) -> Result<Self, String> {
-        let mut clients = Bound::on(clients);
+        let mut clients = ClientListeners::on(clients);
         let backlog = config.tcp_backlog;
         if config.port != 0 {
             clients.tcp(&config.bind, config.port, backlog, None)?;
@@ -79,12 +79,12 @@ impl Listeners {
             }
             None => AdminPort::Off,
         };
-        let rules = tls.and_then(Tls::admin);
+        let admin_tls = tls.and_then(Tls::admin);
         Ok(Self {
             clients,
             admin,
             admin_runtime: admin_runtime.clone(),
-            rules,
+            admin_tls,
         })
     }
 
@@ -93,8 +93,8 @@ impl Listeners {
         self,
         context: &Arc<Context>,
         config: &Config,
-        recorded: Option<PrometheusHandle>,
-        (why, sight): (WhyPort, ReachabilityPort),
+        recorder: Option<PrometheusHandle>,
+        (why, reachability): (WhyPort, ReachabilityPort),
         outgoing: Outgoing,
     ) {
         clients::serve(context, self.clients);
@@ -103,35 +103,36 @@ impl Listeners {
             access: Arc::new(
                 admin::Access::new(&config.admin).with_open_metrics(super::upgrade::has_open_metrics(config)),
             ),
-            recorded,
+            recorder,
             why,
-            sight,
+            reachability,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
         // Also serve port + 20000, the default admin port of release 1247ca4, so that clients configured for it keep working.
         let is_default = config.admin.port.is_none() && config.admin_port().is_some();
         if let Some(port) = config.main_port().checked_add(20_000).filter(|_| is_default) {
-            let (address, rules, admin) = (
+            let (address, admin_tls, admin) = (
                 SocketAddr::new(config.admin.bind, port),
-                self.rules.clone(),
+                self.admin_tls.clone(),
                 admin.clone(),
             );
             self.admin_runtime.spawn(async move {
                 if let Ok(listener) = admin::bind(address).await {
-                    admin::serve(listener, rules, admin).await;
+                    admin::serve(listener, admin_tls, admin).await;
                 }
             });
         }
         match self.admin {
             AdminPort::Off => {}
-            AdminPort::Open(listener) => drop(
-                self.admin_runtime
-                    .spawn(admin::serve(listener, self.rules, admin)),
-            ),
+            AdminPort::Open(listener) => drop(self.admin_runtime.spawn(admin::serve(
+                listener,
+                self.admin_tls,
+                admin,
+            ))),
             AdminPort::Taken(address) => {
                 drop(
                     self.admin_runtime
-                        .spawn(admin::serve_when_free(address, self.rules, admin)),
+                        .spawn(admin::serve_when_free(address, self.admin_tls, admin)),
                 );
             }
         }

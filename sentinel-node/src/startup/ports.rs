@@ -20,14 +20,14 @@ use crate::actors::messages::{EventSink, ToQuorum};
 use crate::actors::monitor::KillScriptPort;
 use crate::actors::quorum::{AskFailover, ExecutePort};
 use crate::changes::majority::MajorityCheck;
-use crate::changes::proposals::{ForcedChoice, ForcedChoicePort, HeardPort, SimulatePort};
+use crate::changes::proposals::{ForcedChoice, ForcedChoicePort, HelloPort, SimulatePort};
 use crate::changes::sync::SurveyPort;
 use crate::clock::SharedClock;
 use crate::dns::Resolver;
 use crate::membership::Inputs;
 use crate::net::outgoing::Outgoing;
 use crate::pubsub::Hub;
-use crate::redis::hello::{HelloEvent, HelloHeard, HelloSink};
+use crate::redis::hello::{HelloEvent, HelloSink, ReceivedHello};
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::survey;
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
@@ -37,10 +37,10 @@ use sentinel_core::observe::monitor::{MonitorInput, ScriptKill};
 
 /// Logs and publishes each event, then passes it to the notification scripts. Addresses follow `announce-hostnames`.
 #[must_use]
-pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSink {
-    let (hub, scripts, names) = (hub.clone(), scripts.clone(), names.clone());
+pub(super) fn events(hub: &Hub, scripts: &Scripts, resolver: &Resolver) -> EventSink {
+    let (hub, scripts, resolver) = (hub.clone(), scripts.clone(), resolver.clone());
     Arc::new(move |event| {
-        let event = event.respelled(&|address| names.announced(address));
+        let event = event.map_addresses(&|address| resolver.announced(address));
         hub.publish(event.clone());
         scripts.notify(&event);
     })
@@ -48,9 +48,9 @@ pub(super) fn events(hub: &Hub, scripts: &Scripts, names: &Resolver) -> EventSin
 
 /// Passes address changes to the client-reconfig scripts.
 #[must_use]
-pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
+pub(super) fn reconfigured(scripts: Scripts, resolver: Resolver) -> ReconfigSink {
     Arc::new(move |call| {
-        let (from, to) = (names.announced(&call.from), names.announced(&call.to));
+        let (from, to) = (resolver.announced(&call.from), resolver.announced(&call.to));
         scripts.reconfigure(&ClientReconfig { from, to, ..call });
     })
 }
@@ -59,11 +59,11 @@ pub(super) fn reconfigured(scripts: Scripts, names: Resolver) -> ReconfigSink {
 /// the caller's thread, which is also the links' thread, because each thread switch would delay paused clients.
 #[must_use]
 pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
-    Arc::new(move |link, what, guard| {
+    Arc::new(move |link, operation, guard| {
         let (majority, clock) = (majority.clone(), Arc::clone(&clock));
         // Commands outside a failover plan wait until the file is imported, because it may name another master.
         if guard.plan.is_none()
-            && !what.is_read()
+            && !operation.is_read()
             && view.is_config_pending.load(std::sync::atomic::Ordering::Acquire)
         {
             return std::future::ready(OperationResult::Denied(
@@ -71,19 +71,19 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             ))
             .boxed();
         }
-        let what = canonicalized(what, &view, &guard.master, &link.address());
+        let operation = canonicalized(operation, &view, &guard.master, &link.address());
         async move {
-            let (asked, master) = (what.clone(), guard.master.clone());
-            if matches!(what, Operation::PauseWrites { .. }) {
+            let (asked, master) = (operation.clone(), guard.master.clone());
+            if matches!(operation, Operation::PauseWrites { .. }) {
                 // Renew the lease before clients are paused, so that it also covers the commands that follow.
                 majority.renew().await;
             }
-            let (is_read, instance) = (what.is_read(), link.address());
+            let (is_read, instance) = (operation.is_read(), link.address());
             let lease_check = move || match is_read {
                 true => std::future::ready(Ok(())).boxed(),
                 false => lease_check(majority.clone(), guard.clone(), Arc::clone(&clock)).boxed(),
             };
-            let result = link.operate(what, Box::new(lease_check)).await;
+            let result = link.operate(operation, Box::new(lease_check)).await;
             match &result {
                 // A refused `CONFIG REWRITE` matters only after the promotion, and is logged then.
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
@@ -141,22 +141,27 @@ pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPo
 }
 
 /// Rewrites an operation's addresses: a master as it is announced to clients, and a replica as its master lists it.
-fn canonicalized(mut what: Operation, view: &NodeView, group: &MasterName, instance: &HostPort) -> Operation {
-    let names = &view.names;
-    match &mut what {
+fn canonicalized(
+    mut operation: Operation,
+    view: &NodeView,
+    group: &MasterName,
+    instance: &HostPort,
+) -> Operation {
+    let resolver = &view.resolver;
+    match &mut operation {
         Operation::HandOver { to, .. } => {
             let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
             let listed = info.map(|text| text.report().replicas);
-            let same = |listed: &HostPort| names.same(listed, to);
+            let same = |listed: &HostPort| resolver.same(listed, to);
             let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
-            *to = listed.unwrap_or_else(|| names.announced(to));
+            *to = listed.unwrap_or_else(|| resolver.announced(to));
         }
         Operation::Follow { master, .. }
         | Operation::TakeBack { master, .. }
-        | Operation::StepDown { parking: master, .. } => *master = names.announced(master),
+        | Operation::StepDown { parking: master, .. } => *master = resolver.announced(master),
         _ => {}
     }
-    what
+    operation
 }
 
 /// Confirms a Raft majority, then checks that the applied state still allows the operation.
@@ -198,18 +203,18 @@ pub(super) fn simulate(quorum_actor: Recipient<ToQuorum>) -> SimulatePort {
             })
             .collect();
         if quorum_actor.try_send(ToQuorum(GroupsInput::Arm(armed))).is_err() {
-            Mailbox::Quorum.was_full();
+            Mailbox::Quorum.count_overflow();
         }
     })
 }
 
 /// Forwards hellos that Redis Sentinels publish directly to this node. Each applies to the master that it names.
 #[must_use]
-pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
+pub(super) fn direct_hellos(quorum_actor: Recipient<ToQuorum>) -> HelloPort {
     Arc::new(move |hello| {
         let input = GroupsInput::Hello(hello.master_name.clone(), hello);
         if quorum_actor.try_send(ToQuorum(input)).is_err() {
-            Mailbox::Quorum.was_full();
+            Mailbox::Quorum.count_overflow();
         }
     })
 }
@@ -217,10 +222,10 @@ pub(super) fn heard(quorum_actor: Recipient<ToQuorum>) -> HeardPort {
 /// Forwards hellos from the monitored servers to the membership task. Those in Redis Sentinel's format also go to the quorum
 /// actor, and apply to the group of the server on which they arrived.
 #[must_use]
-pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
-    Arc::new(move |notice| {
-        members.hello(&notice);
-        let HelloEvent::Heard(HelloHeard { master, payload, .. }) = notice else {
+pub(super) fn server_hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> HelloSink {
+    Arc::new(move |event| {
+        members.hello(&event);
+        let HelloEvent::Received(ReceivedHello { master, payload, .. }) = event else {
             return;
         };
         let Ok(hello) = payload.parse() else {
@@ -228,7 +233,7 @@ pub(super) fn hellos(quorum_actor: Recipient<ToQuorum>, members: Inputs) -> Hell
         };
         let input = GroupsInput::Hello(master, hello);
         if quorum_actor.try_send(ToQuorum(input)).is_err() {
-            Mailbox::Quorum.was_full();
+            Mailbox::Quorum.count_overflow();
         }
     })
 }
@@ -271,7 +276,7 @@ fn canonical_if_known(view: &NodeView, master: &MasterName, target: HostPort) ->
         .get(master)
         .into_iter()
         .flat_map(|g| g.replicas.keys().chain([&g.address]));
-    let known = replicas.find(|replica| view.names.same(replica, &target));
+    let known = replicas.find(|replica| view.resolver.same(replica, &target));
     known.cloned().unwrap_or(target)
 }
 

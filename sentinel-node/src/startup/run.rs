@@ -27,7 +27,7 @@ use crate::changes::credentials::CredentialStore;
 use crate::changes::majority::MajorityCheck;
 use crate::changes::proposals::{MembersPort, Proposals, propose_port};
 use crate::changes::rewriter::{Requests, Rewriter};
-use crate::changes::rewriting::Source;
+use crate::changes::rewriting::RewriteSource;
 use crate::changes::seeding;
 use crate::changes::sync;
 use crate::clients::{ClientThread, Context, Settings};
@@ -43,7 +43,7 @@ use crate::scripts::Scripts;
 use crate::service::background;
 use crate::service::resign::resign;
 use crate::service::signals::stop_on_signals;
-use crate::service::supervise::{Pulse, Systemd};
+use crate::service::supervise::{LivenessCheck, Systemd};
 use crate::tls::Tls;
 use crate::views::view::NodeView;
 use crate::views::{counters, freshness};
@@ -81,18 +81,18 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
 
-    let (facts, rewrites) = (dir.facts(), rewrites(&config, &dir).await?);
+    let (facts, rewrites) = (dir.facts(), should_rewrite(&config, &dir).await?);
     let settings = with_stored_credentials(settings, &dir).await?;
     let view = start_view(&config, &dir, &clock).await?;
     let hub = Hub::start(Arc::clone(&clock));
     let scripts = start_scripts(&config, &view, &hub, &clock)?;
-    let outgoing = outgoing.with_names(view.names.clone());
-    let ((bridge, notice), members) = (PeerBridge::new(), Members::new());
+    let outgoing = outgoing.with_resolver(view.resolver.clone());
+    let ((bridge, peer_events), members) = (PeerBridge::new(), Members::new());
     let settings_of_peers = peer_settings(&config, &settings, &dir, outgoing.clone())?;
     let listener = Arc::new(Listener::new(members.inputs(), bridge));
     let peers = Peers::start(settings_of_peers, Arc::clone(&view), Arc::clone(&clock), listener);
     let base = unjoined_settings(&config, clock.wall());
-    let own = own(&config, &dir, &base).await?;
+    let local = local_facts(&config, &dir, &base).await?;
     let (applied_in, applied) = mpsc::channel(APPLIED_QUEUE);
     let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
     view.state.store(Arc::clone(&recovered));
@@ -105,10 +105,10 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
         raft: raft.clone(),
         recovered,
         applied,
-        notice,
+        peer_events,
         peers: peers.clone(),
-        events: ports::events(&hub, &scripts, &view.names),
-        reconfigured: ports::reconfigured(scripts, view.names.clone()),
+        events: ports::events(&hub, &scripts, &view.resolver),
+        reconfigured: ports::reconfigured(scripts, view.resolver.clone()),
         propose: propose_port(raft.clone(), majority.clone()),
         execute: ports::execute(majority.clone(), Arc::clone(&view), Arc::clone(&clock)),
         outgoing: outgoing.clone(),
@@ -117,28 +117,31 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     };
     let actors = Actors::start(parts).await?;
     peers.serve_raft(Arc::new(raft.clone()));
-    let group = (own, raft.clone(), peers.clone());
-    let membership = members.start(members_parts(&config, group, &view, &clock, &actors, &facts));
+    let cluster = (local, raft.clone(), peers.clone());
+    let membership = members.start(members_parts(&config, cluster, &view, &clock, &actors, &facts));
     let changes = membership.handle.clone().port();
     let (control, surveys) = proposals(&actors, changes, &view, &raft, &clock, &outgoing);
 
-    let (clients, pulse) = (runtimes.0, ClientThread::pulse(runtimes.0, actors.pulse()));
-    let say_ready = watch_over(&config, pulse, &view, &stop);
+    let (clients, pulse) = (
+        runtimes.0,
+        ClientThread::pulse(runtimes.0, actors.liveness_check()),
+    );
+    let notify_ready = ready_notifier(&config, pulse, &view, &stop);
     let shared = (&clock, &stop);
     let view_and_hub = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
-    let asked = (actors.explain(&context.view), peers.reachability_port());
-    listeners.serve(&context, &config, counters::install(), asked, outgoing.clone());
-    say_ready();
+    let queries = (actors.why_port(&context.view), peers.reachability_port());
+    listeners.serve(&context, &config, counters::install(), queries, outgoing.clone());
+    notify_ready();
     let rewriter = context.settings.rewriter.clone();
-    let lines = source(config, &raft, context, facts);
-    let [failure, fresh, disk] = watch_log(&raft, &view, &clock);
-    let seeding = tokio::spawn(seed(lines, requests, outgoing, clock)).abort_handle();
+    let source = rewrite_source(config, &raft, context, facts);
+    let [failure, fresh, disk] = spawn_raft_tasks(&raft, &view, &clock);
+    let seeding = tokio::spawn(import_config(source, requests, outgoing, clock)).abort_handle();
     stop.cancelled().await;
     membership.handle.finish_change().await;
     rewriter.finish(&view).await;
     let tasks = [seeding, failure, fresh, disk, surveys, membership.task];
-    end(&tasks, actors, &peers, (&raft, &view), pidfile).await;
+    shut_down(&tasks, actors, &peers, (&raft, &view), pidfile).await;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -148,7 +151,7 @@ async fn with_stored_credentials(mut settings: Settings, dir: &DataDir) -> anyho
     Ok(settings)
 }
 
-async fn rewrites(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
+async fn should_rewrite(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
     let (config, facts, is_first_start) = (config.clone(), dir.facts(), dir.is_first_start());
     if is_first_start {
         // The start does not wait for a slow disk.
@@ -156,35 +159,42 @@ async fn rewrites(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
         tokio::task::spawn_blocking(move || crate::changes::rewriter::mark_new_directory(&facts));
     }
     Ok(tokio::task::spawn_blocking(move || {
-        crate::changes::rewriter::is_wanted(&config, &facts, is_first_start)
+        crate::changes::rewriter::should_rewrite(&config, &facts, is_first_start)
     })
     .await?)
 }
 
-fn watch_log(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
-    let failure = tokio::spawn(say_storage_failure(raft.clone()));
-    let fresh = tokio::spawn(freshness::keep(raft.clone(), Arc::clone(view), Arc::clone(clock)));
-    let disk = tokio::spawn(crate::service::disk::watch(raft.clone(), Arc::clone(view)));
+fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
+    let failure = tokio::spawn(log_storage_failures(raft.clone()));
+    let fresh = tokio::spawn(freshness::keep_fresh(
+        raft.clone(),
+        Arc::clone(view),
+        Arc::clone(clock),
+    ));
+    let disk = tokio::spawn(crate::service::disk::resign_on_stall(
+        raft.clone(),
+        Arc::clone(view),
+    ));
     [failure, fresh, disk].map(|task| task.abort_handle())
 }
 
 fn members_parts(
     config: &Config,
-    (own, raft, peers): (Local, RaftHandle, Peers),
+    (local, raft, peers): (Local, RaftHandle, Peers),
     view: &Arc<NodeView>,
     clock: &SharedClock,
     actors: &Actors,
     facts: &LocalFacts,
 ) -> MembersParts {
     MembersParts {
-        own,
+        own: local,
         raft,
         peers,
         view: Arc::clone(view),
         clock: Arc::clone(clock),
         supervisor: actors.supervisor.clone(),
         facts: facts.clone(),
-        bound: bound(config),
+        bound: bound_ips(config),
     }
 }
 
@@ -200,9 +210,9 @@ async fn open_log(
 }
 
 /// Returns a function to call once clients are served. It reports readiness, and starts the status reports to systemd.
-fn watch_over(
+fn ready_notifier(
     config: &Config,
-    pulse: Pulse,
+    pulse: LivenessCheck,
     view: &Arc<NodeView>,
     stop: &CancellationToken,
 ) -> impl FnOnce() + use<> {
@@ -211,14 +221,14 @@ fn watch_over(
     move || {
         background::report(background::READY);
         if let Some(systemd) = systemd {
-            systemd.say_ready();
-            tokio::spawn(systemd.watch(pulse, view, stop));
+            systemd.notify_ready();
+            tokio::spawn(systemd.run(pulse, view, stop));
         }
     }
 }
 
 /// Transfers Raft leadership, stops the actors so that no more commands are sent, and closes the log last.
-async fn end(
+async fn shut_down(
     tasks: &[AbortHandle],
     actors: Actors,
     peers: &Peers,
@@ -245,21 +255,21 @@ fn proposals(
     outgoing: &Outgoing,
 ) -> (Proposals, AbortHandle) {
     let survey = ports::surveys(view, outgoing, clock);
-    let surveys = tokio::spawn(sync::watch(
+    let surveys = tokio::spawn(sync::run_surveys(
         raft.clone(),
         Arc::clone(&survey),
         actors.quorum_actor.clone(),
     ));
     let proposals = Proposals {
         survey,
-        gone: crate::changes::reset::gone_port(view, outgoing),
+        gone_replicas: crate::changes::reset::gone_replicas_port(view, outgoing),
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),
         published_index: view.published_index(),
         forced_choice: ports::forced_choice(Arc::clone(view), actors.ask_failover.clone()),
         simulate: ports::simulate(actors.quorum_actor.clone()),
-        heard: ports::heard(actors.quorum_actor.clone()),
+        hellos: ports::direct_hellos(actors.quorum_actor.clone()),
         members,
     };
     (proposals, surveys.abort_handle())
@@ -298,15 +308,15 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     names.set_policy(sentinel.resolve_hostnames, sentinel.announce_hostnames);
     let mut view = NodeView::new(dir.raft_id(), dir.myid().clone(), Arc::default());
     view.is_config_pending = true.into();
-    view.names = names;
-    view.freshness.pulse();
+    view.resolver = names;
+    view.freshness.mark_awake();
     view.script_paths
         .store(Arc::new(ScriptPaths::from_config(config)));
     Ok(Arc::new(view))
 }
 
 async fn open_dir(config: &Config, outgoing: &Outgoing, clock: &SharedClock) -> anyhow::Result<DataDir> {
-    super::upgrade::refuse_beside_first_release(config, outgoing, clock).await?;
+    super::upgrade::refuse_old_peers(config, outgoing, clock).await?;
     let path = config.data_dir();
     let options = DirOptions {
         myid: config.sentinel.myid.clone(),
@@ -352,23 +362,23 @@ fn peer_settings(
         port: config.announced_port(),
         secret,
         outgoing,
-        tls_proves: config.tls.replication && config.tls.auth_clients != AuthClients::No,
+        tls_authenticates: config.tls.replication && config.tls.auth_clients != AuthClients::No,
         timing: PeerTiming::default(),
     })
 }
 
 /// The local facts that the membership core starts with.
-async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
+async fn local_facts(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
     let facts = dir.facts();
     let masters = config.masters.clone();
     let recall = move || {
         (
-            Members::recall_lines(&facts),
-            seeding::Remembered::new(&facts).first_options(&masters),
+            Members::load_imported_by(&facts),
+            seeding::StoredLines::new(&facts).first_options(&masters),
         )
     };
-    let (lines, file_options) = tokio::task::spawn_blocking(recall).await?;
-    let enough = config
+    let (imported_by, file_options) = tokio::task::spawn_blocking(recall).await?;
+    let quorum_of_one = config
         .masters
         .iter()
         .filter(|master| master.options.odown_quorum == 1);
@@ -376,19 +386,19 @@ async fn own(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Loc
         key: KeyPair::from_seed(dir.secret_key())?.public(),
         myid: dir.myid().clone(),
         monitors: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
-        enough: enough.map(|master| master.name.clone()).collect(),
+        quorum_one_masters: quorum_of_one.map(|master| master.name.clone()).collect(),
         peers: config.sentinel.peers.clone(),
         alone: config.sentinel.alone,
         auto_recover: !config.sentinel.forbids_auto_recover,
         has_sync: config.masters.iter().any(|master| master.options.is_sync),
         settings: Arc::new(dir.unjoined_settings(base)?),
-        imported_by: lines,
+        imported_by,
         file_options: Arc::new(file_options),
     })
 }
 
 /// The addresses on which this node listens. Empty means all interfaces.
-fn bound(config: &Config) -> Vec<IpAddr> {
+fn bound_ips(config: &Config) -> Vec<IpAddr> {
     let ips = config.bind.iter().map(|bind| bind.host.parse::<IpAddr>().ok());
     let specific = ips.map(|ip| ip.filter(|ip| !ip.is_unspecified()));
     specific.collect::<Option<_>>().unwrap_or_default()
@@ -418,12 +428,17 @@ fn context(
         settings,
         stop.clone(),
     );
-    peers.check_users_of(context.acl.clone());
+    peers.set_acl(context.acl.clone());
     (Arc::new(context), requests)
 }
 
-fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: LocalFacts) -> Source {
-    Source {
+fn rewrite_source(
+    config: Config,
+    raft: &RaftHandle,
+    context: Arc<Context>,
+    facts: LocalFacts,
+) -> RewriteSource {
+    RewriteSource {
         config,
         raft: raft.clone(),
         view: Arc::clone(&context.view),
@@ -434,8 +449,13 @@ fn source(config: Config, raft: &RaftHandle, context: Arc<Context>, facts: Local
 }
 
 /// Imports the configuration file into the log. Afterwards, keeps the file up to date if rewriting is enabled.
-async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clock: SharedClock) {
-    let (myid, raft) = (lines.view.myid.clone(), lines.raft.clone());
+async fn import_config(
+    source: RewriteSource,
+    requests: Option<Requests>,
+    outgoing: Outgoing,
+    clock: SharedClock,
+) {
+    let (myid, raft) = (source.view.myid.clone(), source.raft.clone());
     let by = || Attribution {
         author: Author {
             name: "sentinel.conf".to_owned(),
@@ -446,14 +466,14 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
         at: clock.wall(),
     };
     let via = (&myid, &outgoing);
-    let withheld = seeding::run(&lines.config, &lines.facts, &raft, via, &clock, by).await;
-    lines
+    let withheld = seeding::run(&source.config, &source.facts, &raft, via, &clock, by).await;
+    source
         .view
         .is_config_pending
         .store(false, std::sync::atomic::Ordering::Release);
-    let facts = requests.is_none().then(|| lines.facts.clone());
-    let logins = seeding::correct_logins(lines.config.masters.clone(), &raft, via, by);
-    let rewriting = futures::future::OptionFuture::from(requests.map(|requests| lines.run(requests)));
+    let facts = requests.is_none().then(|| source.facts.clone());
+    let logins = seeding::correct_logins(source.config.masters.clone(), &raft, via, by);
+    let rewriting = futures::future::OptionFuture::from(requests.map(|requests| source.run(requests)));
     tokio::join!(
         rewriting,
         logins,
@@ -462,7 +482,7 @@ async fn seed(lines: Source, requests: Option<Requests>, outgoing: Outgoing, clo
 }
 
 /// Logs storage failures. A node whose disk has failed neither votes nor acts, but still monitors and answers.
-async fn say_storage_failure(raft: RaftHandle) {
+async fn log_storage_failures(raft: RaftHandle) {
     let mut status = raft.watch();
     loop {
         let failed = status.wait_for(|s| s.failed.is_some()).await;

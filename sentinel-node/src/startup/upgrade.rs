@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::net::outgoing::Outgoing;
 
 /// Refuses to convert a data directory while its peers still run the old release: their later changes would be lost.
-pub(super) async fn refuse_beside_first_release(
+pub(super) async fn refuse_old_peers(
     config: &Config,
     outgoing: &Outgoing,
     clock: &SharedClock,
@@ -22,7 +22,7 @@ pub(super) async fn refuse_beside_first_release(
     else {
         return Ok(());
     };
-    let outgoing = outgoing.clone().with_names(crate::dns::Resolver::start(
+    let outgoing = outgoing.clone().with_resolver(crate::dns::Resolver::start(
         clock.clone(),
         crate::dns::system(),
         Default::default(),

@@ -20,7 +20,7 @@ fn parsed(certificates: &[CertificateDer<'_>]) -> Vec<Certificate> {
         .collect()
 }
 
-fn end(certificate: &Certificate) -> u64 {
+fn not_after(certificate: &Certificate) -> u64 {
     certificate
         .tbs_certificate()
         .validity()
@@ -37,14 +37,14 @@ impl Expiry {
         let (mut ends, mut issuers) = (Vec::new(), Vec::new());
         for (name, key) in own {
             let chain = parsed(&key.cert);
-            ends.extend(chain.iter().map(end).min().map(|end| (*name, end)));
+            ends.extend(chain.iter().map(not_after).min().map(|end| (*name, end)));
             let issuer = chain.last().map(|last| last.tbs_certificate().issuer());
             let renewals = trusted
                 .iter()
                 .filter(|ca| Some(ca.tbs_certificate().subject()) == issuer);
-            issuers.extend(renewals.map(end).max());
+            issuers.extend(renewals.map(not_after).max());
         }
-        let ca = issuers.into_iter().min().or(trusted.iter().map(end).max());
+        let ca = issuers.into_iter().min().or(trusted.iter().map(not_after).max());
         ends.extend(ca.map(|end| ("ca", end)));
         Self(ends)
     }

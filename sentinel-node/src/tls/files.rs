@@ -41,7 +41,7 @@ const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Loads a certificate and its key, or returns `None` if no certificate is configured. As in Redis, an incomplete pair for
 /// outgoing connections is ignored.
-pub(super) fn own(
+pub(super) fn load_key_pair(
     pair: &KeyPair,
     names: Directives,
     provider: &CryptoProvider,
@@ -66,7 +66,7 @@ pub(super) fn own(
         )
     })?;
     let own = CertifiedKey::new(chain, key);
-    match belong_together(&own) {
+    match check_key_matches(&own) {
         Ok(()) | Err(Error::InconsistentKeys(InconsistentKeys::Unknown)) => Ok(Some(Arc::new(own))),
         Err(Error::InconsistentKeys(_)) => Err(TlsError::new(
             names.key,
@@ -87,7 +87,7 @@ pub(super) fn own(
 }
 
 /// Checks that the private key matches the certificate.
-fn belong_together(own: &CertifiedKey) -> Result<(), Error> {
+fn check_key_matches(own: &CertifiedKey) -> Result<(), Error> {
     match (
         own.end_entity_cert().ok().and_then(Version1::parse),
         own.key.public_key(),
@@ -99,7 +99,7 @@ fn belong_together(own: &CertifiedKey) -> Result<(), Error> {
 }
 
 /// Loads the CAs in `tls-ca-cert-file` and `tls-ca-cert-dir`. Returns `None` if neither is configured.
-pub(super) fn trust(file: Option<&Path>, dir: Option<&Path>) -> Result<Option<Trust>, TlsError> {
+pub(super) fn load_trust(file: Option<&Path>, dir: Option<&Path>) -> Result<Option<Trust>, TlsError> {
     if file.is_none() && dir.is_none() {
         return Ok(None);
     }
@@ -188,23 +188,23 @@ fn private_key(
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
     let bytes = read(path, names.key)?;
     let text = String::from_utf8_lossy(&bytes);
-    let place = path.display();
+    let file = path.display();
     if let Some(start) = text.find("-----BEGIN ENCRYPTED PRIVATE KEY-----") {
         let Some(password) = password else {
-            let reason = format!("the key in '{place}' is encrypted: set {}", names.pass);
+            let reason = format!("the key in '{file}' is encrypted: set {}", names.pass);
             return Err(TlsError::new(names.key, reason));
         };
         let pem = text.get(start..).unwrap_or_default();
         return decrypt(pem, password).map_err(|reason| {
             TlsError::new(
                 names.key,
-                format!("the key in '{place}' cannot be decrypted: {reason}"),
+                format!("the key in '{file}' cannot be decrypted: {reason}"),
             )
         });
     }
     if text.contains("Proc-Type: 4,ENCRYPTED") {
         let reason = format!(
-            "the key in '{place}' is encrypted in OpenSSL's old form, which is not supported: convert it with \
+            "the key in '{file}' is encrypted in OpenSSL's old form, which is not supported: convert it with \
              'openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW'"
         );
         return Err(TlsError::new(names.key, reason));
@@ -212,7 +212,7 @@ fn private_key(
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
         TlsError::new(
             names.key,
-            format!("'{place}' holds no private key in PEM form (-----BEGIN PRIVATE KEY-----): {error}"),
+            format!("'{file}' holds no private key in PEM form (-----BEGIN PRIVATE KEY-----): {error}"),
         )
     })
 }

@@ -36,7 +36,7 @@ use crate::clock::{SharedClock, SystemClock};
 use crate::config::{AuthClients, TlsConfig};
 pub use expiry::Expiry;
 use sessions::Sessions;
-use verify::{CheckClient, CheckServer, Trust};
+use verify::{ClientVerifier, ServerVerifier, Trust};
 pub use watch::watch_ca;
 
 /// An error in the TLS settings or in a file that they name.
@@ -164,11 +164,11 @@ impl Tls {
 }
 
 /// The configurations for the client port, the admin port and outgoing connections, and the expiry times.
-type Rules = (ServerConfig, ServerConfig, ClientConfig, Expiry);
+type Configs = (ServerConfig, ServerConfig, ClientConfig, Expiry);
 
-fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
-    let provider = Arc::new(settings.choice.provider());
-    let own = files::own(&settings.server, files::SERVER, &provider)?;
+fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Configs, TlsError> {
+    let provider = Arc::new(settings.cipher_policy.provider());
+    let own = files::load_key_pair(&settings.server, files::SERVER, &provider)?;
     let Some(own) = own else {
         return Err(TlsError::new(
             "tls-cert-file",
@@ -176,7 +176,7 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
         ));
     };
     let asks_clients = settings.port != 0 && settings.auth_clients != AuthClients::No;
-    let trust = files::trust(settings.ca_file.as_deref(), settings.ca_dir.as_deref())?;
+    let trust = files::load_trust(settings.ca_file.as_deref(), settings.ca_dir.as_deref())?;
     if trust.is_none() && (asks_clients || settings.replication) {
         let directive = if settings.port == 0 {
             "tls-replication"
@@ -190,9 +190,9 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
         ));
     }
     let trust = Arc::new(trust.unwrap_or_default());
-    let own = trust.complete(own);
-    let certificate = files::own(&settings.client, files::CLIENT, &provider)?;
-    let certificate = certificate.map(|certificate| trust.complete(certificate));
+    let own = trust.complete_chain(own);
+    let certificate = files::load_key_pair(&settings.client, files::CLIENT, &provider)?;
+    let certificate = certificate.map(|certificate| trust.complete_chain(certificate));
     let chains: Vec<_> = [("server", &own)]
         .into_iter()
         .chain(certificate.iter().map(|certificate| ("client", certificate)))
@@ -201,11 +201,11 @@ fn build(settings: &TlsConfig, clock: &SharedClock) -> Result<Rules, TlsError> {
     let certificate = certificate.unwrap_or_else(|| Arc::clone(&own));
     let server = server_config(settings, &provider, Arc::clone(&own), &trust, clock)?;
     // The admin port authorizes by token, and browsers have no client certificate.
-    let for_anybody = TlsConfig {
+    let no_client_auth = TlsConfig {
         auth_clients: AuthClients::No,
         ..settings.clone()
     };
-    let admin = server_config(&for_anybody, &provider, own, &trust, clock)?;
+    let admin = server_config(&no_client_auth, &provider, own, &trust, clock)?;
     let client = client_config(settings, &provider, Some(certificate), trust)?;
     Ok((server, admin, client, expiry))
 }
@@ -227,11 +227,11 @@ fn server_config(
 ) -> Result<ServerConfig, TlsError> {
     let verifier: Arc<dyn server::danger::ClientCertVerifier> = match settings.auth_clients {
         AuthClients::No => Arc::new(NoClientAuth),
-        AuthClients::Required => Arc::new(CheckClient::new(Arc::clone(trust), true)),
-        AuthClients::Optional => Arc::new(CheckClient::new(Arc::clone(trust), false)),
+        AuthClients::Required => Arc::new(ClientVerifier::new(Arc::clone(trust), true)),
+        AuthClients::Optional => Arc::new(ClientVerifier::new(Arc::clone(trust), false)),
     };
     let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
-        .with_protocol_versions(&settings.choice.versions())
+        .with_protocol_versions(&settings.cipher_policy.versions())
         .map_err(|error| no_version(&error))?
         .with_client_cert_verifier(verifier)
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
@@ -251,14 +251,14 @@ fn server_config(
 ///
 /// # Errors
 /// Fails if the file is unreadable or invalid.
-pub fn asking(ca_file: &Path) -> Result<Arc<ClientConfig>, TlsError> {
-    trusting(ca_file).map(|(config, _)| config)
+pub fn anonymous_client(ca_file: &Path) -> Result<Arc<ClientConfig>, TlsError> {
+    client_from_ca(ca_file).map(|(config, _)| config)
 }
 
-fn trusting(ca_file: &Path) -> Result<(Arc<ClientConfig>, Expiry), TlsError> {
+fn client_from_ca(ca_file: &Path) -> Result<(Arc<ClientConfig>, Expiry), TlsError> {
     let settings = TlsConfig::default();
-    let trust = files::trust(Some(ca_file), None)?.unwrap_or_default();
-    let provider = Arc::new(settings.choice.provider());
+    let trust = files::load_trust(Some(ca_file), None)?.unwrap_or_default();
+    let provider = Arc::new(settings.cipher_policy.provider());
     let expiry = Expiry::of(&[], &trust.certificates);
     Ok((
         Arc::new(client_config(&settings, &provider, None, Arc::new(trust))?),
@@ -273,10 +273,10 @@ fn client_config(
     trust: Arc<Trust>,
 ) -> Result<ClientConfig, TlsError> {
     let builder = ClientConfig::builder_with_provider(Arc::clone(provider))
-        .with_protocol_versions(&settings.choice.versions())
+        .with_protocol_versions(&settings.cipher_policy.versions())
         .map_err(|error| no_version(&error))?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(CheckServer::new(trust)));
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trust)));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         None => builder.with_no_client_auth(),

@@ -25,9 +25,9 @@ type Issuer = CertifiedIssuer<'static, KeyPair>;
 
 /// A clock that the test sets manually.
 #[derive(Debug, Default)]
-struct Hand(AtomicU64);
+struct ManualClock(AtomicU64);
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn mono(&self) -> MonoTime {
         MonoTime(self.0.load(Ordering::Relaxed))
     }
@@ -38,7 +38,7 @@ impl Clock for Hand {
 }
 
 fn clock() -> SharedClock {
-    Arc::new(Hand::default())
+    Arc::new(ManualClock::default())
 }
 
 fn params(change: impl FnOnce(&mut CertificateParams)) -> CertificateParams {
@@ -67,7 +67,7 @@ fn write(folder: &Path, name: &str, text: &str) -> PathBuf {
 }
 
 /// Writes one endpoint's chain, key and trusted certificates, and returns its settings.
-fn side(folder: &Path, chain: &str, key: &KeyPair, trusted: &str) -> TlsConfig {
+fn endpoint(folder: &Path, chain: &str, key: &KeyPair, trusted: &str) -> TlsConfig {
     std::fs::create_dir_all(folder).unwrap();
     let mut config = TlsConfig {
         port: 1,
@@ -88,7 +88,7 @@ fn issued(
 ) -> TlsConfig {
     let key = KeyPair::generate().unwrap();
     let cert = params(change).signed_by(&key, by).unwrap();
-    side(folder, &cert.pem(), &key, trusted)
+    endpoint(folder, &cert.pem(), &key, trusted)
 }
 
 /// Runs a handshake and echoes two bytes. An error reports the results of both sides.
@@ -131,21 +131,21 @@ async fn a_chain_is_verified_and_names_are_not() {
     let key = KeyPair::generate().unwrap();
     let leaf = params(|_| {}).signed_by(&key, &middle).unwrap();
     let chain = format!("{}{}", leaf.pem(), middle.pem());
-    let server = side(&folder.path().join("s"), &chain, &key, &root.pem());
+    let server = endpoint(&folder.path().join("s"), &chain, &key, &root.pem());
     let client = issued(&folder.path().join("c"), &root, &root.pem(), |_| {});
     handshake(&server, &client).await.unwrap();
     let mut old = client.clone();
-    ciphers::set_protocols(&mut old.choice, "TLSv1.2").unwrap();
-    assert_eq!(old.choice.versions(), [&TLS12]);
+    ciphers::set_protocols(&mut old.cipher_policy, "TLSv1.2").unwrap();
+    assert_eq!(old.cipher_policy.versions(), [&TLS12]);
     handshake(&server, &old).await.unwrap();
-    let alone = side(&folder.path().join("a"), &leaf.pem(), &key, &root.pem());
+    let alone = endpoint(&folder.path().join("a"), &leaf.pem(), &key, &root.pem());
     let error = handshake(&alone, &client).await.unwrap_err();
     assert!(
         error.contains("UnknownIssuer"),
         "without the certificate between: {error}"
     );
     let bundle = format!("{}{}", root.pem(), middle.pem());
-    let completed = side(&folder.path().join("b"), &leaf.pem(), &key, &bundle);
+    let completed = endpoint(&folder.path().join("b"), &leaf.pem(), &key, &bundle);
     handshake(&completed, &client).await.unwrap();
     handshake(&client, &completed).await.unwrap();
     let stranger = ca(None);
@@ -198,7 +198,7 @@ async fn one_self_signed_certificate_serves_as_server_client_and_ca() {
         ("plain", IsCa::NoCa),
     ] {
         let cert = params(|p| p.is_ca = is_ca).self_signed(&key).unwrap();
-        let all = side(&folder.path().join(name), &cert.pem(), &key, &cert.pem());
+        let all = endpoint(&folder.path().join(name), &cert.pem(), &key, &cert.pem());
         handshake(&all, &all).await.unwrap();
     }
     let gone = params(|p| {
@@ -206,12 +206,12 @@ async fn one_self_signed_certificate_serves_as_server_client_and_ca() {
         p.not_after = date_time_ymd(2020, 1, 1);
     });
     let gone = gone.self_signed(&key).unwrap();
-    let all = side(&folder.path().join("gone"), &gone.pem(), &key, &gone.pem());
+    let all = endpoint(&folder.path().join("gone"), &gone.pem(), &key, &gone.pem());
     assert!(handshake(&all, &all).await.unwrap_err().contains("Expired"));
     // An intermediate CA's certificate cannot serve as a server certificate unless it is trusted directly.
     let root = ca(None);
     let middle = ca(Some(&root));
-    let server = side(&folder.path().join("m"), &middle.pem(), middle.key(), &root.pem());
+    let server = endpoint(&folder.path().join("m"), &middle.pem(), middle.key(), &root.pem());
     assert!(handshake(&server, &server).await.is_err());
 }
 
@@ -253,16 +253,16 @@ async fn a_reload_is_all_or_nothing() {
 
 #[test]
 fn cached_sessions_expire() {
-    let hand = Arc::new(Hand::default());
-    let clock: SharedClock = Arc::<Hand>::clone(&hand);
+    let manual = Arc::new(ManualClock::default());
+    let clock: SharedClock = Arc::<ManualClock>::clone(&manual);
     let sessions = Sessions::new(&TlsConfig::default(), &clock);
     assert!(sessions.put(vec![1], vec![7, 8]));
     assert!(sessions.put(vec![2], vec![9]));
-    hand.0.store(299_999, Ordering::Relaxed);
+    manual.0.store(299_999, Ordering::Relaxed);
     assert_eq!(sessions.get(&[1]), Some(vec![7, 8]));
     assert_eq!(sessions.take(&[2]), Some(vec![9]));
     assert_eq!(sessions.take(&[2]), None);
-    hand.0.store(300_000, Ordering::Relaxed);
+    manual.0.store(300_000, Ordering::Relaxed);
     assert_eq!(sessions.get(&[1]), None);
 }
 
@@ -287,7 +287,7 @@ async fn admin_tls_needs_no_ca_or_client_certificate() {
     let (near, far) = tokio::io::duplex(64 * 1024);
     let serving = tokio::spawn(async move { TlsAcceptor::from(rules).accept(far).await.map(drop) });
     let name = ServerName::try_from("10.0.0.1").unwrap();
-    let asked = TlsConnector::from(asking(&ca_file).unwrap())
+    let asked = TlsConnector::from(anonymous_client(&ca_file).unwrap())
         .connect(name, near)
         .await;
     assert!(asked.is_ok(), "{asked:?}");

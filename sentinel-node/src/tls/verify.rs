@@ -39,9 +39,9 @@ impl Trust {
     }
 
     /// Appends the intermediate certificates that only the CA file has, as OpenSSL does.
-    pub(super) fn complete(&self, mut own: Arc<CertifiedKey>) -> Arc<CertifiedKey> {
+    pub(super) fn complete_chain(&self, mut own: Arc<CertifiedKey>) -> Arc<CertifiedKey> {
         let issuer_of = |certificate: &CertificateDer<'_>| match Version1::parse(certificate) {
-            Some(old) => Some(old.issuer.to_vec()),
+            Some(v1) => Some(v1.issuer.to_vec()),
             None => Some(EndEntityCert::try_from(certificate).ok()?.issuer().to_vec()),
         };
         while let Some(issuer) = own.cert.last().and_then(issuer_of) {
@@ -69,8 +69,8 @@ impl Trust {
         usage: KeyUsage,
     ) -> Result<(), Error> {
         let algorithms = algorithms();
-        if let Some(old) = Version1::parse(certificate) {
-            return old.verify(&self.anchors, algorithms.all, now).map_err(refusal);
+        if let Some(v1) = Version1::parse(certificate) {
+            return v1.verify(&self.anchors, algorithms.all, now).map_err(refusal);
         }
         let parsed = EndEntityCert::try_from(certificate).map_err(refusal)?;
         let verified = parsed.verify_for_usage(
@@ -119,7 +119,7 @@ fn signature13(
     dss: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
     match Version1::parse(cert) {
-        Some(old) => verify_tls13_signature_with_raw_key(message, old.key(), dss, &algorithms()),
+        Some(v1) => verify_tls13_signature_with_raw_key(message, v1.key(), dss, &algorithms()),
         None => verify_tls13_signature(message, cert, dss, &algorithms()),
     }
 }
@@ -130,10 +130,10 @@ fn signature12(
     cert: &CertificateDer<'_>,
     dss: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let Some(old) = Version1::parse(cert) else {
+    let Some(v1) = Version1::parse(cert) else {
         return verify_tls12_signature(message, cert, dss, &algorithms());
     };
-    let key = RawPublicKeyEntity::try_from(old.key()).map_err(refusal)?;
+    let key = RawPublicKeyEntity::try_from(v1.key()).map_err(refusal)?;
     let mapping = algorithms().mapping;
     let named = mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
     let verified = named
@@ -148,15 +148,15 @@ fn signature12(
 
 /// Verifies servers: Redis, and other sentinels.
 #[derive(Debug)]
-pub(super) struct CheckServer(Arc<Trust>);
+pub(super) struct ServerVerifier(Arc<Trust>);
 
-impl CheckServer {
+impl ServerVerifier {
     pub(super) fn new(trust: Arc<Trust>) -> Self {
         Self(trust)
     }
 }
 
-impl ServerCertVerifier for CheckServer {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -195,19 +195,19 @@ impl ServerCertVerifier for CheckServer {
 
 /// Verifies clients, including other sentinels.
 #[derive(Debug)]
-pub(super) struct CheckClient {
+pub(super) struct ClientVerifier {
     trust: Arc<Trust>,
     mandatory: bool,
 }
 
-impl CheckClient {
+impl ClientVerifier {
     /// `mandatory`: a client without a certificate is refused.
     pub(super) fn new(trust: Arc<Trust>, mandatory: bool) -> Self {
         Self { trust, mandatory }
     }
 }
 
-impl ClientCertVerifier for CheckClient {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.mandatory
     }

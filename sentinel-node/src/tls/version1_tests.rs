@@ -18,9 +18,9 @@ const RSA: &str = include_str!("testdata/rsa.crt");
 /// Uses `ec.key`.
 const EXPIRED: &str = include_str!("testdata/expired.crt");
 /// Uses `ec.key`, and was issued by a different CA with the same name.
-const STRANGER: &str = include_str!("testdata/stranger.crt");
+const OTHER_CA: &str = include_str!("testdata/stranger.crt");
 
-fn side(folder: &Path, cert: &str, key: &str) -> TlsConfig {
+fn endpoint(folder: &Path, cert: &str, key: &str) -> TlsConfig {
     std::fs::create_dir_all(folder).unwrap();
     let write = |name: &str, text: &str| {
         let path = folder.join(name);
@@ -41,12 +41,12 @@ fn side(folder: &Path, cert: &str, key: &str) -> TlsConfig {
 #[tokio::test]
 async fn version_1_certificates_work_for_servers_and_clients() {
     let folder = tempfile::tempdir().unwrap();
-    let ec = side(&folder.path().join("ec"), EC, EC_KEY);
-    let rsa = side(&folder.path().join("rsa"), RSA, RSA_KEY);
+    let ec = endpoint(&folder.path().join("ec"), EC, EC_KEY);
+    let rsa = endpoint(&folder.path().join("rsa"), RSA, RSA_KEY);
     for protocols in ["TLSv1.3", "TLSv1.2"] {
         for (server, client) in [(&ec, &rsa), (&rsa, &ec)] {
             let mut client = client.clone();
-            ciphers::set_protocols(&mut client.choice, protocols).unwrap();
+            ciphers::set_protocols(&mut client.cipher_policy, protocols).unwrap();
             handshake(server, &client).await.unwrap();
         }
     }
@@ -55,16 +55,16 @@ async fn version_1_certificates_work_for_servers_and_clients() {
 #[tokio::test]
 async fn dates_and_signatures_are_verified() {
     let folder = tempfile::tempdir().unwrap();
-    let right = side(&folder.path().join("right"), EC, EC_KEY);
-    let expired = side(&folder.path().join("expired"), EXPIRED, EC_KEY);
-    let stranger = side(&folder.path().join("stranger"), STRANGER, EC_KEY);
+    let right = endpoint(&folder.path().join("right"), EC, EC_KEY);
+    let expired = endpoint(&folder.path().join("expired"), EXPIRED, EC_KEY);
+    let stranger = endpoint(&folder.path().join("stranger"), OTHER_CA, EC_KEY);
     for (wrong, reason) in [(&expired, "Expired"), (&stranger, "BadSignature")] {
         for (server, client) in [(wrong, &right), (&right, wrong)] {
             let error = handshake(server, client).await.unwrap_err();
             assert!(error.contains(reason), "{error}");
         }
     }
-    let mismatched = side(&folder.path().join("mismatched"), RSA, EC_KEY);
+    let mismatched = endpoint(&folder.path().join("mismatched"), RSA, EC_KEY);
     let clock: SharedClock = Arc::new(crate::clock::SystemClock::start());
     let error = Tls::load(&mismatched, &clock).unwrap_err();
     assert!(error.reason.contains("does not belong"), "{error}");
@@ -75,7 +75,7 @@ fn corrupt_or_truncated_certificates_are_rejected_without_panic() {
     let ca = CertificateDer::from_pem_slice(CA.as_bytes()).unwrap();
     let whole = CertificateDer::from_pem_slice(EC.as_bytes()).unwrap();
     let anchor = [webpki::anchor_from_trusted_cert(&ca).unwrap()];
-    let algorithms = ciphers::Choice::default()
+    let algorithms = ciphers::CipherPolicy::default()
         .provider()
         .signature_verification_algorithms;
     // A time within the certificates' validity period.

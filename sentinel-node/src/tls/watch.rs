@@ -9,14 +9,14 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_rustls::rustls::ClientConfig;
 use tokio_util::sync::CancellationToken;
 
-use super::{Expiry, Tls, TlsError, files, trusting};
+use super::{Expiry, Tls, TlsError, client_from_ca, files};
 
 /// A change must be stable for two polls, so that a certificate and its key are loaded together even if they are replaced
 /// one after the other.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Each file's modification time and a fingerprint of its inode and size, or `None` if it is inaccessible.
-type Look = Vec<(PathBuf, Option<(SystemTime, u64)>)>;
+type FileStates = Vec<(PathBuf, Option<(SystemTime, u64)>)>;
 
 impl Tls {
     /// Spawns a task that reloads the files until `stop` is cancelled.
@@ -34,11 +34,11 @@ impl Tls {
 /// # Errors
 /// Fails if the file is unreadable or invalid, or if the SIGHUP handler cannot be installed.
 pub fn watch_ca(ca_file: &Path, stop: &CancellationToken) -> anyhow::Result<Arc<ArcSwap<ClientConfig>>> {
-    let (config, expiry) = trusting(ca_file)?;
+    let (config, expiry) = client_from_ca(ca_file)?;
     let current = Arc::new(ArcSwap::new(config));
     let (path, target) = (ca_file.to_owned(), Arc::clone(&current));
     let reload = move || {
-        let (config, expiry) = trusting(&path)?;
+        let (config, expiry) = client_from_ca(&path)?;
         target.store(config);
         Ok(expiry)
     };
@@ -54,20 +54,20 @@ fn watch(
 ) -> std::io::Result<()> {
     let (mut hangup, stop) = (signal(SignalKind::hangup())?, stop.clone());
     tokio::spawn(async move {
-        let mut loaded = look(paths.clone()).await;
+        let mut loaded = stat_files(paths.clone()).await;
         let mut before = loaded.clone();
         loop {
             // Publish on every poll, because the metrics recorder is installed after the first load.
             expiry.publish();
-            let asked = tokio::select! {
+            let got_sighup = tokio::select! {
                 () = stop.cancelled() => return,
                 signal = hangup.recv() => signal.is_some(),
                 () = tokio::time::sleep(POLL_EVERY) => false,
             };
-            let now = look(paths.clone()).await;
+            let now = stat_files(paths.clone()).await;
             let changed = now != loaded && now == before;
             before.clone_from(&now);
-            if !asked && !changed {
+            if !got_sighup && !changed {
                 continue;
             }
             // Update this even if the reload fails, so that the same bad files are reported only once.
@@ -87,9 +87,9 @@ fn watch(
     Ok(())
 }
 
-async fn look(paths: Vec<PathBuf>) -> Look {
-    let looking = tokio::task::spawn_blocking(move || {
-        let mut seen = Vec::new();
+async fn stat_files(paths: Vec<PathBuf>) -> FileStates {
+    let task = tokio::task::spawn_blocking(move || {
+        let mut states = Vec::new();
         for path in paths {
             // Writing a file in place does not change its directory's metadata, so check each file too.
             let inside = if path.is_dir() {
@@ -99,12 +99,12 @@ async fn look(paths: Vec<PathBuf>) -> Look {
             };
             for path in std::iter::once(path).chain(inside.unwrap_or_default()) {
                 let state = state(&path);
-                seen.push((path, state));
+                states.push((path, state));
             }
         }
-        seen
+        states
     });
-    looking.await.unwrap_or_default()
+    task.await.unwrap_or_default()
 }
 
 fn state(path: &Path) -> Option<(SystemTime, u64)> {

@@ -36,7 +36,7 @@ impl Mailbox {
         counter!("sentinel_mailbox_full_total", "mailbox" => name)
     }
 
-    pub(crate) fn was_full(self) {
+    pub(crate) fn count_overflow(self) {
         self.counter().increment(1);
     }
 }
@@ -98,19 +98,19 @@ pub(crate) fn declare(master: &MasterName) {
         counter!("sentinel_failovers_total", "master" => master.to_string(), "outcome" => outcome.name())
             .increment(0);
     }
-    for reason in Obstacle::HOLD_NAMES {
+    for reason in Obstacle::DELAY_NAMES {
         counter!("sentinel_holds_total", "master" => master.to_string(), "reason" => reason).increment(0);
     }
 }
 
 /// Counts a delayed failover.
-pub(crate) fn held(master: &MasterName, hold: &Delay) {
-    let reason = Obstacle::Held(hold.clone()).name();
+pub(crate) fn count_delay(master: &MasterName, delay: &Delay) {
+    let reason = Obstacle::Delayed(delay.clone()).name();
     counter!("sentinel_holds_total", "master" => master.to_string(), "reason" => reason).increment(1);
 }
 
 /// Counts the failovers that an entry ends. Not for replayed entries.
-pub(crate) fn applied(changes: &[Change]) {
+pub(crate) fn count_failovers(changes: &[Change]) {
     for change in changes {
         if let Change::PlanClosed { master, outcome, .. } = change {
             counter!("sentinel_failovers_total", "master" => master.to_string(), "outcome" => outcome.name())

@@ -27,12 +27,12 @@ use crate::deadlines::{CATCH_UP, CONTACT, NO_MAJORITY, STEP};
 use crate::views::view::NodeView;
 
 /// The minimum interval between requests. Each reply follows a heartbeat and triggers the next request, which saves a wake-up.
-const PAUSE: Duration = Duration::from_millis(40);
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(40);
 /// The polling interval while waiting for an entry to be published.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How often the process records that it is running.
-const PULSE: Duration = Duration::from_millis(200);
+const AWAKE_INTERVAL: Duration = Duration::from_millis(200);
 /// A longer gap between those records counts as a suspension.
 const SUSPENSION: Duration = Duration::from_millis(700);
 
@@ -48,19 +48,19 @@ pub struct Freshness {
 #[derive(Debug)]
 struct Awake {
     since: Moment,
-    seen: Moment,
+    last_tick: Moment,
 }
 
 #[derive(Debug)]
 struct Confirmed {
-    asked: Moment,
+    requested_at: Moment,
     lease: Duration,
     /// The lease, or the time until the next confirmation is due.
-    lasts: Duration,
+    valid_for: Duration,
 }
 
 impl Freshness {
-    fn holds(&self, until: impl Fn(&Confirmed) -> Moment) -> bool {
+    fn is_before(&self, until: impl Fn(&Confirmed) -> Moment) -> bool {
         self.confirmed
             .load()
             .as_ref()
@@ -70,13 +70,13 @@ impl Freshness {
     /// Whether the applied state may be served to clients as current.
     #[must_use]
     pub fn is_fresh(&self) -> bool {
-        self.holds(|confirmed| confirmed.asked.plus(confirmed.lasts))
+        self.is_before(|confirmed| confirmed.requested_at.plus(confirmed.valid_for))
     }
 
     /// Whether a majority has confirmed this node recently. This is what health reports.
     #[must_use]
     pub fn has_majority(&self) -> bool {
-        self.holds(|confirmed| confirmed.asked.plus(confirmed.lasts + CONTACT))
+        self.is_before(|confirmed| confirmed.requested_at.plus(confirmed.valid_for + CONTACT))
     }
 
     /// Whether the applied state is certainly current. Beyond the lease, it waits for a confirmation that begins after this call.
@@ -84,7 +84,7 @@ impl Freshness {
         // The confirmation that is under way may have begun earlier.
         for _ in 0..2 {
             let renewed = self.renewed.notified();
-            if self.holds(|confirmed| confirmed.asked.plus(confirmed.lease)) {
+            if self.is_before(|confirmed| confirmed.requested_at.plus(confirmed.lease)) {
                 return true;
             }
             if !self.has_majority() || tokio::time::timeout(NO_MAJORITY, renewed).await.is_err() {
@@ -95,34 +95,40 @@ impl Freshness {
     }
 
     /// Records the confirmation of a request. No other Raft leader is elected within `lease` of `requested_at`.
-    pub fn extend(&self, asked: Moment, lease: Duration) {
-        self.renew(asked, lease, Duration::ZERO);
+    pub fn extend(&self, requested_at: Moment, lease: Duration) {
+        self.renew(requested_at, lease, Duration::ZERO);
     }
 
     /// `usual` is how long a confirmation takes. Validity lasts three times that: once for this confirmation, and twice for the
     /// next, which is requested when this one arrives and may be slower.
-    fn renew(&self, asked: Moment, lease: Duration, usual: Duration) {
-        let lasts = lease.max(usual.min(STEP) * 3);
-        self.confirmed
-            .store(Some(Arc::new(Confirmed { asked, lease, lasts })));
+    fn renew(&self, requested_at: Moment, lease: Duration, usual: Duration) {
+        let valid_for = lease.max(usual.min(STEP) * 3);
+        self.confirmed.store(Some(Arc::new(Confirmed {
+            requested_at,
+            lease,
+            valid_for,
+        })));
         self.renewed.notify_waiters();
     }
 
     /// Records that the process is running.
-    pub fn pulse(&self) {
+    pub fn mark_awake(&self) {
         let (now, awake) = (Moment::now(), self.awake.load());
         let unbroken = awake
             .as_ref()
-            .filter(|awake| awake.seen.plus(SUSPENSION).is_future());
+            .filter(|awake| awake.last_tick.plus(SUSPENSION).is_future());
         let since = unbroken.map_or(now, |awake| awake.since);
-        self.awake.store(Some(Arc::new(Awake { since, seen: now })));
+        self.awake.store(Some(Arc::new(Awake {
+            since,
+            last_tick: now,
+        })));
     }
 
     /// Whether this process has just started or resumed, and no majority has confirmed it since.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         let is_early = |awake: &Arc<Awake>| {
-            awake.since.plus(CATCH_UP).is_future() || !awake.seen.plus(SUSPENSION).is_future()
+            awake.since.plus(CATCH_UP).is_future() || !awake.last_tick.plus(SUSPENSION).is_future()
         };
         !self.is_fresh() && self.awake.load().as_ref().is_some_and(is_early)
     }
@@ -134,11 +140,11 @@ impl Freshness {
 }
 
 /// Renews the read lease of `view` until the task is aborted.
-pub async fn keep(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
+pub async fn keep_fresh(raft: RaftHandle, view: Arc<NodeView>, clock: SharedClock) {
     let pulse = async {
-        let mut ticks = crate::clock::ticks(PULSE);
+        let mut ticks = crate::clock::ticks(AWAKE_INTERVAL);
         loop {
-            view.freshness.pulse();
+            view.freshness.mark_awake();
             ticks.tick().await;
         }
     };
@@ -151,15 +157,15 @@ async fn confirm(raft: &RaftHandle, view: &NodeView, clock: &SharedClock) {
     usual_ms.measured(0);
     loop {
         let began = clock.mono();
-        let (asked, pause) = (Moment::now(), tokio::time::sleep(PAUSE));
+        let (requested_at, pause) = (Moment::now(), tokio::time::sleep(MIN_REQUEST_INTERVAL));
         if let Ok(index) = raft.confirm_reads(lease).await {
-            if tokio::time::timeout(lease, shown(raft, view, index))
+            if tokio::time::timeout(lease, wait_published(raft, view, index))
                 .await
                 .is_ok()
             {
                 usual_ms.measured(clock.mono().ms_since(began));
                 view.freshness
-                    .renew(asked, lease, Duration::from_millis(usual_ms.get()));
+                    .renew(requested_at, lease, Duration::from_millis(usual_ms.get()));
             }
         }
         pause.await;
@@ -167,16 +173,16 @@ async fn confirm(raft: &RaftHandle, view: &NodeView, clock: &SharedClock) {
 }
 
 /// Waits until the view holds the current cluster's state, up to at least `index`.
-async fn shown(raft: &RaftHandle, view: &NodeView, index: u64) {
+async fn wait_published(raft: &RaftHandle, view: &NodeView, index: u64) {
     loop {
-        let is_shown = {
+        let is_published = {
             let state = view.state.load();
             state.last_applied >= index && state.membership.cluster_id == raft.identity().cluster_id
         };
-        if is_shown {
+        if is_published {
             return;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -186,13 +192,13 @@ mod tests {
 
     #[test]
     fn the_read_lease_is_measured_from_the_request_and_expires() {
-        let (freshness, asked) = (Freshness::default(), Moment::now());
+        let (freshness, requested_at) = (Freshness::default(), Moment::now());
         assert!(!freshness.is_fresh());
-        freshness.extend(asked, Duration::from_secs(600));
+        freshness.extend(requested_at, Duration::from_secs(600));
         assert!(freshness.is_fresh());
         freshness.end();
         assert!(!freshness.is_fresh());
-        freshness.extend(asked, Duration::ZERO);
+        freshness.extend(requested_at, Duration::ZERO);
         assert!(!freshness.is_fresh(), "what came of it later does not count");
     }
 }

@@ -14,7 +14,7 @@ use crate::clock::Moment;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct HoldStatus {
     /// The epoch of the failover that requests the hold, or 0 to resume.
-    pub number: u64,
+    pub failover_epoch: u64,
     /// The master's config epoch when the hold began or ended.
     pub config_epoch: u64,
 }
@@ -22,14 +22,14 @@ pub struct HoldStatus {
 #[derive(Debug)]
 struct Proxy {
     master: MasterName,
-    drained: u64,
+    drained_epoch: u64,
     polled: Moment,
 }
 
 /// Written by the quorum actor and by the proxies' connections.
 #[derive(Debug, Default)]
 pub struct Holds {
-    asked: watch::Sender<BTreeMap<MasterName, HoldStatus>>,
+    requested: watch::Sender<BTreeMap<MasterName, HoldStatus>>,
     /// By client ID.
     proxies: watch::Sender<BTreeMap<u64, Proxy>>,
 }
@@ -37,14 +37,15 @@ pub struct Holds {
 impl Holds {
     /// Begins or ends a hold.
     pub(crate) fn set(&self, master: MasterName, hold: HoldStatus) {
-        self.asked.send_modify(|asked| asked.extend([(master, hold)]));
+        self.requested
+            .send_modify(|requested| requested.extend([(master, hold)]));
     }
 
     /// Waits until every proxy that has polled lately has drained for this hold, or has disconnected.
-    pub(crate) async fn drained(&self, master: &MasterName, number: u64) {
+    pub(crate) async fn wait_drained(&self, master: &MasterName, failover_epoch: u64) {
         let is_awaited = |proxy: &Proxy| {
             proxy.master == *master
-                && proxy.drained != number
+                && proxy.drained_epoch != failover_epoch
                 && proxy.polled.elapsed() < Duration::from_millis(HOLD_LEASE_MS)
         };
         let _ = self
@@ -55,19 +56,26 @@ impl Holds {
     }
 
     /// Records the hold for which a proxy has drained. Returns when the current hold differs from it, or after a timeout.
-    pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained: u64) -> HoldStatus {
+    pub(crate) async fn poll(&self, client: u64, master: &MasterName, drained_epoch: u64) -> HoldStatus {
         let proxy = Proxy {
             master: master.clone(),
-            drained,
+            drained_epoch,
             polled: Moment::now(),
         };
         self.proxies
             .send_modify(|proxies| drop(proxies.insert(client, proxy)));
-        let of = |asked: &BTreeMap<MasterName, HoldStatus>| asked.get(master).copied().unwrap_or_default();
-        let mut asked = self.asked.subscribe();
-        let changed = async { drop(asked.wait_for(|asked| of(asked).number != drained).await) };
+        let status_of =
+            |requested: &BTreeMap<MasterName, HoldStatus>| requested.get(master).copied().unwrap_or_default();
+        let mut requested = self.requested.subscribe();
+        let changed = async {
+            drop(
+                requested
+                    .wait_for(|requested| status_of(requested).failover_epoch != drained_epoch)
+                    .await,
+            )
+        };
         let _ = tokio::time::timeout(Duration::from_millis(HOLD_POLL_MS), changed).await;
-        of(&self.asked.borrow())
+        status_of(&self.requested.borrow())
     }
 
     /// Forgets a client that has disconnected.

@@ -45,7 +45,7 @@ pub(crate) struct Reader<'a> {
 }
 
 /// Whether clients may be given the master's address. `is_fresh` must have been read before `state`.
-pub(crate) fn may_name(
+pub(crate) fn may_serve_address(
     view: &NodeView,
     (is_fresh, state): (bool, &State),
     group: &Group,
@@ -60,10 +60,10 @@ pub(crate) fn may_name(
         .servers()
         .filter_map(|server| Some((server, view.instance(&group.name, server)?)))
         .collect();
-    let see = |server: &HostPort| instances.get(server).map(|instance| observation(instance));
+    let observe = |server: &HostPort| instances.get(server).map(|instance| observation(instance));
     // Until failover is enabled, the address comes from a file that may be out of date.
     let is_outdated = !is_enabled
-        && see(&group.address).is_some_and(|master| {
+        && observe(&group.address).is_some_and(|master| {
             master.follows_another(&group.address) && (master.is_linked || stale_reads != StaleReads::Known)
         });
     // What the monitors last saw may predate a suspension.
@@ -71,7 +71,7 @@ pub(crate) fn may_name(
         StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
         other => other,
     };
-    !is_outdated && (is_fresh || state.is_unjoined() || rule.may_name(group, see, now()))
+    !is_outdated && (is_fresh || state.is_unjoined() || rule.may_return_address(group, observe, now()))
 }
 
 pub(crate) fn observation(view: &InstanceView) -> ServerObservation<'_> {
@@ -114,16 +114,16 @@ impl<'a> Reader<'a> {
     }
 
     /// The server's group, and the recorded form of its address.
-    pub(crate) fn of_server(&self, server: &HostPort) -> Option<(&Arc<Group>, HostPort)> {
+    pub(crate) fn group_of_server(&self, server: &HostPort) -> Option<(&Arc<Group>, HostPort)> {
         self.state.groups.values().find_map(|group| {
             let mut all = group.servers();
-            let address = all.find(|address| self.view.names.same(address, server))?;
+            let address = all.find(|address| self.view.resolver.same(address, server))?;
             Some((group, address.clone()))
         })
     }
 
     /// The groups that this node shows in lists.
-    pub(crate) fn listed(&self) -> impl Iterator<Item = &Arc<Group>> {
+    pub(crate) fn monitored_groups(&self) -> impl Iterator<Item = &Arc<Group>> {
         self.state.groups.values().filter(|group| self.monitors(group))
     }
 
@@ -146,8 +146,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Whether clients may be given the master's address. See [`StaleReads::may_name`].
-    pub(crate) fn may_name(&self, group: &Group) -> bool {
-        may_name(
+    pub(crate) fn may_serve_address(&self, group: &Group) -> bool {
+        may_serve_address(
             self.view,
             (self.is_fresh, &self.state),
             group,
@@ -158,9 +158,9 @@ impl<'a> Reader<'a> {
 
     /// Whether a load balancer may send clients to the master. Unlike a client library, it does not check the server's role.
     pub(crate) fn may_route(&self, group: &Group) -> bool {
-        self.may_name(group)
+        self.may_serve_address(group)
             && (self.stale_reads != StaleReads::Known
-                || may_name(
+                || may_serve_address(
                     self.view,
                     (self.is_fresh, &self.state),
                     group,
@@ -171,7 +171,7 @@ impl<'a> Reader<'a> {
 
     /// The form of an address that clients are given.
     pub(crate) fn announced(&self, address: &HostPort) -> HostPort {
-        self.view.names.announced(address)
+        self.view.resolver.announced(address)
     }
 
     fn summary(
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
             group,
             &group.address,
         );
-        summary.flags.s_down |= !self.may_name(group);
+        summary.flags.s_down |= !self.may_serve_address(group);
         let failover_state = observations.executing.map(|executing| executing.state);
         summary.flags.o_down = observations.odown_since.is_some();
         summary.flags.failover_in_progress = observations.executing.is_some();

@@ -29,7 +29,7 @@ impl Reader<'_> {
         let Some(view) = self.instance(group, server) else {
             return Replication::default();
         };
-        let is_master = |address: &HostPort| self.view.names.same(address, &group.address);
+        let is_master = |address: &HostPort| self.view.resolver.same(address, &group.address);
         Replication {
             is_alive: view.connected && view.sdown_since.is_none(),
             is_attached: view.master_link_up && view.follows.as_ref().is_some_and(is_master),
@@ -51,12 +51,12 @@ impl Reader<'_> {
             let is_offered = self
                 .instance(group, replica)
                 .is_some_and(|view| view.announced && is_in_service(group, replica, &view.run_id, now));
-            let (address, seen) = (self.announced(replica), self.replication(group, replica));
+            let (address, state) = (self.announced(replica), self.replication(group, replica));
             if is_offered || used.contains(&address) {
                 in_use.push(replica.clone());
             }
             if is_offered {
-                replicas.push((address, seen.lag.filter(|_| seen.is_alive && seen.is_attached)));
+                replicas.push((address, state.lag.filter(|_| state.is_alive && state.is_attached)));
             }
         }
         self.view
@@ -77,12 +77,12 @@ pub struct ReplicaUsers(watch::Sender<BTreeMap<u64, (Vec<HostPort>, Moment)>>);
 
 impl ReplicaUsers {
     /// Waits until no proxy uses the replica, for at most one lease.
-    pub(crate) async fn left(&self, replica: &HostPort) {
+    pub(crate) async fn wait_unused(&self, replica: &HostPort) {
         let uses =
             |(replicas, at): &(Vec<HostPort>, Moment)| replicas.contains(replica) && at.elapsed() < LEASE;
         let mut users = self.0.subscribe();
-        let left = async { drop(users.wait_for(|users| !users.values().any(uses)).await) };
-        let _ = tokio::time::timeout(LEASE, left).await;
+        let unused = async { drop(users.wait_for(|users| !users.values().any(uses)).await) };
+        let _ = tokio::time::timeout(LEASE, unused).await;
     }
 
     /// Forgets a client that has disconnected.

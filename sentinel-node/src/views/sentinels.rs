@@ -15,7 +15,7 @@ use sentinel_proto::{HostPort, NodeId, SentinelId};
 use super::instances::Reader;
 
 /// Another sentinel of a master.
-enum Other<'a> {
+enum OtherSentinel<'a> {
     Member(NodeId, &'a Member),
     Expected(&'a SentinelId, &'a HostPort),
     PeerConnected(&'a SentinelId, &'a HostPort),
@@ -27,25 +27,25 @@ impl Reader<'_> {
         monitors_here(&self.state, self.me, &group.name)
     }
 
-    fn others<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = Other<'a>> {
+    fn others<'a>(&'a self, group: &'a Group) -> impl Iterator<Item = OtherSentinel<'a>> {
         let (state, me, myid) = (&**self.state, self.me, &self.view.myid);
         let name = &group.name;
         let members = state.members.iter().filter(move |(node, _)| **node != me);
         let members = members.filter(move |(node, _)| state.monitors(**node, name));
         let expected = state.membership.expected_for(name);
-        let met: &[_] = self.unjoined_peers.get(name).map_or(&[], Vec::as_slice);
-        let is_connected = move |id: &SentinelId| met.iter().any(|(met, _)| met == id);
+        let unjoined: &[_] = self.unjoined_peers.get(name).map_or(&[], Vec::as_slice);
+        let is_connected = move |id: &SentinelId| unjoined.iter().any(|(unjoined, _)| unjoined == id);
         let expected = expected.filter_map(move |e| {
             let id = e.myid.as_ref().filter(|id| *id != myid && !is_connected(id))?;
-            Some(Other::Expected(id, &e.address))
+            Some(OtherSentinel::Expected(id, &e.address))
         });
         // They may have become members since the snapshot was written.
         let is_new = move |(id, _): &&(SentinelId, HostPort)| !state.members.values().any(|m| m.myid == *id);
-        let met = met.iter().filter(is_new);
+        let unjoined = unjoined.iter().filter(is_new);
         members
-            .map(|(node, member)| Other::Member(*node, member))
+            .map(|(node, member)| OtherSentinel::Member(*node, member))
             .chain(expected)
-            .chain(met.map(|(id, address)| Other::PeerConnected(id, address)))
+            .chain(unjoined.map(|(id, address)| OtherSentinel::PeerConnected(id, address)))
     }
 
     /// Counts the master's other sentinels, including expected ones.
@@ -55,10 +55,10 @@ impl Reader<'_> {
 
     /// Counts the master's sentinels that are up and whose disks work, including this node.
     pub(crate) fn usable_sentinels(&self, group: &Group) -> usize {
-        let usable = |other: &Other<'_>| match other {
-            Other::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
-            Other::Expected(..) => false,
-            Other::PeerConnected(..) => true,
+        let usable = |other: &OtherSentinel<'_>| match other {
+            OtherSentinel::Member(node, _) => self.is_up(*node) && !self.view.is_stalled(*node),
+            OtherSentinel::Expected(..) => false,
+            OtherSentinel::PeerConnected(..) => true,
         };
         let others = self.others(group).filter(usable).count();
         others.saturating_add(usize::from(
@@ -83,13 +83,13 @@ impl Reader<'_> {
     pub(crate) fn sentinels(&self, group: &Group) -> Vec<SentinelDescription> {
         self.others(group)
             .map(|other| match other {
-                Other::Member(node, member) => self.member(group, node, member),
-                Other::Expected(id, address) => {
+                OtherSentinel::Member(node, member) => self.member(group, node, member),
+                OtherSentinel::Expected(id, address) => {
                     // Nothing was heard of it since this process started.
                     let never_ms = Some(self.age(MonoTime::default()));
-                    self.stranger(group, id, address, never_ms)
+                    self.non_member(group, id, address, never_ms)
                 }
-                Other::PeerConnected(id, address) => self.stranger(group, id, address, None),
+                OtherSentinel::PeerConnected(id, address) => self.non_member(group, id, address, None),
             })
             .collect()
     }
@@ -110,9 +110,9 @@ impl Reader<'_> {
             peer.ping_pending_since.or(lost)
         });
         let last_ok_ms = peer.map_or(0, |peer| self.age(peer.last_ok));
-        let both =
+        let is_shared =
             |other: &&std::sync::Arc<Group>| self.monitors(other) && self.state.monitors(node, &other.name);
-        let shared = self.state.groups.values().filter(both).count();
+        let shared = self.state.groups.values().filter(is_shared).count();
         SentinelDescription {
             summary: InstanceSummary {
                 name: member.myid.to_string(),
@@ -136,7 +136,7 @@ impl Reader<'_> {
     }
 
     /// Describes a non-member. `down_ms` is how long it has been unreachable, or `None` if it is connected.
-    fn stranger(
+    fn non_member(
         &self,
         group: &Group,
         id: &SentinelId,

@@ -38,7 +38,7 @@ fn state() -> State {
         (3, &["m", "other"]),
         (4, &["other"]),
     ] {
-        let mut member = Member::unproven(id(n), at(n.into()));
+        let mut member = Member::without_key(id(n), at(n.into()));
         member.monitors_all = false;
         member.monitors = Arc::new(monitors.iter().map(|text| name(text)).collect());
         commands.push(Command::Admit {
@@ -92,13 +92,16 @@ fn monitoring_members_and_sentinels_expected_by_id_are_listed() {
 fn a_master_that_is_not_monitored_here_is_answered_but_not_listed() {
     let view = view(state());
     let reader = reader(&view);
-    let listed: Vec<&str> = reader.listed().map(|group| group.name.as_str()).collect();
+    let listed: Vec<&str> = reader
+        .monitored_groups()
+        .map(|group| group.name.as_str())
+        .collect();
     assert_eq!(listed, ["m"]);
     let other = reader.group("other").unwrap();
     assert_eq!(reader.other_sentinels(other), 2);
     assert_eq!(reader.usable_sentinels(other), 2);
     assert_eq!(reader.master(other).num_other_sentinels, 2);
-    assert!(!reader.may_name(other), "there is no majority");
+    assert!(!reader.may_serve_address(other), "there is no majority");
 }
 
 #[test]
@@ -120,8 +123,8 @@ fn each_connected_sentinel_is_listed_once() {
         let listed = reader.sentinels(m);
         assert_eq!(listed[0].summary.run_id, id(7).to_string());
         assert!(!listed[0].summary.flags.disconnected && listed[0].summary.s_down_ms.is_none());
-        assert_eq!(reader.listed().count(), 2);
-        assert!(reader.may_name(m), "its own settings are its word");
+        assert_eq!(reader.monitored_groups().count(), 2);
+        assert!(reader.may_serve_address(m), "its own settings are its word");
     }
     // In a cluster, non-members are listed too, without duplicates: 2 is also a member, and 9 is also expected.
     view.state.store(std::sync::Arc::new(state()));

@@ -46,12 +46,12 @@ impl Tuning {
     #[must_use]
     pub fn ms(&self, name: &str) -> u64 {
         let default = TIMES.iter().find(|(known, _)| *known == name);
-        self.set_ms(name).or(default.map(|(_, ms)| *ms)).unwrap_or(0)
+        self.override_ms(name).or(default.map(|(_, ms)| *ms)).unwrap_or(0)
     }
 
     /// The value in milliseconds of the upper-case parameter `name`, if it has been set.
     #[must_use]
-    pub fn set_ms(&self, name: &str) -> Option<u64> {
+    pub fn override_ms(&self, name: &str) -> Option<u64> {
         let value = self.cell(name)?.load(Ordering::Relaxed);
         (value != 0).then_some(value)
     }
@@ -79,7 +79,7 @@ impl Tuning {
         let tilt = TiltTimes {
             trigger_ms: self.ms("TILT-TRIGGER"),
             period_ms: self
-                .set_ms("TILT-PERIOD")
+                .override_ms("TILT-PERIOD")
                 .unwrap_or(TiltTimes::default().period_ms),
         };
         Times {
@@ -107,13 +107,13 @@ impl Tuning {
     }
 
     /// All parameters, in the order of the reply.
-    pub fn shown(&self) -> impl Iterator<Item = (&'static str, String)> {
+    pub fn entries(&self) -> impl Iterator<Item = (&'static str, String)> {
         TIMES.iter().map(|(name, _)| (*name, self.ms(name).to_string()))
     }
 
     /// Whether a parameter exists, ignoring case.
     #[must_use]
-    pub fn knows(name: &str) -> bool {
+    pub fn has_parameter(name: &str) -> bool {
         TIMES.iter().any(|(known, _)| known.eq_ignore_ascii_case(name))
     }
 
@@ -133,10 +133,14 @@ mod tests {
         assert_eq!(tuning.ms("PING-PERIOD"), 1_000);
         assert!(tuning.set("ping-Period", 7));
         assert_eq!(tuning.ms("PING-PERIOD"), 7);
-        assert!(!tuning.set("nosuch", 7) && !Tuning::knows("nosuch") && Tuning::knows("ask-period"));
-        assert_eq!(tuning.shown().count(), 13);
+        assert!(
+            !tuning.set("nosuch", 7)
+                && !Tuning::has_parameter("nosuch")
+                && Tuning::has_parameter("ask-period")
+        );
+        assert_eq!(tuning.entries().count(), 13);
         assert_eq!(
-            (tuning.set_ms("TILT-PERIOD"), tuning.ms("TILT-PERIOD")),
+            (tuning.override_ms("TILT-PERIOD"), tuning.ms("TILT-PERIOD")),
             (None, 30_000)
         );
         assert!(tuning.set("tilt-period", 30_000));

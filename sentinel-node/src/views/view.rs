@@ -54,7 +54,7 @@ pub struct NodeView {
     /// Observations per group. The map is swapped when masters are added or removed, and an entry when its group changes.
     pub groups: ArcSwap<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>,
     /// When each sentinel last confirmed, with a digest, its opinions of healthy masters in [`Self::groups`].
-    pub confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
+    pub opinions_confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
     /// The other sentinels.
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
     /// Measured round trips and disk states, written together with `peers`.
@@ -89,7 +89,7 @@ pub struct NodeView {
     /// The replicas that proxies send clients to.
     pub replica_users: super::replicas::ReplicaUsers,
     /// Resolves host names, and compares addresses that may be written in different forms.
-    pub names: Resolver,
+    pub resolver: Resolver,
 }
 
 impl NodeView {
@@ -118,7 +118,7 @@ impl NodeView {
                 .map(InfoText::report)
                 .unwrap_or_default();
             let mut ids = [report.replid, report.replid2].into_iter().flatten();
-            !group.lineage.line.is_empty() && !ids.any(|id| group.lineage.knows(&id))
+            !group.lineage.chain.is_empty() && !ids.any(|id| group.lineage.knows(&id))
         };
         follows_outsider && *server != group.address && has_other_history()
             || self
@@ -146,7 +146,7 @@ impl NodeView {
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
             groups: ArcSwap::default(),
-            confirmed: ArcSwap::default(),
+            opinions_confirmed: ArcSwap::default(),
             peers: ArcSwap::default(),
             measured: ArcSwap::default(),
             refusals: ArcSwap::default(),
@@ -163,7 +163,7 @@ impl NodeView {
             tuning: Arc::default(),
             holds: Default::default(),
             replica_users: Default::default(),
-            names: Resolver::default(),
+            resolver: Resolver::default(),
         }
     }
 
@@ -179,7 +179,7 @@ impl NodeView {
     }
 
     /// Publishes a state to clients. Called by the gateway.
-    pub(crate) fn show(&self, state: Arc<State>) {
+    pub(crate) fn publish(&self, state: Arc<State>) {
         let index = state.last_applied;
         self.state.store(state);
         self.published_index.send_replace(index);
@@ -350,7 +350,7 @@ pub struct GroupView {
     /// Since when objectively down; `None` = not.
     pub odown_since: Option<MonoTime>,
     /// Why ODOWN does not lead to a failover now, for example a missing majority; `None` if nothing delays it.
-    pub hold: Option<String>,
+    pub delay_reason: Option<String>,
     /// The failover that this node leads.
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.

@@ -59,8 +59,8 @@ async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
 /// Applies the access rules of `admin-bind <bind>`, but still listens on loopback.
 async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> SocketAddr {
     let tokens = [
-        AdminToken::of("grafana", config::Role::Reader, "look"),
-        AdminToken::of("anna", config::Role::Operator, "steer"),
+        AdminToken::from_plain("grafana", config::Role::Reader, "look"),
+        AdminToken::from_plain("anna", config::Role::Operator, "steer"),
     ];
     let listener = admin::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -73,9 +73,9 @@ async fn serve_as_if_on(server: &Server, token: Option<&str>, bind: &str) -> Soc
             tokens: token.map(|_| tokens.to_vec()).unwrap_or_default(),
         })),
         why: Arc::new(|asked| Box::pin(async move { Some(explained(asked.as_ref())) })),
-        sight: Arc::new(|_| Box::pin(async { Default::default() })),
+        reachability: Arc::new(|_| Box::pin(async { Default::default() })),
         surveyor: Arc::new(Surveyor::new(Outgoing::new(None, None))),
-        recorded: None,
+        recorder: None,
     };
     tokio::spawn(admin::serve(listener, None, admin));
     address
@@ -146,12 +146,12 @@ fn with_history(server: &Server) {
         refused_count: 0,
         silent_ms: None,
         promotable_replicas: 2,
-        holds_candidate: false,
+        delays_promotion: false,
     };
     let now = server.context.clock.mono();
     let observations = GroupView {
         opinions: std::iter::once((NodeId(2), (opinion, now))).collect(),
-        hold: Some("its replicas still receive from it".to_owned()),
+        delay_reason: Some("its replicas still receive from it".to_owned()),
         ..GroupView::default()
     };
     server.view.groups.store(Arc::new(
@@ -251,10 +251,10 @@ async fn changes_need_the_token() {
         "{status} {body}"
     );
     assert!(server.writes.try_recv().is_err());
-    let right = "Authorization: Bearer t0ken\r\n";
-    assert_eq!(http(address, request, right).await.0, 200);
+    let auth = "Authorization: Bearer t0ken\r\n";
+    assert_eq!(http(address, request, auth).await.0, 200);
     assert_eq!(server.writes.recv().await.unwrap(), "failover m");
-    assert_eq!(http(address, "POST /v1/masters/x/failover", right).await.0, 404);
+    assert_eq!(http(address, "POST /v1/masters/x/failover", auth).await.0, 404);
 }
 
 #[tokio::test]
@@ -272,7 +272,7 @@ async fn failover_obstacles_appear_in_why_metrics_and_readiness() {
     let ready = json(address, "/readyz").await;
     assert_eq!(ready["status"], "ok", "it is no reason to keep clients away");
     assert_eq!(ready["remarks"][0], "m cannot be failed over: it has no replica");
-    let (status, text, _) = binary(address, &["why"], None).await;
+    let (status, text, _) = run_cli(address, &["why"], None).await;
     assert_eq!(status, Some(2));
     assert!(
         text.starts_with("m (127.0.0.1:6379) is healthy. If it died now, it would not be replaced"),
@@ -308,22 +308,22 @@ async fn events_resume_from_an_index() {
     let request =
         format!("GET /v1/events/stream HTTP/1.1\r\nHost: localhost\r\nLast-Event-ID: {first}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut seen = String::new();
+    let mut received = String::new();
     let mut buffer = [0; 4096];
     let mut published = false;
-    while !seen.contains(&format!("id: {}", second + 1)) {
+    while !received.contains(&format!("id: {}", second + 1)) {
         let read = tokio::time::timeout(std::time::Duration::from_secs(10), stream.read(&mut buffer));
         let count = read.await.expect("no event in time").unwrap();
-        assert!(count > 0, "it ended: {seen}");
-        seen.push_str(&String::from_utf8_lossy(&buffer[..count]));
-        if seen.contains(&format!("id: {second}")) && !std::mem::replace(&mut published, true) {
+        assert!(count > 0, "it ended: {received}");
+        received.push_str(&String::from_utf8_lossy(&buffer[..count]));
+        if received.contains(&format!("id: {second}")) && !std::mem::replace(&mut published, true) {
             server.hub.publish(Event::tilt_entered());
         }
     }
-    assert!(!seen.contains(&format!("id: {first}\n")), "{seen}");
+    assert!(!received.contains(&format!("id: {first}\n")), "{received}");
     assert!(
-        seen.contains("event: -tilt") && seen.contains("event: +tilt"),
-        "{seen}"
+        received.contains("event: -tilt") && received.contains("event: +tilt"),
+        "{received}"
     );
 }
 
@@ -331,7 +331,7 @@ async fn events_resume_from_an_index() {
 async fn failover_supports_dry_runs_and_a_target_replica() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
-    let right = "Authorization: Bearer t0ken\r\n";
+    let auth = "Authorization: Bearer t0ken\r\n";
     let path = "POST /v1/masters/m/failover";
     for (query, expected, write) in [
         ("?dry_run=true", 200, Some("would fail over m to 127.0.0.1:6380")),
@@ -362,11 +362,11 @@ async fn failover_supports_dry_runs_and_a_target_replica() {
         ("?to=nowhere", 400, None),
         ("?to=127.0.0.1:6381&coordinated=true", 400, None),
     ] {
-        let (status, body) = http(address, &format!("{path}{query}"), right).await;
+        let (status, body) = http(address, &format!("{path}{query}"), auth).await;
         assert_eq!(status, expected, "{query}: {body}");
         assert_eq!(server.writes.try_recv().ok().as_deref(), write, "{query}");
     }
-    let (_, body) = http(address, &format!("{path}?dry_run=true"), right).await;
+    let (_, body) = http(address, &format!("{path}?dry_run=true"), auth).await;
     let answer: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(answer["to"], "127.0.0.1:6380");
     assert_eq!(
@@ -375,19 +375,19 @@ async fn failover_supports_dry_runs_and_a_target_replica() {
     );
     assert_eq!(http(address, &format!("{path}?dry_run=true"), "").await.0, 401);
     assert_eq!(http(address, "POST /v1/masters/m/pause", "").await.0, 401);
-    assert_eq!(http(address, "POST /v1/masters/m/pause", right).await.0, 200);
+    assert_eq!(http(address, "POST /v1/masters/m/pause", auth).await.0, 200);
     let write = server.writes.try_recv().unwrap();
     assert!(write.starts_with("Suspend { master: \"m\""), "{write}");
     let give_up = "POST /v1/masters/m/accept-loss?server=127.0.0.1:6381";
     assert_eq!(http(address, give_up, "").await.0, 401);
-    assert_eq!(http(address, give_up, right).await.0, 200);
+    assert_eq!(http(address, give_up, auth).await.0, 200);
     assert_eq!(
         server.writes.try_recv().unwrap(),
         "failover m to 127.0.0.1:6381 true"
     );
 
     let dry = ["failover", "m", "--dry-run"];
-    let (status, text, _) = binary(address, &dry, Some("t0ken")).await;
+    let (status, text, _) = run_cli(address, &dry, Some("t0ken")).await;
     assert_eq!(status, Some(0));
     assert_eq!(
         text,
@@ -401,16 +401,16 @@ async fn failover_supports_dry_runs_and_a_target_replica() {
 async fn cluster_state_appears_in_members_metrics_and_readiness() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
-    let group = json(address, "/v1/members").await;
-    assert_eq!(group["gid"], "00000000000000ff");
-    assert_eq!(group["members"][0]["role"], "voter");
-    assert_eq!(group["members"][0]["this"], true);
-    assert_eq!(group["names"][0]["settled"], true);
+    let cluster = json(address, "/v1/members").await;
+    assert_eq!(cluster["gid"], "00000000000000ff");
+    assert_eq!(cluster["members"][0]["role"], "voter");
+    assert_eq!(cluster["members"][0]["this"], true);
+    assert_eq!(cluster["names"][0]["settled"], true);
 
     let mut snapshot = members();
-    snapshot.names[0].suspended_for = Some(0xaa);
-    snapshot.names[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
-    snapshot.names[0].redis_sentinel = 2;
+    snapshot.masters[0].suspended_for = Some(0xaa);
+    snapshot.masters[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
+    snapshot.masters[0].redis_sentinel = 2;
     snapshot.members[2].role = Role::Expected;
     server.view.members.store(Arc::new(snapshot));
     let (status, body) = http(address, "GET /readyz", "").await;
@@ -446,7 +446,7 @@ async fn cluster_state_appears_in_members_metrics_and_readiness() {
     unjoined.cluster_id = 0;
     unjoined.members.truncate(1);
     unjoined.members[0].role = Role::Unjoined;
-    unjoined.names[0].enabled = false;
+    unjoined.masters[0].enabled = false;
     unjoined.reason = Some("no other sentinel was met: start the others".to_owned());
     server.view.members.store(Arc::new(unjoined));
     server.view.freshness.end();
@@ -468,7 +468,7 @@ async fn cluster_state_appears_in_members_metrics_and_readiness() {
 async fn membership_changes_need_the_token_and_valid_parameters() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
-    let right = "Authorization: Bearer t0ken\r\n";
+    let auth = "Authorization: Bearer t0ken\r\n";
     let (two, own) = ("02".repeat(20), "01".repeat(20));
     let remove = format!("POST /v1/members/{two}/remove");
     for request in [
@@ -486,7 +486,7 @@ async fn membership_changes_need_the_token_and_valid_parameters() {
         (format!("{remove}?dry_run=1"), 400),
         ("GET /v1/members/found".to_owned(), 405),
     ] {
-        let (status, body) = http(address, &request, right).await;
+        let (status, body) = http(address, &request, auth).await;
         let problem: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(status, expected, "{request}");
         assert!(problem["remedy"].is_string(), "{request}: {body}");
@@ -511,20 +511,20 @@ async fn membership_changes_need_the_token_and_valid_parameters() {
             "resume m".to_owned(),
         ),
     ] {
-        let (status, body) = http(address, &request, right).await;
+        let (status, body) = http(address, &request, auth).await;
         assert_eq!(status, 200, "{request}: {body}");
         assert_eq!(server.writes.recv().await.unwrap(), write, "{request}");
         let answer: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(answer["removed"].as_bool(), removed, "{request}");
     }
-    let (status, body) = http(address, &format!("POST /v1/members/{own}/remove"), right).await;
+    let (status, body) = http(address, &format!("POST /v1/members/{own}/remove"), auth).await;
     let problem: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(status, 409);
     assert_eq!(problem["error"], "a sentinel does not remove itself");
 }
 
 /// Runs `sentinel-node` with `token` in its environment. Returns the exit code, stdout and stderr.
-async fn binary(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Option<i32>, String, String) {
+async fn run_cli(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Option<i32>, String, String) {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_sentinel-node"));
     command.args(args).args(["--admin", &address.to_string()]);
     command.env_remove("SENTINEL_ADMIN_TOKEN");
@@ -541,11 +541,11 @@ async fn binary(address: SocketAddr, args: &[&str], token: Option<&str>) -> (Opt
 async fn the_cli_shows_the_cluster() {
     let server = start(|_| {});
     let address = serve(&server, None).await;
-    let (status, page, _) = binary(address, &["members"], None).await;
+    let (status, page, _) = run_cli(address, &["members"], None).await;
     assert_eq!(status, Some(2), "{page}");
     assert!(page.contains("would not be replaced: it has no replica"));
     assert!(page.starts_with("cluster 00000000000000ff, 3 voters, 1 failure is tolerated\n"));
-    let (status, page, _) = binary(address, &["members", "--json"], None).await;
+    let (status, page, _) = run_cli(address, &["members", "--json"], None).await;
     assert_eq!(status, Some(2));
     assert_eq!(
         serde_json::from_str::<Value>(&page).unwrap()["failures_tolerated"],
@@ -553,16 +553,16 @@ async fn the_cli_shows_the_cluster() {
     );
 
     let mut snapshot = members();
-    snapshot.names[0].enabled = false;
-    snapshot.names[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
+    snapshot.masters[0].enabled = false;
+    snapshot.masters[0].reason = Some("1 voter(s): newcomers are being taken in".to_owned());
     server.view.members.store(Arc::new(snapshot));
-    let (status, page, _) = binary(address, &["members"], None).await;
+    let (status, page, _) = run_cli(address, &["members"], None).await;
     assert_eq!(status, Some(2));
     assert!(
         page.contains("\n\nm: 1 voter(s): newcomers are being taken in\n"),
         "{page}"
     );
-    let (_, page, _) = binary(address, &["status"], None).await;
+    let (_, page, _) = run_cli(address, &["status"], None).await;
     for expected in [
         "ENABLED",
         "m       ok      NO       127.0.0.1:6379",
@@ -578,13 +578,13 @@ async fn the_cli_changes_cluster_membership() {
     let address = serve(&server, Some("t0ken")).await;
     let token = Some("t0ken");
     let two = "02".repeat(20);
-    let (status, _, error) = binary(address, &["remove", &two], None).await;
+    let (status, _, error) = run_cli(address, &["remove", &two], None).await;
     assert!(status == Some(1) && error.contains("token is missing"), "{error}");
-    let (status, _, error) = binary(address, &["remove", &two, "--token", "a b"], token).await;
+    let (status, _, error) = run_cli(address, &["remove", &two, "--token", "a b"], token).await;
     assert!(status == Some(1) && error.contains("spaces"), "{error}");
     assert!(server.writes.try_recv().is_err());
 
-    let (status, page, _) = binary(address, &["remove", &two, "--dry-run"], token).await;
+    let (status, page, _) = run_cli(address, &["remove", &two, "--dry-run"], token).await;
     assert_eq!(status, Some(0));
     assert_eq!(
         page,
@@ -595,7 +595,7 @@ async fn the_cli_changes_cluster_membership() {
         format!("remove sentinel {two} dry")
     );
     assert!(server.writes.try_recv().is_err());
-    let (status, page, _) = binary(address, &["remove", &two, "--token", "t0ken"], None).await;
+    let (status, page, _) = run_cli(address, &["remove", &two, "--token", "t0ken"], None).await;
     assert!(status == Some(0) && page.ends_with("\nRemoved.\n"), "{page}");
     assert_eq!(
         server.writes.try_recv().unwrap(),
@@ -606,7 +606,7 @@ async fn the_cli_changes_cluster_membership() {
         format!("remove sentinel {two}")
     );
 
-    let (status, _, error) = binary(address, &["remove", &"01".repeat(20)], token).await;
+    let (status, _, error) = run_cli(address, &["remove", &"01".repeat(20)], token).await;
     assert!(
         status == Some(1) && error.contains("does not remove itself"),
         "{error}"
@@ -617,9 +617,9 @@ async fn the_cli_changes_cluster_membership() {
         "what is refused dry is not tried"
     );
 
-    assert_eq!(binary(address, &["found"], token).await.0, Some(0));
+    assert_eq!(run_cli(address, &["found"], token).await.0, Some(0));
     assert_eq!(server.writes.try_recv().unwrap(), "found");
-    assert_eq!(binary(address, &["resume", "m"], token).await.0, Some(0));
+    assert_eq!(run_cli(address, &["resume", "m"], token).await.0, Some(0));
     assert_eq!(server.writes.try_recv().unwrap(), "resume m");
 }
 
@@ -654,7 +654,7 @@ async fn status_prints_a_readable_summary() {
 async fn option_changes_are_atomic() {
     let mut server = start(|_| {});
     let address = serve(&server, Some("t0ken")).await;
-    let right = "Authorization: Bearer t0ken\r\n";
+    let auth = "Authorization: Bearer t0ken\r\n";
     let options = "POST /v1/masters/m/options";
     assert_eq!(
         http(address, &format!("{options}?auto-failover=no"), "").await.0,
@@ -666,17 +666,12 @@ async fn option_changes_are_atomic() {
         "?auto-failover=maybe",
         "?auto-failover=no&down-after-milliseconds=x",
     ] {
-        let (status, body) = http(address, &format!("{options}{bad}"), right).await;
+        let (status, body) = http(address, &format!("{options}{bad}"), auth).await;
         let problem: Value = serde_json::from_str(&body).unwrap();
         assert_eq!(status, 400, "{bad}: {body}");
         assert!(problem["remedy"].is_string(), "{bad}: {body}");
     }
-    let (status, _) = http(
-        address,
-        &format!("{options}?auto-failover=no&data-grace=5"),
-        right,
-    )
-    .await;
+    let (status, _) = http(address, &format!("{options}?auto-failover=no&data-grace=5"), auth).await;
     assert_eq!(status, 200);
     assert_eq!(
         server.writes.try_recv().unwrap(),
@@ -692,7 +687,7 @@ async fn apply_adds_and_updates_masters_from_config_text() {
         let headers = format!("{token}Content-Length: {}\r\n\r\n{text}", text.len());
         http(address, &format!("POST /v1/apply{query}"), &headers).await
     };
-    let right = "Authorization: Bearer t0ken\r\n";
+    let auth = "Authorization: Bearer t0ken\r\n";
     let text = "sentinel monitor m 127.0.0.1 6379 3\nsentinel monitor other 10.0.0.1 6379 2\n";
     assert_eq!(send("", text, "").await.0, 401);
     for (query, text) in [
@@ -705,15 +700,15 @@ async fn apply_adds_and_updates_masters_from_config_text() {
             "sentinel monitor m 127.0.0.1 6379 2\nsentinel notification-script m /nosuch",
         ),
     ] {
-        let (status, body) = send(query, text, right).await;
+        let (status, body) = send(query, text, auth).await;
         assert_eq!(status, 400, "{query} {text}: {body}");
     }
-    let (status, body) = send("?dry_run=true", text, right).await;
+    let (status, body) = send("?dry_run=true", text, auth).await;
     assert_eq!(status, 200, "{body}");
-    let told: Value = serde_json::from_str(&body).unwrap();
-    assert_eq!(told["masters"][0]["changes"][0], "quorum 2 -> 3", "{body}");
+    let report: Value = serde_json::from_str(&body).unwrap();
+    assert_eq!(report["masters"][0]["changes"][0], "quorum 2 -> 3", "{body}");
     assert!(server.writes.try_recv().is_err(), "a dry run");
-    let (status, body) = send("", text, right).await;
+    let (status, body) = send("", text, auth).await;
     assert_eq!(status, 200, "{body}");
     assert_eq!(server.writes.try_recv().unwrap(), "set m [quorum 3]");
     assert_eq!(server.writes.try_recv().unwrap(), "monitor other 10.0.0.1:6379 2");

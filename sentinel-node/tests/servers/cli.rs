@@ -71,7 +71,7 @@ fn status_suggests_a_fix_when_the_sentinel_is_not_running() {
 }
 
 /// Returns whether `check-config` accepts the file, and its stderr.
-fn checked(bytes: &[u8]) -> (bool, String) {
+fn check_config(bytes: &[u8]) -> (bool, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, bytes).unwrap();
     let output = run(&["check-config", file.path().to_str().unwrap()]);
@@ -115,10 +115,10 @@ fn check_config_refuses_files_past_a_limit_within_one_gigabyte() {
             env!("CARGO_BIN_EXE_sentinel-node"),
         ]);
         let output = limited.arg(file.path()).output().unwrap();
-        let said = text(&output.stderr);
+        let stderr = text(&output.stderr);
         assert!(
-            output.status.code() == Some(1) && said.contains(cause),
-            "{cause}: {said}"
+            output.status.code() == Some(1) && stderr.contains(cause),
+            "{cause}: {stderr}"
         );
     }
 }
@@ -133,10 +133,10 @@ fn check_config_refuses_paths_that_a_start_could_not_use() {
         (format!("unixsocket {dir}/{}", "s".repeat(120)), "too long"),
         (format!("unixsocket {dir}"), "it is a directory"),
     ] {
-        let (is_valid, said) = checked(format!("dir {dir}\n{line}\n").as_bytes());
-        assert!(!is_valid && said.contains(cause), "{cause}: {said}");
+        let (is_valid, stderr) = check_config(format!("dir {dir}\n{line}\n").as_bytes());
+        assert!(!is_valid && stderr.contains(cause), "{cause}: {stderr}");
     }
-    assert!(checked(format!("dir {dir}\nunixsocket relative.sock\n").as_bytes()).0);
+    assert!(check_config(format!("dir {dir}\nunixsocket relative.sock\n").as_bytes()).0);
 }
 
 #[test]
@@ -160,15 +160,19 @@ fn check_config_warns_of_likely_mistakes() {
         ),
         (format!("{monitor}{stale}"), "discovered again"),
     ] {
-        let (is_valid, said) = checked(content.as_bytes());
-        assert!(is_valid && said.contains(warning), "{warning}: {said}");
+        let (is_valid, stderr) = check_config(content.as_bytes());
+        assert!(is_valid && stderr.contains(warning), "{warning}: {stderr}");
     }
 }
 
 #[test]
 fn files_from_any_editor_load() {
     let unedited = include_str!("../../../deploy/sentinel.conf");
-    assert!(checked(unedited.as_bytes()).1.contains("no master is monitored"));
+    assert!(
+        check_config(unedited.as_bytes())
+            .1
+            .contains("no master is monitored")
+    );
     let sample = unedited
         .replace("\n# sentinel ", "\nsentinel ")
         .replace("\n# requirepass ", "\nrequirepass ");
@@ -180,7 +184,7 @@ fn files_from_any_editor_load() {
         &utf16,
         b"# caf\xe9\nrequirepass #secret\nsentinel monitor m 127.0.0.1 6379 2\n",
     ] {
-        assert_eq!(checked(bytes), (true, String::new()));
+        assert_eq!(check_config(bytes), (true, String::new()));
     }
 }
 
@@ -203,12 +207,13 @@ fn mistakes_are_reported_with_their_line_and_cause() {
         ("include /dev/zero", false, "16 MiB"),
         (&"\x1b".repeat(100_000), false, "???..."),
     ] {
-        let (started, said) = checked(format!("sentinel monitor m 127.0.0.1 6379 2\n{line}\n").as_bytes());
+        let (started, stderr) =
+            check_config(format!("sentinel monitor m 127.0.0.1 6379 2\n{line}\n").as_bytes());
         assert!(
-            started == starts && said.contains("line 2") && said.contains(cause),
-            "{said}"
+            started == starts && stderr.contains("line 2") && stderr.contains(cause),
+            "{stderr}"
         );
-        assert!(said.len() < 1000 && !said.contains("secret"), "{said}");
+        assert!(stderr.len() < 1000 && !stderr.contains("secret"), "{stderr}");
     }
 }
 
@@ -221,7 +226,7 @@ fn endless_input_is_refused_with_the_limit() {
 #[test]
 fn checking_a_file_creates_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    assert!(checked(format!("dir {}\nlogfile log\n", dir.path().display()).as_bytes()).0);
+    assert!(check_config(format!("dir {}\nlogfile log\n", dir.path().display()).as_bytes()).0);
     assert_eq!(dir.path().read_dir().unwrap().count(), 0);
 }
 

@@ -16,7 +16,7 @@ use sentinel_proto::{Event, MasterName};
 use tokio::io::AsyncReadExt as _;
 
 /// Long enough for a reply to arrive unless the client is paused.
-const A_MOMENT: Duration = Duration::from_millis(150);
+const REPLY_WAIT: Duration = Duration::from_millis(150);
 
 async fn info(client: &mut Client, field: &str) -> String {
     let text = client.text("INFO all").await;
@@ -29,8 +29,8 @@ async fn info(client: &mut Client, field: &str) -> String {
 }
 
 /// Whether any data arrives within `REPLY_WAIT`.
-async fn anything(client: &mut Client) -> bool {
-    tokio::time::timeout(A_MOMENT, client.stream.readable())
+async fn receives_data(client: &mut Client) -> bool {
+    tokio::time::timeout(REPLY_WAIT, client.stream.readable())
         .await
         .is_ok()
 }
@@ -56,10 +56,10 @@ async fn client_pause_blocks_clients_until_unpause() {
         .await;
     subscriber.send(b"PING\r\n").await;
     eventually("both wait", || blocked(&server) == 2).await;
-    assert!(!anything(&mut client).await);
+    assert!(!receives_data(&mut client).await);
     // Invalid commands are rejected immediately, despite the pause.
-    let mut hasty = Client::connect(&server).await;
-    assert!(hasty.text("nosuch").await.starts_with("ERR unknown command"));
+    let mut invalid = Client::connect(&server).await;
+    assert!(invalid.text("nosuch").await.starts_with("ERR unknown command"));
     // The server still delivers events, accepts peers and notices disconnects.
     server.hub.publish(epoch(7));
     let message = subscriber.read().await.unwrap();
@@ -133,8 +133,8 @@ async fn a_reply_above_the_output_limit_closes_the_client() {
     assert_eq!(client.text("PING").await, "PONG");
     client.send(b"SENTINEL HELP\r\n").await;
     assert!(client.read().await.is_none());
-    let cut = || server.context.counters.output_limit.load(Ordering::Relaxed);
-    assert_eq!(cut(), 1);
+    let disconnections = || server.context.counters.output_limit.load(Ordering::Relaxed);
+    assert_eq!(disconnections(), 1);
 }
 
 #[tokio::test]
@@ -157,8 +157,8 @@ async fn a_client_that_does_not_read_is_closed_at_its_soft_limit() {
     };
     let ended = tokio::time::timeout(Duration::from_secs(20), stuffed).await;
     assert!(ended.is_ok(), "it was never closed");
-    let cut = || server.context.counters.output_limit.load(Ordering::Relaxed);
-    assert_eq!(cut(), 1);
+    let disconnections = || server.context.counters.output_limit.load(Ordering::Relaxed);
+    assert_eq!(disconnections(), 1);
 }
 
 #[tokio::test]

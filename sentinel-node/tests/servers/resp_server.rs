@@ -114,7 +114,7 @@ async fn flags_follow_the_snapshots() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
     let now = server.context.clock.mono();
-    let soft = GroupView {
+    let group = GroupView {
         odown_since: Some(now),
         executing: Some(Executing {
             state: "wait_promotion",
@@ -124,7 +124,7 @@ async fn flags_follow_the_snapshots() {
         ..GroupView::default()
     };
     server.view.groups.store(Arc::new(
-        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(soft)))].into(),
+        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(group)))].into(),
     ));
     let mut down = healthy(ReportedRole::Master, now);
     down.sdown_since = Some(now);
@@ -189,7 +189,7 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
         server.writes.try_recv().ok().as_deref(),
         Some("failover m coordinated")
     );
-    let soft = GroupView {
+    let group = GroupView {
         executing: Some(Executing {
             state: "wait_promotion",
             forced: false,
@@ -198,7 +198,7 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
         ..GroupView::default()
     };
     server.view.groups.store(Arc::new(
-        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(soft)))].into(),
+        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(group)))].into(),
     ));
     let master = fields(&client.ask("SENTINEL MASTER m").await);
     assert_eq!(
@@ -257,9 +257,9 @@ async fn a_reply_to_an_old_probe_does_not_verify_the_master() {
     assert!(!client.ask(ADDR).await.is_null(), "verified");
     for asked in [None, Some(MonoTime(server.context.clock.mono().0 - 2_001))] {
         let now = server.context.clock.mono();
-        let mut seen = healthy(ReportedRole::Master, now);
-        seen.answered_probe = asked;
-        server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(seen));
+        let mut instance = healthy(ReportedRole::Master, now);
+        instance.answered_probe = asked;
+        server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(instance));
         assert!(client.ask(ADDR).await.is_null(), "{asked:?}");
     }
 }
@@ -434,10 +434,10 @@ async fn authentication_is_checked_first() {
     assert_eq!(client.text("PING").await, "PONG");
     let mut other = Client::connect(&server).await;
     assert_eq!(other.text("AUTH p").await, "OK");
-    let mut stranger = Client::connect(&server).await;
-    stranger.send(b"*1000\r\n").await;
+    let mut anonymous = Client::connect(&server).await;
+    anonymous.send(b"*1000\r\n").await;
     assert!(
-        stranger
+        anonymous
             .read()
             .await
             .unwrap()
@@ -445,7 +445,7 @@ async fn authentication_is_checked_first() {
             .unwrap()
             .contains("unauthenticated multibulk")
     );
-    stranger.closed().await;
+    anonymous.closed().await;
 }
 
 #[tokio::test]
@@ -703,7 +703,7 @@ async fn only_the_failover_leader_flags_the_promoted_replica() {
             failover_leader: NodeId(failover_leader),
             cause: PlanCause::Forced,
             evidence: Vec::new(),
-            before: Vec::new(),
+            earlier_steps: Vec::new(),
             choice: Some((at(6381), Vec::new())),
             at: WallTime(1),
         };

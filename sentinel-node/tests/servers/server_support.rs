@@ -74,7 +74,7 @@ fn group(master: u16) -> Group {
 pub fn state(index: u64, master: u16) -> Arc<State> {
     let member = |number: u8| {
         let myid = SentinelId::from_bytes([number; 20]);
-        Member::unproven(myid, at(26_378 + u16::from(number)))
+        Member::without_key(myid, at(26_378 + u16::from(number)))
     };
     let membership = Membership {
         cluster_id: 1,
@@ -110,11 +110,11 @@ pub fn members() -> ClusterSnapshot {
     };
     ClusterSnapshot {
         is_forming: false,
-        is_needed: false,
+        is_needed_for_change: false,
         warnings: Vec::new(),
         cluster_id: 255,
         members: (1..=3).map(member).collect(),
-        names: vec![MasterSnapshot {
+        masters: vec![MasterSnapshot {
             name: name("m"),
             enabled: true,
             suspended_for: None,
@@ -208,7 +208,7 @@ pub fn start(change: impl FnOnce(&mut Config)) -> Server {
         Settings::from_config(&config),
         CancellationToken::new(),
     ));
-    let mut bound = clients::Bound::on(&tokio::runtime::Handle::current());
+    let mut bound = clients::ClientListeners::on(&tokio::runtime::Handle::current());
     bound.tcp(&config.bind, 0, 511, None).unwrap();
     let addr = bound.addresses[0];
     clients::serve(&context, bound);

@@ -83,12 +83,12 @@ pub(super) fn dryrun(words: &[Bytes]) -> Parsed {
 }
 
 pub(super) fn genpass(words: &[Bytes]) -> Parsed {
-    let (usual, most) = PASSWORD_BITS;
+    let (default_bits, max_bits) = PASSWORD_BITS;
     match rest(words, 2) {
-        [] => parsed(AclRequest::GenPass(usual)),
+        [] => parsed(AclRequest::GenPass(default_bits)),
         [bits] => match parse_integer(bits).ok_or_else(ErrorReply::not_an_integer)? {
-            bits if (1..=most).contains(&bits) => {
-                parsed(AclRequest::GenPass(u32::try_from(bits).unwrap_or(usual)))
+            bits if (1..=max_bits).contains(&bits) => {
+                parsed(AclRequest::GenPass(u32::try_from(bits).unwrap_or(default_bits)))
             }
             _ => Err(ErrorReply::acl_genpass_bits()),
         },

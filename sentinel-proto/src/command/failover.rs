@@ -30,8 +30,8 @@ pub(super) fn failover(words: &[Bytes]) -> Parsed {
         [] => Ok(FailoverKind::Plain),
         [word] if is(word, b"coordinated") => Ok(FailoverKind::Coordinated),
         [_] => Err(ErrorReply::failover_option()),
-        [to, host, port] if is(to, b"to") => named(host, port, false),
-        [to, host, port, loss] if is(to, b"to") && is(loss, b"accept-loss") => named(host, port, true),
+        [to, host, port] if is(to, b"to") => failover_to(host, port, false),
+        [to, host, port, loss] if is(to, b"to") && is(loss, b"accept-loss") => failover_to(host, port, true),
         [to, _, _, _] if is(to, b"to") => Err(ErrorReply::failover_option()),
         _ => return Err(ErrorReply::wrong_arity("sentinel|failover")),
     };
@@ -41,7 +41,7 @@ pub(super) fn failover(words: &[Bytes]) -> Parsed {
     })
 }
 
-fn named(host: &Bytes, port: &Bytes, accept_loss: bool) -> Result<FailoverKind, ErrorReply> {
+fn failover_to(host: &Bytes, port: &Bytes, accept_loss: bool) -> Result<FailoverKind, ErrorReply> {
     let target = server(host, port)?;
     Ok(FailoverKind::To { target, accept_loss })
 }
@@ -88,13 +88,14 @@ pub(super) fn downtime(words: &[Bytes]) -> Parsed {
 }
 
 pub(super) fn boot_role(words: &[Bytes]) -> Parsed {
-    let (said, waited_ms) = match rest(words, 2) {
-        [said @ .., word, ms] if said.len() >= 2 && word.eq_ignore_ascii_case(b"waited") => {
-            (said, text(ms).parse().map_err(|_| ErrorReply::not_an_integer())?)
-        }
-        said => (said, 0),
+    let (arguments, waited_ms) = match rest(words, 2) {
+        [arguments @ .., word, ms] if arguments.len() >= 2 && word.eq_ignore_ascii_case(b"waited") => (
+            arguments,
+            text(ms).parse().map_err(|_| ErrorReply::not_an_integer())?,
+        ),
+        arguments => (arguments, 0),
     };
-    let (host, port, has_data) = match said {
+    let (host, port, has_data) = match arguments {
         [host, port] => (host, port, None),
         [host, port, word] if word.eq_ignore_ascii_case(b"data") => (host, port, Some(true)),
         [host, port, word] if word.eq_ignore_ascii_case(b"empty") => (host, port, Some(false)),

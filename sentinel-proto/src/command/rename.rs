@@ -80,7 +80,7 @@ impl Renames {
 
     /// Like [`Self::lookup`], without the arity check.
     #[must_use]
-    pub fn named(&self, words: &[Bytes]) -> Option<&'static CommandSpec> {
+    pub fn lookup_any_arity(&self, words: &[Bytes]) -> Option<&'static CommandSpec> {
         subcommand(self.find(words.first().map_or(&b""[..], |word| word)), words).ok()
     }
 

@@ -74,20 +74,20 @@ impl InstanceRef {
 
     /// Maps every address through `convert`, which translates between host names and IP addresses.
     #[must_use]
-    pub fn respelled(&self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
+    pub fn map_addresses(&self, convert: &dyn Fn(&HostPort) -> HostPort) -> Self {
         match self {
-            Self::Master { name, address } => Self::master(name, &spell(address)),
+            Self::Master { name, address } => Self::master(name, &convert(address)),
             Self::Replica {
                 address,
                 master,
                 master_address,
-            } => Self::replica(&spell(address), master, &spell(master_address)),
+            } => Self::replica(&convert(address), master, &convert(master_address)),
             Self::Sentinel {
                 id,
                 address,
                 master,
                 master_address,
-            } => Self::sentinel(id, &spell(address), master, &spell(master_address)),
+            } => Self::sentinel(id, &convert(address), master, &convert(master_address)),
         }
     }
 

@@ -97,14 +97,14 @@ impl Event {
 
     /// Maps the payload's addresses through `convert`, which translates between host names and IP addresses.
     #[must_use]
-    pub fn respelled(self, spell: &dyn Fn(&HostPort) -> HostPort) -> Self {
+    pub fn map_addresses(self, convert: &dyn Fn(&HostPort) -> HostPort) -> Self {
         let subject = match self.subject {
             Subject::Plain => Subject::Plain,
-            Subject::Instance(instance, rest) => Subject::Instance(instance.respelled(spell), rest),
+            Subject::Instance(instance, rest) => Subject::Instance(instance.map_addresses(convert), rest),
             Subject::AddressSwitch(master, address, id) => {
-                Subject::AddressSwitch(master.respelled(spell), spell(&address), id)
+                Subject::AddressSwitch(master.map_addresses(convert), convert(&address), id)
             }
-            Subject::Switch(master, old, new) => Subject::Switch(master, spell(&old), spell(&new)),
+            Subject::Switch(master, old, new) => Subject::Switch(master, convert(&old), convert(&new)),
         };
         Self {
             payload: subject.payload().unwrap_or(self.payload),
@@ -250,13 +250,13 @@ impl Event {
     /// `+downtime` (extension) with its duration and reason, or `-downtime` if `seconds` is 0.
     #[must_use]
     pub fn downtime(server: &InstanceRef, seconds: u64, reason: &str) -> Self {
-        let what_for = if reason.is_empty() { "" } else { ": " };
+        let separator = if reason.is_empty() { "" } else { ": " };
         match seconds {
             0 => Self::about(EventName::DowntimeEnd, server),
             _ => Self::with(
                 EventName::Downtime,
                 server,
-                &format!("#for {seconds} s{what_for}{reason}"),
+                &format!("#for {seconds} s{separator}{reason}"),
             ),
         }
     }
@@ -272,9 +272,9 @@ impl Event {
 
     /// `+foreign-instance` (extension): a server is not reconfigured, because `evidence` shows that it is unrelated to the group.
     #[must_use]
-    pub fn foreign_instance(instance: &InstanceRef, sign: &str) -> Self {
+    pub fn foreign_instance(instance: &InstanceRef, evidence: &str) -> Self {
         let rest = format!(
-            "#{sign}: it is not touched. If it belongs here, let it follow the master by hand (REPLICAOF); else \
+            "#{evidence}: it is not touched. If it belongs here, let it follow the master by hand (REPLICAOF); else \
              give it another address, then SENTINEL RESET"
         );
         Self::with(EventName::ForeignInstance, instance, &rest)
@@ -290,7 +290,7 @@ impl Event {
 
     /// `+settled` (extension): the given cluster has enabled failover for the master.
     #[must_use]
-    pub fn enabled(master: &MasterName, cluster_id: u64) -> Self {
+    pub fn failover_enabled(master: &MasterName, cluster_id: u64) -> Self {
         Self::of_cluster_id(EventName::FailoverEnabled, master, cluster_id)
     }
 

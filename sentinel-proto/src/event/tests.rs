@@ -94,7 +94,7 @@ fn events_read_like_the_reference_log() {
 fn enabling_and_suspension_events_carry_the_cluster_id() {
     let cases = [
         (
-            Event::enabled(&name(), 0xabc),
+            Event::failover_enabled(&name(), 0xabc),
             "* +settled redis-master-node 0000000000000abc",
         ),
         (
@@ -141,7 +141,7 @@ fn names_are_distinct_and_start_with_plus_or_minus() {
 #[test]
 fn addresses_in_payloads_can_be_rewritten() {
     let at = |text: &str| text.parse::<HostPort>().unwrap();
-    let spell = |address: &HostPort| match address.host.as_str() {
+    let convert = |address: &HostPort| match address.host.as_str() {
         "db1" => HostPort::new("10.0.0.1", address.port),
         "db2" => HostPort::new("::1", address.port),
         _ => address.clone(),
@@ -173,6 +173,6 @@ fn addresses_in_payloads_can_be_rewritten() {
         ),
         (Event::new_epoch(&name, 7), "7".to_owned()),
     ] {
-        assert_eq!(event.respelled(&spell).payload, expected);
+        assert_eq!(event.map_addresses(&convert).payload, expected);
     }
 }

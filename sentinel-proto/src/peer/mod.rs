@@ -17,9 +17,10 @@ use crate::types::{HostPort, MasterName, NodeId, PublicKey};
 mod reachability;
 mod statement;
 
-pub use reachability::{REACHABILITY_SINCE, Reachability, Seen, Targets};
+pub use reachability::{REACHABILITY_SINCE, Reachability, TargetStatus, Targets};
 pub use statement::{
-    ClusterStatement, JoinAnswer, JoinRefusal, KnownCluster, Left, LeftBecause, MasterStatement, Statement,
+    ClusterStatement, FormerMembership, JoinAnswer, JoinRefusal, KnownCluster, LeaveReason, MasterStatement,
+    Statement,
 };
 
 /// The peer protocol version of this build, sent in `SENTINEL PEER <version> ...`.
@@ -60,7 +61,7 @@ pub const STRAYS_SINCE: u32 = 11;
 pub const RECOVERY_SINCE: u32 = 10;
 
 /// The first [`LOG_VERSION`] that recognises a replica of `HostPort::parking_address` as parked: read-only, with its data intact.
-pub const NOWHERE_SINCE: u32 = 9;
+pub const PARKING_ADDRESS_SINCE: u32 = 9;
 
 /// A peer of an earlier [`LOG_VERSION`] cannot read a [`DiskReport`], and would close the connection.
 pub const DISK_REPORT_SINCE: u32 = 9;
@@ -133,13 +134,13 @@ pub struct Opinion {
     pub promotable_replicas: u32,
     /// The sender would delay a promotion: replicas still receive from the master (`replica-witness`), or an unreachable server
     /// may have more data (`data-grace`).
-    pub holds_candidate: bool,
+    pub delays_promotion: bool,
 }
 
 impl Opinion {
     /// Whether the master is up and no reply is overdue. A [`Digest`] is enough to refresh such an opinion.
     #[must_use]
-    pub fn is_calm(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         !self.down && self.silent_ms.is_none()
     }
 }
@@ -194,7 +195,7 @@ pub enum PeerBody {
     /// Sent with each ping.
     Disk(DiskReport),
     /// Supports or opposes an automatic recovery. Without a Raft leader, it is sent every second to the survivor with the newest log.
-    Back(Support),
+    RecoverySupport(Support),
     /// Merges diverged state after a cluster has split in two. A sentinel that has left one side sends its state to the other
     /// side's Raft leader.
     Merge(MergeMessage),
@@ -214,7 +215,7 @@ pub enum MergeMessage {
         state: Vec<u8>,
     },
     /// Acknowledges that the part with this number has been merged.
-    Taken(u32),
+    Ack(u32),
 }
 
 /// A sentinel's answer to whether a surviving member of a cluster that has lost its majority may start a successor cluster.
@@ -223,7 +224,7 @@ pub struct Support {
     /// The survivor's cluster.
     pub cluster_id: u64,
     /// The sender forbids the recovery.
-    pub objects: bool,
+    pub is_veto: bool,
 }
 
 /// The state of a sentinel's disk.

@@ -25,12 +25,12 @@ pub struct Reachability {
     /// The sender's program version.
     pub version: String,
     /// The results. Servers that the sender does not monitor are omitted.
-    pub seen: Vec<Seen>,
+    pub results: Vec<TargetStatus>,
 }
 
 /// The result for one server or sentinel.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
+pub struct TargetStatus {
     /// The address as it is written in the Raft log.
     pub address: HostPort,
     /// The result of the last probe.

@@ -12,20 +12,20 @@ use crate::types::{HostPort, KeyHash, MasterName, NodeId, SentinelId};
 
 /// Records that a node has left a cluster, and will never use that Raft ID again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Left {
+pub struct FormerMembership {
     /// The node's former Raft ID.
     pub raft_id: NodeId,
     /// The cluster that it left.
     pub cluster_id: u64,
     /// Why it left.
-    pub why: LeftBecause,
+    pub why: LeaveReason,
     /// The addresses of that cluster's other members, which may need to be notified.
     pub others: Vec<HostPort>,
 }
 
 /// Why a node left a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum LeftBecause {
+pub enum LeaveReason {
     /// The cluster committed its own dissolution.
     Dissolved,
     /// The cluster stalled while forming, before it had enabled failover for any master.
@@ -54,22 +54,22 @@ pub struct Statement {
     /// The cluster's precedence when two clusters meet: the smaller rank wins.
     pub rank: u64,
     /// The sender's former memberships, oldest first.
-    pub left: Vec<Left>,
+    pub former_memberships: Vec<FormerMembership>,
     /// The sender's configuration has `sentinel peer` lines, so it monitors all of its cluster's masters.
     pub monitors_all: bool,
     /// The masters in the sender's configuration file and, if it has joined a cluster, that cluster's masters.
     #[serde(deserialize_with = "packed")]
-    pub names: BTreeMap<MasterName, MasterStatement>,
+    pub masters: BTreeMap<MasterName, MasterStatement>,
     /// The sender's view of its cluster; `None` until it has joined one and received the log.
-    pub group: Option<ClusterStatement>,
+    pub cluster: Option<ClusterStatement>,
     /// The keys of the sender and of every sentinel in its configuration; `None` if that names none, or one has not replied yet.
     /// Sentinels that all expect the same set need not wait to discover others.
-    pub expects: Option<BTreeSet<KeyHash>>,
+    pub expected_keys: Option<BTreeSet<KeyHash>>,
     /// The sender's configuration file has been applied to the cluster's log. Until then, it may still add a master.
-    pub lines_applied: bool,
+    pub config_applied: bool,
     /// Keys that the sender has seen in hellos on its servers or knows as members', each with the masters concerned
     /// (empty = all). A peer that trusts the sender may trust these keys.
-    pub vouches: BTreeMap<KeyHash, BTreeSet<MasterName>>,
+    pub vouched_keys: BTreeMap<KeyHash, BTreeSet<MasterName>>,
 }
 
 /// Decodes the map as a list of pairs, which has the same encoding, and builds it in bulk. Inserting sorted keys one by one
@@ -95,15 +95,15 @@ pub struct MasterStatement {
     pub is_master: bool,
     /// The sender has received its own hellos on this master's servers for at least a second, which shows that discovery works.
     /// Also true if complete `sentinel peer` lines make hellos unnecessary.
-    pub hears_itself: bool,
+    pub hears_own_hellos: bool,
     /// The sender receives hellos from another cluster that has enabled failover for this master.
-    pub hears_cluster: bool,
+    pub hears_other_cluster: bool,
     /// The sender receives hellos about this master from any other sentinel.
-    pub hears_anybody: bool,
+    pub hears_other_sentinels: bool,
     /// The sender knows a sentinel of this master that is unjoined, or in another cluster that has not enabled failover.
-    pub meets_unjoined: bool,
+    pub knows_unjoined: bool,
     /// The Redis Sentinels whose hellos about this master the sender receives, with their announced addresses.
-    pub redis_sentinel: BTreeMap<SentinelId, HostPort>,
+    pub redis_sentinels: BTreeMap<SentinelId, HostPort>,
 }
 
 /// The part of a statement that concerns the sender's cluster.
@@ -112,13 +112,13 @@ pub struct ClusterStatement {
     /// The sender's Raft term.
     pub term: u64,
     /// The term and index of its last log entry; zeros while it knows a Raft leader.
-    pub last: (u64, u64),
+    pub last_log_id: (u64, u64),
     /// Index of the membership it uses, the last one in its log.
     pub config_index: u64,
     /// Voters and learners of that membership.
     pub members: BTreeSet<NodeId>,
     /// The sender is the Raft leader, with a valid lease.
-    pub leads: bool,
+    pub is_leader: bool,
     /// The Raft leader's address, if known.
     pub raft_leader: Option<HostPort>,
     /// The fingerprint of the Raft leader's key, if known.
@@ -130,7 +130,7 @@ pub struct ClusterStatement {
     /// The clusters from which this one was rebuilt.
     pub predecessors: Vec<u64>,
     /// Other clusters that the sender has contacted and trusts.
-    pub met: Vec<KnownCluster>,
+    pub known_clusters: Vec<KnownCluster>,
 }
 
 /// Another cluster that a member has contacted.
@@ -141,7 +141,7 @@ pub struct KnownCluster {
     /// Its cluster ID.
     pub cluster_id: u64,
     /// Its masters, and whether failover is enabled for each.
-    pub names: BTreeMap<MasterName, bool>,
+    pub masters: BTreeMap<MasterName, bool>,
     /// The reporting member could join it. Otherwise, dissolving the member's own cluster would be pointless.
     pub joinable: bool,
 }
@@ -150,19 +150,19 @@ pub struct KnownCluster {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinAnswer {
     /// Accepted. The node stores the cluster ID and waits for the log.
-    Yes {
+    Accepted {
         /// The cluster's rank.
         rank: u64,
     },
     /// A redirect to the Raft leader.
-    See {
+    Redirect {
         /// The Raft leader's address.
         address: HostPort,
         /// The fingerprint of its key, which inherits the trust placed in the sender.
         key: KeyHash,
     },
     /// Refused.
-    No(JoinRefusal),
+    Refused(JoinRefusal),
 }
 
 /// Why a node may not join.
@@ -189,7 +189,7 @@ pub enum JoinRefusal {
         "its master of '{name}' is {theirs}, which is neither the cluster's master ({ours}) nor one of \
          its replicas: correct the 'sentinel monitor' line, or give one of the two data sets another name"
     )]
-    OtherData {
+    UnrelatedMaster {
         /// The master's name.
         name: MasterName,
         /// The master's address according to the joining node.

@@ -1,7 +1,7 @@
 //! Builds the `NOPERM` replies and the errors of the `ACL` subcommands.
 
 use super::ErrorReply;
-use super::error::{QUOTED_BYTES, cut};
+use super::error::{QUOTED_BYTES, truncate};
 
 /// Why a user may not run a request, as ACL DRYRUN answers it (`acl.c: getAclErrorMessage`).
 #[must_use]
@@ -33,7 +33,7 @@ impl ErrorReply {
     /// A subcommand with too many words.
     #[must_use]
     pub fn acl_usage(subcommand: &[u8]) -> Self {
-        let subcommand = cut(subcommand, QUOTED_BYTES);
+        let subcommand = truncate(subcommand, QUOTED_BYTES);
         Self::err(format!(
             "unknown subcommand or wrong number of arguments for '{subcommand}'. Try ACL HELP."
         ))
@@ -50,7 +50,7 @@ impl ErrorReply {
     /// CAT with an unknown category.
     #[must_use]
     pub fn acl_unknown_category(name: &[u8]) -> Self {
-        Self::err(format!("Unknown category '{}'", cut(name, QUOTED_BYTES)))
+        Self::err(format!("Unknown category '{}'", truncate(name, QUOTED_BYTES)))
     }
 
     /// DELUSER default.

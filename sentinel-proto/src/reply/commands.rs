@@ -28,10 +28,12 @@ pub fn command(request: &CommandRequest, renames: &Renames) -> Frame {
         CommandRequest::Docs(names) => docs(names, renames),
         CommandRequest::List(filter) => list(filter, renames),
         // No sentinel command has keys. This error takes precedence over a wrong number of arguments.
-        CommandRequest::GetKeys(words) => Frame::from(ErrorReply::err(match renames.named(words) {
-            Some(_) => "The command has no key arguments",
-            None => "Invalid command specified",
-        })),
+        CommandRequest::GetKeys(words) => {
+            Frame::from(ErrorReply::err(match renames.lookup_any_arity(words) {
+                Some(_) => "The command has no key arguments",
+                None => "Invalid command specified",
+            }))
+        }
         CommandRequest::Help => help::lines(help::COMMAND),
     }
 }

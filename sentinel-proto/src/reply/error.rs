@@ -34,7 +34,7 @@ impl From<ProtocolError> for ErrorReply {
 pub(super) const QUOTED_BYTES: usize = 128;
 
 /// Truncates `word` to `limit` bytes, or at a NUL byte as C would.
-pub(super) fn cut(word: &[u8], limit: usize) -> String {
+pub(super) fn truncate(word: &[u8], limit: usize) -> String {
     let end = word.iter().take(limit).position(|byte| *byte == 0);
     let kept = word
         .get(..end.unwrap_or(limit.min(word.len())))
@@ -87,12 +87,15 @@ impl ErrorReply {
         let name = words.first().map_or(&b""[..], |word| word);
         let mut quoted = String::new();
         for word in words.iter().skip(1) {
-            let Some(room) = QUOTED_BYTES.checked_sub(quoted.len()).filter(|room| *room > 0) else {
+            let Some(bytes_left) = QUOTED_BYTES
+                .checked_sub(quoted.len())
+                .filter(|bytes_left| *bytes_left > 0)
+            else {
                 break;
             };
-            quoted.push_str(&format!("'{}' ", cut(word, room)));
+            quoted.push_str(&format!("'{}' ", truncate(word, bytes_left)));
         }
-        let name = cut(name, QUOTED_BYTES);
+        let name = truncate(name, QUOTED_BYTES);
         Self::err(format!(
             "unknown command '{name}', with args beginning with: {quoted}"
         ))
@@ -108,7 +111,7 @@ impl ErrorReply {
     #[must_use]
     pub fn unknown_subcommand(container: &str, given: &[u8]) -> Self {
         let container = container.to_ascii_uppercase();
-        let given = cut(given, QUOTED_BYTES);
+        let given = truncate(given, QUOTED_BYTES);
         Self::err(format!("unknown subcommand '{given}'. Try {container} HELP."))
     }
 
@@ -116,7 +119,7 @@ impl ErrorReply {
     #[must_use]
     pub fn misused_subcommand(container: &str, given: &[u8]) -> Self {
         let container = container.to_ascii_uppercase();
-        let given = cut(given, QUOTED_BYTES);
+        let given = truncate(given, QUOTED_BYTES);
         Self::err(format!(
             "unknown subcommand or wrong number of arguments for '{given}'. Try {container} HELP."
         ))
@@ -198,7 +201,7 @@ impl ErrorReply {
     /// HELLO with an unknown or incomplete option.
     #[must_use]
     pub fn hello_option(option: &[u8]) -> Self {
-        let option = cut(option, QUOTED_BYTES);
+        let option = truncate(option, QUOTED_BYTES);
         Self::err(format!("Syntax error in HELLO option '{option}'"))
     }
 
@@ -219,14 +222,14 @@ impl ErrorReply {
     /// CLIENT SETINFO with an unknown attribute.
     #[must_use]
     pub fn client_info_attribute(attribute: &[u8]) -> Self {
-        let attribute = cut(attribute, QUOTED_BYTES);
+        let attribute = truncate(attribute, QUOTED_BYTES);
         Self::err(format!("Unrecognized option '{attribute}'"))
     }
 
     /// CLIENT LIST or KILL with an unknown TYPE.
     #[must_use]
     pub fn client_type(given: &[u8]) -> Self {
-        let given = cut(given, QUOTED_BYTES);
+        let given = truncate(given, QUOTED_BYTES);
         Self::err(format!("Unknown client type '{given}'"))
     }
 
@@ -245,7 +248,7 @@ impl ErrorReply {
     /// CLIENT KILL USER: no such user.
     #[must_use]
     pub fn no_such_user(user: &[u8]) -> Self {
-        let user = cut(user, QUOTED_BYTES);
+        let user = truncate(user, QUOTED_BYTES);
         Self::err(format!("No such user '{user}'"))
     }
 
@@ -448,7 +451,7 @@ impl ErrorReply {
     /// RAFT REMOVE with a malformed sentinel ID.
     #[must_use]
     pub fn invalid_sentinel_id(given: &[u8]) -> Self {
-        let given = cut(given, QUOTED_BYTES);
+        let given = truncate(given, QUOTED_BYTES);
         Self::err(format!(
             "Invalid sentinel id '{given}': it has 40 hexadecimal characters, SENTINEL RAFT MEMBERS shows them"
         ))

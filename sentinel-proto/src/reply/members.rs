@@ -19,7 +19,7 @@ pub struct MemberDescription {
     /// This is the sentinel that is replying.
     pub is_self: bool,
     /// It is the Raft leader.
-    pub leads: bool,
+    pub is_leader: bool,
     /// The masters that it monitors.
     pub monitors: Vec<MasterName>,
     /// It is connected.
@@ -59,7 +59,7 @@ pub struct MembersDescription {
     /// The cluster ID; `None` if the sentinel has not joined a cluster.
     pub cluster_id: Option<u64>,
     /// All masters.
-    pub names: Vec<MemberMasterDescription>,
+    pub masters: Vec<MemberMasterDescription>,
     /// How many voters can fail without losing the majority.
     pub failures_tolerated: u64,
     /// Why failover is disabled for all masters. If `None`, each master may still have its own reason.
@@ -102,7 +102,7 @@ impl From<&MemberDescription> for Frame {
             ("port", Frame::bulk_number(member.address.port)),
             ("role", Frame::bulk_static(member.role)),
             ("self", flag(member.is_self)),
-            ("raft-leader", flag(member.leads)),
+            ("raft-leader", flag(member.is_leader)),
             (
                 "watches",
                 Frame::bulks(member.monitors.iter().map(MasterName::as_str)),
@@ -123,13 +123,13 @@ impl From<&MemberDescription> for Frame {
 }
 
 impl From<&MemberMasterDescription> for Frame {
-    fn from(name: &MemberMasterDescription) -> Self {
+    fn from(master: &MemberMasterDescription) -> Self {
         fields([
-            ("name", Frame::bulk(name.name.as_str())),
-            ("settled", flag(name.enabled)),
-            ("suspended-for", text(name.suspended_for.map(cluster_id_text))),
-            ("classic-sentinels", Frame::bulk_number(name.redis_sentinels)),
-            ("reason", text(name.reason.as_deref())),
+            ("name", Frame::bulk(master.name.as_str())),
+            ("settled", flag(master.enabled)),
+            ("suspended-for", text(master.suspended_for.map(cluster_id_text))),
+            ("classic-sentinels", Frame::bulk_number(master.redis_sentinels)),
+            ("reason", text(master.reason.as_deref())),
         ])
     }
 }
@@ -141,7 +141,7 @@ impl From<&MembersDescription> for Frame {
             ("gid", Frame::bulk(cluster_id)),
             (
                 "names",
-                Frame::Array(members.names.iter().map(Frame::from).collect()),
+                Frame::Array(members.masters.iter().map(Frame::from).collect()),
             ),
             (
                 "failures-tolerated",

@@ -32,7 +32,7 @@ fn leading() -> MemberDescription {
         address: HostPort::new("10.0.0.1", 26379),
         role: "voter",
         is_self: true,
-        leads: true,
+        is_leader: true,
         monitors: vec![name("m"), name("n")],
         healthy: true,
         last_contact_ms: Some(0),
@@ -51,7 +51,7 @@ fn expected() -> MemberDescription {
         address: HostPort::new("10.0.0.2", 26380),
         role: "expected",
         is_self: false,
-        leads: false,
+        is_leader: false,
         monitors: Vec::new(),
         healthy: false,
         last_contact_ms: None,
@@ -75,15 +75,15 @@ fn wire(items: &[&str]) -> String {
     items.iter().map(item).collect()
 }
 
-fn group(map: impl Fn(usize) -> String) -> String {
-    let [outer, of_name, of_member] = [5, 5, 15].map(map);
+fn encoded_members(map: impl Fn(usize) -> String) -> String {
+    let [outer, of_master, of_member] = [5, 5, 15].map(map);
     let id = "ab".repeat(20);
     #[rustfmt::skip]
     let items = [
         &outer,
         "gid", "00000000000000ff",
         "names", "*1",
-        &of_name, "name", "m", "settled", "yes", "suspended-for", "", "classic-sentinels", "0", "reason", "",
+        &of_master, "name", "m", "settled", "yes", "suspended-for", "", "classic-sentinels", "0", "reason", "",
         "failures-tolerated", "1", "reason", "",
         "members", "*2",
         &of_member, "myid", &id, "ip", "10.0.0.1", "port", "26379", "role", "voter", "self", "yes", "raft-leader", "yes",
@@ -100,15 +100,15 @@ fn group(map: impl Fn(usize) -> String) -> String {
 fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
     let members = MembersDescription {
         cluster_id: Some(255),
-        names: vec![enabled()],
+        masters: vec![enabled()],
         failures_tolerated: 1,
         reason: None,
         members: vec![leading(), expected()],
     };
     let frame = Frame::from(&members);
-    let resp3 = group(|fields| format!("%{fields}"));
+    let resp3 = encoded_members(|fields| format!("%{fields}"));
     assert_eq!(bytes(&frame, Protocol::Resp3), resp3);
-    let resp2 = group(|fields| format!("*{}", fields * 2));
+    let resp2 = encoded_members(|fields| format!("*{}", fields * 2));
     assert_eq!(bytes(&frame, Protocol::Resp2), resp2);
 }
 
@@ -122,7 +122,7 @@ fn an_unjoined_sentinel_and_a_suspended_master_report_their_reasons() {
     };
     let members = MembersDescription {
         cluster_id: None,
-        names: vec![suspended],
+        masters: vec![suspended],
         failures_tolerated: 0,
         reason: Some("nobody was met".to_owned()),
         members: Vec::new(),

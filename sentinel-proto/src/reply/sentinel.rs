@@ -20,11 +20,11 @@ pub fn master_address(address: Option<&HostPort>) -> Frame {
 
 /// BOOT-ROLE: `master`, `replica <host> <port>`, or `wait <reason>`.
 #[must_use]
-pub fn boot_role(role: &str, of: Option<&HostPort>, reason: Option<String>) -> Frame {
+pub fn boot_role(role: &str, master: Option<&HostPort>, reason: Option<String>) -> Frame {
     let mut words = vec![Frame::bulk(role)];
-    if let Some(of) = of {
-        words.push(Frame::bulk(of.host.as_str()));
-        words.push(Frame::bulk_number(of.port));
+    if let Some(master) = master {
+        words.push(Frame::bulk(master.host.as_str()));
+        words.push(Frame::bulk_number(master.port));
     }
     words.extend(reason.map(Frame::bulk));
     Frame::Array(words)

@@ -14,7 +14,7 @@ use super::number::{parse_integer, position_from};
 #[derive(Debug)]
 pub struct FrameDecoder {
     limits: Limits,
-    stack: Vec<Open>,
+    stack: Vec<OpenAggregate>,
     blob: Option<Blob>,
     scanned: usize,
     total: usize,
@@ -23,7 +23,7 @@ pub struct FrameDecoder {
 
 /// An aggregate whose elements are still coming.
 #[derive(Debug)]
-struct Open {
+struct OpenAggregate {
     kind: u8,
     missing: usize,
     items: Vec<Frame>,
@@ -169,7 +169,7 @@ impl FrameDecoder {
         if self.stack.len() >= self.limits.max_depth {
             return Err(ProtocolError::TooDeep);
         }
-        self.stack.push(Open {
+        self.stack.push(OpenAggregate {
             kind,
             missing,
             items: Vec::new(),

@@ -54,8 +54,8 @@ impl Number {
     }
 }
 
-fn take<'a>(input: &mut &'a [u8], most: usize) -> &'a [u8] {
-    let (taken, rest) = input.split_at(most.min(input.len()));
+fn take<'a>(input: &mut &'a [u8], limit: usize) -> &'a [u8] {
+    let (taken, rest) = input.split_at(limit.min(input.len()));
     *input = rest;
     taken
 }
@@ -72,7 +72,7 @@ pub struct ReplyScanner {
     at: ReplyPart,
     number: Number,
     /// Values that the current reply still needs, at any depth.
-    owed: u64,
+    values_left: u64,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -88,8 +88,8 @@ enum ReplyPart {
 impl ReplyScanner {
     /// Whether the next byte begins a reply or a push.
     #[must_use]
-    pub fn is_between(&self) -> bool {
-        self.owed == 0
+    pub fn is_between_replies(&self) -> bool {
+        self.values_left == 0
     }
 
     /// Takes bytes up to the end of the current reply. Returns whether it has ended.
@@ -98,7 +98,7 @@ impl ReplyScanner {
     /// The stream is not RESP, or has a value of unknown length.
     pub fn scan(&mut self, input: &mut &[u8]) -> Result<bool, Malformed> {
         while let Some(&first) = input.first() {
-            self.owed = self.owed.max(1);
+            self.values_left = self.values_left.max(1);
             let has_ended = match self.at {
                 ReplyPart::Type => {
                     take(input, 1);
@@ -129,8 +129,8 @@ impl ReplyScanner {
                 }
             };
             if has_ended {
-                (self.at, self.owed) = (ReplyPart::Type, self.owed.saturating_sub(1));
-                if self.owed == 0 {
+                (self.at, self.values_left) = (ReplyPart::Type, self.values_left.saturating_sub(1));
+                if self.values_left == 0 {
                     return Ok(true);
                 }
             }
@@ -154,7 +154,7 @@ impl ReplyScanner {
             b'|' => count.saturating_mul(2).saturating_add(1),
             _ => count,
         };
-        self.owed = self.owed.checked_add(more).ok_or(Malformed)?;
+        self.values_left = self.values_left.checked_add(more).ok_or(Malformed)?;
         Ok(true)
     }
 }
@@ -178,14 +178,14 @@ pub struct RequestScanner {
     at: RequestPart,
     number: Number,
     /// Words that have not ended yet.
-    left: u64,
+    words_left: u64,
     is_named: bool,
     name: [u8; NAME_BYTES],
     name_length: usize,
     /// The arguments kept so far; `None` if none were requested, or they exceeded the byte limit.
     kept: Option<Vec<Vec<u8>>>,
     /// How many arguments to keep, and how many more bytes.
-    room: (usize, usize),
+    keep_limits: (usize, usize),
 }
 
 #[derive(Debug, Default)]
@@ -212,7 +212,7 @@ impl RequestScanner {
     /// Whether a server might reject the current request for its header alone, before the command's name arrives.
     #[must_use]
     pub fn may_be_rejected(&self) -> bool {
-        self.left > ALWAYS_ACCEPTED_WORDS
+        self.words_left > ALWAYS_ACCEPTED_WORDS
     }
 
     /// The command's name in upper case; empty if it is longer than any that matters.
@@ -223,7 +223,7 @@ impl RequestScanner {
 
     /// After [`Scanned::Named`]: keeps up to this many arguments, if they fit into this many bytes.
     pub fn keep(&mut self, arguments: usize, bytes: usize) {
-        (self.kept, self.room) = (Some(Vec::new()), (arguments, bytes));
+        (self.kept, self.keep_limits) = (Some(Vec::new()), (arguments, bytes));
     }
 
     /// After [`Scanned::Complete`]: the arguments that were to be kept, unless they did not fit.
@@ -237,7 +237,7 @@ impl RequestScanner {
     /// The stream is not RESP, or has an inline command with quotes or control characters.
     pub fn scan(&mut self, input: &mut &[u8]) -> Result<Scanned, Malformed> {
         loop {
-            if self.is_named && self.left == 0 {
+            if self.is_named && self.words_left == 0 {
                 if let RequestPart::InlineArguments(words) = std::mem::take(&mut self.at) {
                     words.iter().for_each(|word| self.keep_whole(word));
                 }
@@ -277,12 +277,12 @@ impl RequestScanner {
     }
 
     fn begin(&mut self, count: i64) -> Option<Scanned> {
-        self.left = u64::try_from(count).unwrap_or(0);
-        self.at = match self.left {
+        self.words_left = u64::try_from(count).unwrap_or(0);
+        self.at = match self.words_left {
             0 => RequestPart::Start,
             _ => RequestPart::Dollar,
         };
-        (self.left == 0).then_some(Scanned::Empty)
+        (self.words_left == 0).then_some(Scanned::Empty)
     }
 
     fn begin_word(&mut self, bytes: usize) -> Option<Scanned> {
@@ -311,7 +311,7 @@ impl RequestScanner {
             self.at = RequestPart::Word(rest, target);
             return None;
         }
-        (self.at, self.left) = (RequestPart::Dollar, self.left.saturating_sub(1));
+        (self.at, self.words_left) = (RequestPart::Dollar, self.words_left.saturating_sub(1));
         (target == Target::Name).then_some(Scanned::Named)
     }
 
@@ -337,25 +337,25 @@ impl RequestScanner {
         if name.len() <= NAME_BYTES {
             self.extend_name(&name);
         }
-        (self.at, self.left) = (RequestPart::InlineArguments(words.collect()), 0);
+        (self.at, self.words_left) = (RequestPart::InlineArguments(words.collect()), 0);
         Ok(Some(Scanned::Named))
     }
 
     fn extend_name(&mut self, text: &[u8]) {
-        for (place, byte) in self.name.iter_mut().skip(self.name_length).zip(text) {
-            *place = byte.to_ascii_uppercase();
+        for (slot, byte) in self.name.iter_mut().skip(self.name_length).zip(text) {
+            *slot = byte.to_ascii_uppercase();
         }
         self.name_length = self.name_length.saturating_add(text.len());
     }
 
     /// Begins another kept argument, if it is wanted and fits.
     fn make_room(&mut self, length: usize) -> bool {
-        let Some(kept) = self.kept.as_mut().filter(|kept| kept.len() < self.room.0) else {
+        let Some(kept) = self.kept.as_mut().filter(|kept| kept.len() < self.keep_limits.0) else {
             return false;
         };
-        match self.room.1.checked_sub(length.saturating_add(WORD_BYTES)) {
+        match self.keep_limits.1.checked_sub(length.saturating_add(WORD_BYTES)) {
             Some(left) => {
-                self.room.1 = left;
+                self.keep_limits.1 = left;
                 kept.push(Vec::new());
             }
             None => self.kept = None,

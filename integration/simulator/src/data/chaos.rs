@@ -7,11 +7,11 @@ use sentinel_core::reconcile::request;
 use sentinel_proto::types::NodeId;
 
 use super::history::Kind;
-use super::node::{Asking, Inbound};
-use super::operator::COMES_AFTER_MS;
-use super::redis::{By, Persistence, Process, Server, Settings};
-use super::replies::Asked;
-use super::schedule::{At, Fault, Way};
+use super::node::{Inbound, PendingFailover};
+use super::operator::OPERATOR_DELAY_MS;
+use super::redis::{Persistence, Process, Server, SetBy, Settings};
+use super::replies::CommandClass;
+use super::schedule::{Direction, Fault, Target};
 use super::world::{Event, World};
 
 /// Every stopped server starts within this time after healing.
@@ -20,26 +20,26 @@ const LAST_START_MS: u64 = 6_000;
 const CHOICE_WITHIN_MS: u64 = 600;
 
 impl World {
-    fn resolve(&self, at: At) -> usize {
+    fn resolve(&self, at: Target) -> usize {
         match at {
-            At::Server(server) => server,
-            At::Master => self.committed_master(),
+            Target::Server(server) => server,
+            Target::Master => self.committed_master(),
         }
     }
 
     pub(crate) fn fault(&mut self, fault: Fault) {
-        self.say(|| format!("-- {fault:?}"));
-        if self.told.is_some() {
-            self.happens(&fault.in_words());
+        self.trace_line(|| format!("-- {fault:?}"));
+        if self.transcript.is_some() {
+            self.record_external(&fault.to_script());
         }
         self.coverage.fault(&fault);
         self.note_masters();
         match fault {
-            Fault::Kill { at, back } => self.kill(self.resolve(at), false, back),
-            Fault::Stop { at, back } => {
+            Fault::Kill { at, down_ms } => self.kill(self.resolve(at), false, down_ms),
+            Fault::Stop { at, down_ms } => {
                 let server = self.resolve(at);
                 self.servers.stop(server);
-                self.server_gone(server, back);
+                self.server_gone(server, down_ms);
             }
             Fault::Start { at } => {
                 let server = self.resolve(at);
@@ -47,11 +47,11 @@ impl World {
                     self.start_server(server);
                 }
             }
-            Fault::Power { servers, back } => {
+            Fault::Power { servers, down_ms } => {
                 for server in 0..self.servers.list.len() {
                     if servers >> server & 1 == 1 {
-                        let late = if back > 0 {
-                            back + self.rng.range(0, 10_000)
+                        let late = if down_ms > 0 {
+                            down_ms + self.rng.range(0, 10_000)
                         } else {
                             0
                         };
@@ -65,8 +65,8 @@ impl World {
                 self.with_process(at, lasts, |p, _| p.disk_full = true);
                 self.at(
                     self.now + lasts,
-                    Event::Uncut(Fault::DiskFull {
-                        at: At::Server(self.resolve(at)),
+                    Event::EndFault(Fault::DiskFull {
+                        at: Target::Server(self.resolve(at)),
                         lasts,
                     }),
                 );
@@ -76,7 +76,7 @@ impl World {
             }
             Fault::CrashNodes { .. }
             | Fault::CrashFailoverLeader { .. }
-            | Fault::StandStill { .. }
+            | Fault::Freeze { .. }
             | Fault::SetClock { .. }
             | Fault::Starve { .. }
             | Fault::Stall { .. }
@@ -90,10 +90,12 @@ impl World {
             }
             Fault::FailLoad { at, lasts } => self.servers.fail_loads(self.resolve(at), self.now + lasts),
             Fault::FailCommand { at } => self.servers.fail_command(self.resolve(at)),
-            Fault::Override { node } => self.override_hold(node),
+            Fault::Override { node } => self.force_failover(node),
             Fault::Password { bytes } => self.set_password(bytes),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
-            Fault::UnrelatedServer { at, same_file } => self.unrelated(self.resolve(at), same_file),
+            Fault::UnrelatedServer { at, same_file } => {
+                self.start_unrelated_server(self.resolve(at), same_file)
+            }
         }
     }
 
@@ -102,8 +104,8 @@ impl World {
             Fault::CrashNodes { nodes, lasts } => {
                 for node in 0..self.nodes.len() {
                     if nodes >> node & 1 == 1 && self.nodes[node].memory.take().is_some() {
-                        self.nodes[node].back_at = self.now + lasts;
-                        self.at(self.now + lasts, Event::Back(node));
+                        self.nodes[node].restart_at = self.now + lasts;
+                        self.at(self.now + lasts, Event::RestartNode(node));
                     }
                 }
             }
@@ -123,9 +125,9 @@ impl World {
                     });
                 }
             }
-            Fault::StandStill { node, lasts } => self.nodes[node].stands_until = self.now + lasts,
+            Fault::Freeze { node, lasts } => self.nodes[node].frozen_until = self.now + lasts,
             Fault::Stall { node, lasts } => self.nodes[node].stalls_until = self.now + lasts,
-            Fault::SetClock { node, by } => self.nodes[node].set_by += by,
+            Fault::SetClock { node, by } => self.nodes[node].wall_shift_ms += by,
             Fault::Starve { nodes, lasts } => {
                 for node in (0..self.nodes.len()).filter(|n| nodes >> n & 1 == 1) {
                     self.nodes[node].starved = self.now..self.now + lasts;
@@ -134,7 +136,7 @@ impl World {
             }
             Fault::MoveLeader => {
                 let others: Vec<usize> = (0..self.nodes.len())
-                    .filter(|n| Some(*n) != self.log.leader && self.has_contact(*n))
+                    .filter(|n| Some(*n) != self.log.leader && self.reaches_majority(*n))
                     .collect();
                 if !others.is_empty() && self.log.leader.is_some() {
                     let next = self.rng.pick(&others);
@@ -162,7 +164,7 @@ impl World {
         self.propose(0, None, command);
     }
 
-    fn with_process(&mut self, at: At, lasts: u64, change: impl Fn(&mut Process, u64)) {
+    fn with_process(&mut self, at: Target, lasts: u64, change: impl Fn(&mut Process, u64)) {
         let (server, until) = (self.resolve(at), self.now + lasts);
         if let Some(process) = self.servers.process_mut(server) {
             change(process, until);
@@ -173,16 +175,16 @@ impl World {
         match fault {
             Fault::ManualMaster { at, clients } => {
                 let server = self.resolve(at);
-                if self.servers.error_to(server, Asked::ReplicaOf).is_some() {
+                if self.servers.error_for(server, CommandClass::ReplicaOf).is_some() {
                     return;
                 }
                 self.note_manual_promotion(server);
-                self.servers.no_one(server);
+                self.servers.promote(server);
                 if self.rng.chance(5_000) {
                     self.servers.rewrite_config(server);
                 }
                 if clients && self.servers.is_writable(server) {
-                    self.clients.iter_mut().for_each(|c| c.at = Some(server));
+                    self.clients.iter_mut().for_each(|c| c.server = Some(server));
                 }
             }
             Fault::ManualReplica { at, of } => {
@@ -192,7 +194,7 @@ impl World {
                     .process(server)
                     .is_none_or(|p| p.is_loading(self.now));
                 if server != master && !loading {
-                    self.servers.follow(server, master, By::Hand);
+                    self.servers.follow(server, master, SetBy::Operator);
                 }
             }
             Fault::Flush => self.flush(),
@@ -205,16 +207,16 @@ impl World {
         }
     }
 
-    fn kill(&mut self, server: usize, power: bool, back: u64) {
+    fn kill(&mut self, server: usize, power: bool, down_ms: u64) {
         self.servers.kill(server, power);
-        self.server_gone(server, back);
+        self.server_gone(server, down_ms);
     }
 
-    fn server_gone(&mut self, server: usize, back: u64) {
+    fn server_gone(&mut self, server: usize, down_ms: u64) {
         self.close_links(server);
         self.cut_clients(server);
-        if back > 0 {
-            self.at(self.now + back, Event::Start(server));
+        if down_ms > 0 {
+            self.at(self.now + down_ms, Event::Start(server));
         }
     }
 
@@ -223,7 +225,7 @@ impl World {
             self.servers.list[server].disk.follows = Some(server);
         }
         self.servers.start(server);
-        self.say(|| match self.servers.process(server) {
+        self.trace_line(|| match self.servers.process(server) {
             None => format!("R{server} does not start"),
             Some(p) => {
                 let follows = p.upstream.map(|u| u.master);
@@ -233,7 +235,7 @@ impl World {
         });
     }
 
-    fn unrelated(&mut self, server: usize, same_file: bool) {
+    fn start_unrelated_server(&mut self, server: usize, same_file: bool) {
         if self.servers.list[server].is_foreign() {
             return;
         }
@@ -253,7 +255,7 @@ impl World {
             self.servers.write(server, Kind::Write, 100);
         }
         // The unrelated server appears to have loaded a snapshot in all scenarios, and in half of the random histories.
-        if writes % 2 == 0 || self.told.is_some() {
+        if writes % 2 == 0 || self.transcript.is_some() {
             self.servers.list[server].settings.persistence = Persistence::Rdb;
             if let Some(process) = self.servers.process_mut(server) {
                 process.keys_loaded = writes;
@@ -263,33 +265,35 @@ impl World {
 
     fn cut(&mut self, fault: Fault, on: bool) {
         match fault {
-            Fault::CutServer { at, nodes, way, .. } => {
+            Fault::CutServer {
+                at, nodes, direction, ..
+            } => {
                 let server = self.resolve(at);
                 for node in (0..self.nodes.len()).filter(|n| nodes >> n & 1 == 1) {
-                    if way != Way::Back {
-                        self.net.set_there(node, server, on);
+                    if direction != Direction::Inbound {
+                        self.net.set_request_cut(node, server, on);
                     }
-                    if way != Way::There {
-                        self.net.set_back(node, server, on);
+                    if direction != Direction::Outbound {
+                        self.net.set_reply_cut(node, server, on);
                     }
                 }
             }
             Fault::CutReplication { at, .. } => {
                 let server = self.resolve(at);
                 self.servers.cut[server] = if on { u32::MAX } else { 0 };
-                self.whole_since[server] = self.now;
+                self.cut_changed_at[server] = self.now;
             }
-            Fault::CutNodes { nodes, way, .. } => {
+            Fault::CutNodes { nodes, direction, .. } => {
                 for one in 0..self.nodes.len() {
                     for other in 0..self.nodes.len() {
                         let (in_one, in_other) = (nodes >> one & 1, nodes >> other & 1);
-                        let cuts = match way {
-                            Way::Both => in_one != in_other,
-                            Way::There => in_one == 1 && in_other == 0,
-                            Way::Back => in_one == 0 && in_other == 1,
+                        let cuts = match direction {
+                            Direction::Both => in_one != in_other,
+                            Direction::Outbound => in_one == 1 && in_other == 0,
+                            Direction::Inbound => in_one == 0 && in_other == 1,
                         };
                         if cuts {
-                            self.net.set_node(one, other, on);
+                            self.net.set_peer_cut(one, other, on);
                         }
                     }
                 }
@@ -307,31 +311,31 @@ impl World {
             Fault::CutServer {
                 at,
                 nodes,
-                way,
+                direction,
                 lasts,
             } => {
-                let at = At::Server(self.resolve(at));
+                let at = Target::Server(self.resolve(at));
                 (
                     Fault::CutServer {
                         at,
                         nodes,
-                        way,
+                        direction,
                         lasts,
                     },
                     lasts,
                 )
             }
             Fault::CutReplication { at, lasts } => {
-                let at = At::Server(self.resolve(at));
+                let at = Target::Server(self.resolve(at));
                 (Fault::CutReplication { at, lasts }, lasts)
             }
             Fault::CutNodes { lasts, .. } => (fault, lasts),
             _ => return,
         };
-        self.at(self.now + lasts, Event::Uncut(fault));
+        self.at(self.now + lasts, Event::EndFault(fault));
     }
 
-    pub(crate) fn uncut(&mut self, fault: Fault) {
+    pub(crate) fn end_fault(&mut self, fault: Fault) {
         if let Fault::DiskFull { at, .. } = fault {
             let (server, now) = (self.resolve(at), self.now);
             if let Some(process) = self.servers.process_mut(server) {
@@ -343,16 +347,16 @@ impl World {
         self.cut(fault, false);
     }
 
-    pub(crate) fn node_back(&mut self, node: usize) {
-        if self.nodes[node].memory.is_none() && self.now >= self.nodes[node].back_at {
-            self.say(|| format!("n{node} starts"));
+    pub(crate) fn restart_node(&mut self, node: usize) {
+        if self.nodes[node].memory.is_none() && self.now >= self.nodes[node].restart_at {
+            self.trace_line(|| format!("n{node} starts"));
             self.start_node(node);
         }
     }
 
     fn manual_failover(&mut self, node: usize, coordinated: bool) {
         if self.nodes[node].runs(self.now) {
-            let requested = self.requested(coordinated);
+            let requested = self.draw_failover_request(coordinated);
             self.ask_failover(node, requested);
         }
     }
@@ -368,19 +372,19 @@ impl World {
         }
         self.number += 1;
         let (number, since) = (self.number, self.now);
-        let asking = Asking {
+        let asking = PendingFailover {
             requested: requested.clone(),
             since,
         };
-        memory.asked.insert(number, asking);
+        memory.pending_failovers.insert(number, asking);
         let input = GroupsInput::Ask { number, requested };
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
     /// Builds a random request. Some name the replica, and some of those also accept data loss.
-    fn requested(&mut self, coordinated: bool) -> FailoverRequest {
+    fn draw_failover_request(&mut self, coordinated: bool) -> FailoverRequest {
         // A scenario's request is not randomised.
-        let named = !coordinated && self.told.is_none() && self.rng.chance(2_500);
+        let named = !coordinated && self.transcript.is_none() && self.rng.chance(2_500);
         let server = self.rng.index(self.servers.list.len());
         FailoverRequest {
             master: self.master.clone(),
@@ -398,7 +402,7 @@ impl World {
         answer: Result<FailoverPreview, NoChoice>,
     ) {
         let memory = self.nodes[node].memory.as_mut();
-        let Some(asking) = memory.and_then(|m| m.asked.remove(&number)) else {
+        let Some(asking) = memory.and_then(|m| m.pending_failovers.remove(&number)) else {
             return;
         };
         match answer {
@@ -427,24 +431,24 @@ impl World {
 
     /// Ends all faults.
     pub(crate) fn heal(&mut self) {
-        self.say(|| "== healed".to_owned());
+        self.trace_line(|| "== healed".to_owned());
         let now = self.now;
         self.healed_at = Some(now);
         if !self.is_sync() {
-            self.at(now + COMES_AFTER_MS, Event::Operator);
+            self.at(now + OPERATOR_DELAY_MS, Event::Operator);
         }
         self.net.heal();
         for server in 0..self.servers.list.len() {
             if std::mem::take(&mut self.servers.cut[server]) != 0 {
-                self.whole_since[server] = now;
+                self.cut_changed_at[server] = now;
             }
         }
         for node in 0..self.nodes.len() {
-            self.nodes[node].stands_until = 0;
+            self.nodes[node].frozen_until = 0;
             self.nodes[node].starved = 0..0;
             self.nodes[node].stalls_until = 0;
-            self.nodes[node].back_at = 0;
-            self.node_back(node);
+            self.nodes[node].restart_at = 0;
+            self.restart_node(node);
         }
         for server in 0..self.servers.list.len() {
             self.servers.list[server].fails_loads_until = 0;
@@ -453,7 +457,7 @@ impl World {
                 self.server_gone(server, 0);
                 let gone = std::mem::replace(&mut self.servers.list[server], *ours);
                 // It may have copied the group's data, and been its master.
-                self.servers.list[server].ends.extend(gone.ends);
+                self.servers.list[server].data_at_exits.extend(gone.data_at_exits);
             }
             if let Some(process) = self.servers.process_mut(server) {
                 // The invariants need to know when the fault ended.

@@ -8,25 +8,25 @@ use super::history::Kind;
 use super::world::{Event, World};
 
 /// The delay before a client retries after an error.
-const AGAIN_MS: u64 = 50;
-const LEAST_BYTES: u64 = 30;
-const MOST_BYTES: u64 = 200;
+const RETRY_MS: u64 = 50;
+const MIN_WRITE_BYTES: u64 = 30;
+const MAX_WRITE_BYTES: u64 = 200;
 const FLUSH_BYTES: u64 = 18;
 const EXPIRY_BYTES: u64 = 40;
 
 #[derive(Debug)]
 pub(crate) struct Client {
-    every: u64,
+    interval_ms: u64,
     /// The server that it is connected to.
-    pub(crate) at: Option<usize>,
+    pub(crate) server: Option<usize>,
     pub(crate) acknowledged: u64,
 }
 
 impl Client {
-    pub(crate) fn new(every: u64) -> Self {
+    pub(crate) fn new(interval_ms: u64) -> Self {
         Self {
-            every,
-            at: None,
+            interval_ms,
+            server: None,
             acknowledged: 0,
         }
     }
@@ -34,25 +34,25 @@ impl Client {
 
 impl World {
     pub(crate) fn client_acts(&mut self, client: usize) {
-        let every = self.clients[client].every;
-        let next = match self.clients[client].at {
+        let interval_ms = self.clients[client].interval_ms;
+        let next = match self.clients[client].server {
             None => {
-                self.clients[client].at = self.ask_for_master();
-                if self.clients[client].at.is_some() {
+                self.clients[client].server = self.ask_for_master();
+                if self.clients[client].server.is_some() {
                     1
                 } else {
-                    AGAIN_MS
+                    RETRY_MS
                 }
             }
             Some(server) if self.servers.is_writable(server) => {
-                let bytes = self.rng.range(LEAST_BYTES, MOST_BYTES);
+                let bytes = self.rng.range(MIN_WRITE_BYTES, MAX_WRITE_BYTES);
                 self.client_writes(client, server, Kind::Write, bytes);
-                every + self.rng.range(0, every / 2 + 1)
+                interval_ms + self.rng.range(0, interval_ms / 2 + 1)
             }
-            Some(server) if self.waits(server) => every.min(10),
+            Some(server) if self.waits(server) => interval_ms.min(10),
             Some(_) => {
-                self.clients[client].at = None;
-                AGAIN_MS
+                self.clients[client].server = None;
+                RETRY_MS
             }
         };
         self.at(self.now + next, Event::Client(client));
@@ -76,10 +76,10 @@ impl World {
     }
 
     /// Executes the pending writes of a master's clients, if its pause has lapsed for a moment.
-    pub(crate) fn held_writes_go(&mut self, server: usize) {
+    pub(crate) fn run_blocked_writes(&mut self, server: usize) {
         for client in 0..self.clients.len() {
-            if self.clients[client].at == Some(server) && self.servers.is_writable(server) {
-                self.client_writes(client, server, Kind::Write, LEAST_BYTES);
+            if self.clients[client].server == Some(server) && self.servers.is_writable(server) {
+                self.client_writes(client, server, Kind::Write, MIN_WRITE_BYTES);
             }
         }
     }
@@ -88,28 +88,28 @@ impl World {
     /// `reported_master`, because real clients cache addresses.
     fn ask_for_master(&mut self) -> Option<usize> {
         let node = self.rng.index(self.nodes.len());
-        let of = &self.nodes[node];
-        if !of.runs(self.now) {
+        let sentinel = &self.nodes[node];
+        if !sentinel.runs(self.now) {
             return None;
         }
-        let state = Arc::clone(&self.log.states[of.applied]);
+        let state = Arc::clone(&self.log.states[sentinel.applied]);
         let address = &state.groups.get(&self.master)?.address;
         let server = self.servers.number_of(address)?;
         let memory = self.nodes[node].memory.as_ref()?;
         let majority = memory.raft.is_some_and(|(_, majority)| majority);
         // Without a majority, the node returns the address only while it is connected and the server reports the master role.
-        let seen = memory.monitors.get(&server).is_some_and(|w| {
+        let is_verified = memory.monitors.get(&server).is_some_and(|w| {
             let facts = w.core.facts();
             facts.connected && facts.role() == Some(ReportedRole::Master)
         });
-        (majority || seen).then_some(server)
+        (majority || is_verified).then_some(server)
     }
 
     /// Makes some clients look up the master again after `+switch-master`. The others miss the event.
-    pub(crate) fn clients_hear(&mut self) {
+    pub(crate) fn notify_clients_of_switch(&mut self) {
         for client in 0..self.clients.len() {
             if self.rng.chance(3_000) {
-                self.clients[client].at = None;
+                self.clients[client].server = None;
             }
         }
     }
@@ -117,8 +117,8 @@ impl World {
     /// Disconnects the clients of a server.
     pub(crate) fn cut_clients(&mut self, server: usize) {
         for client in &mut self.clients {
-            if client.at == Some(server) {
-                client.at = None;
+            if client.server == Some(server) {
+                client.server = None;
             }
         }
     }
@@ -133,8 +133,8 @@ impl World {
 
     /// Expires keys on masters, independently of client writes.
     pub(crate) fn expire(&mut self) {
-        let often = self.schedule.expiry;
-        if often == 0 {
+        let rate = self.schedule.expiry;
+        if rate == 0 {
             return;
         }
         for server in 0..self.servers.list.len() {
@@ -142,7 +142,7 @@ impl World {
                 .servers
                 .process(server)
                 .is_some_and(|p| self.servers.history.keys(p.data) > 1);
-            if has_keys && self.servers.is_writable(server) && self.rng.chance(often) {
+            if has_keys && self.servers.is_writable(server) && self.rng.chance(rate) {
                 self.servers.write(server, Kind::Expiry, EXPIRY_BYTES);
             }
         }

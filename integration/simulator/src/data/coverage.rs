@@ -17,14 +17,14 @@ use super::schedule::Fault;
 pub struct DataCoverage(Vec<(&'static str, u64)>);
 
 impl DataCoverage {
-    pub(crate) fn note(&mut self, what: &'static str) {
-        self.count(what, 1);
+    pub(crate) fn note(&mut self, label: &'static str) {
+        self.count(label, 1);
     }
 
-    fn count(&mut self, what: &'static str, times: u64) {
-        match self.0.iter_mut().find(|(known, _)| std::ptr::eq(*known, what)) {
+    fn count(&mut self, label: &'static str, times: u64) {
+        match self.0.iter_mut().find(|(known, _)| std::ptr::eq(*known, label)) {
             Some((_, count)) => *count += times,
-            None => self.0.push((what, times)),
+            None => self.0.push((label, times)),
         }
     }
 
@@ -48,7 +48,7 @@ impl DataCoverage {
     #[must_use]
     pub fn missing(&self, histories: u64) -> Vec<&'static str> {
         let rare = ["order: take back"].iter().filter(|_| histories >= 20_000);
-        let must = MUST.iter().filter(|_| histories >= 500).chain(rare);
+        let must = REQUIRED.iter().filter(|_| histories >= 500).chain(rare);
         must.filter(|what| !self.0.iter().any(|(known, _)| known == *what))
             .copied()
             .collect()
@@ -76,10 +76,10 @@ impl DataCoverage {
             GroupsEffect::Broadcast(_) => "groups: broadcast",
             GroupsEffect::ProbeLevel(..) => "groups: attention",
             GroupsEffect::Event(_) => "groups: event",
-            GroupsEffect::Propose(..) | GroupsEffect::Note(_) => "groups: propose",
+            GroupsEffect::Propose(..) | GroupsEffect::ProposeUntracked(_) => "groups: propose",
             GroupsEffect::Changed(_) => "groups: changed",
             GroupsEffect::Tilt(_) => "groups: tilt",
-            GroupsEffect::Execute { what, .. } => return self.order(what),
+            GroupsEffect::Execute { what, .. } => return self.operation(what),
             GroupsEffect::ReplicaFlag(..) => "groups: replica flag",
             GroupsEffect::Answer { .. } => "groups: answer",
             GroupsEffect::ProxyHold { .. } => "groups: hold",
@@ -88,8 +88,8 @@ impl DataCoverage {
         });
     }
 
-    fn order(&mut self, what: &Operation) {
-        self.note(match what {
+    fn operation(&mut self, operation: &Operation) {
+        self.note(match operation {
             Operation::CutConnections { .. } => "order: cut connections",
             Operation::PauseWrites { .. } => "order: pause writes",
             Operation::ResumeWrites => "order: resume writes",
@@ -124,7 +124,7 @@ impl DataCoverage {
     }
 
     pub(crate) fn command(&mut self, entry: &Entry) {
-        if !entry.done {
+        if !entry.accepted {
             return self.note("entry: rejected");
         }
         self.note(match &entry.command {
@@ -155,7 +155,7 @@ impl DataCoverage {
             Fault::CutReplication { .. } => "fault: cut replication",
             Fault::CutNodes { .. } => "fault: cut nodes",
             Fault::CrashNodes { .. } | Fault::CrashFailoverLeader { .. } => "fault: crash nodes",
-            Fault::StandStill { .. } | Fault::Stall { .. } => "fault: stand still",
+            Fault::Freeze { .. } | Fault::Stall { .. } => "fault: stand still",
             Fault::SetClock { .. } => "fault: clock set",
             Fault::MoveLeader => "fault: raft_leader moves",
             Fault::ManualMaster { .. } => "fault: master by hand",
@@ -185,7 +185,7 @@ fn closed(outcome: &PlanOutcome) -> &'static str {
 }
 
 /// Required in every run of 500 histories or more.
-const MUST: [&str; 67] = [
+const REQUIRED: [&str; 67] = [
     "monitor: connect",
     "monitor: disconnect",
     "monitor: probe",

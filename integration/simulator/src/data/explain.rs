@@ -15,14 +15,14 @@ fn describe_snapshot(snapshot: &ServerSnapshot, now: MonoTime) -> String {
     let linked = if snapshot.is_linked { ", linked" } else { "" };
     let follows = snapshot.follows.as_ref().map(|f| format!(" of {f}{linked}"));
     let (role, follows) = (snapshot.role, follows.unwrap_or_default());
-    let (age, all) = (now.ms_since(snapshot.at), now.ms_since(snapshot.all_at));
+    let (age, all) = (now.ms_since(snapshot.at), now.ms_since(snapshot.full_info_at));
     let rate = snapshot.memory.mean_rate;
     format!(
         "{role:?}{follows}, process {run}, {keys} keys, {offset} of {id}, {age} ms ago, all {all} ms ago, {rate} B/s"
     )
 }
 
-fn heard(facts: &InstanceFacts, now: MonoTime) -> String {
+fn describe_facts(facts: &InstanceFacts, now: MonoTime) -> String {
     let silent = facts.silent_since.map(|since| now.ms_since(since));
     let report = facts.report.as_ref().map(|r| {
         let received = r.received_after.map(|at| now.ms_since(at));
@@ -57,7 +57,7 @@ impl World {
         let now = self.nodes[node].mono(self.now);
         let mut text = format!(
             "n{node} sees, hold {:?}\n           {:?}",
-            observations.hold, group.lineage
+            observations.delay, group.lineage
         );
         for (address, facts) in observations.instances.iter() {
             let data = facts
@@ -73,7 +73,7 @@ impl World {
             let _ = write!(
                 text,
                 "\n           {address}{is_master}: {}\n             {data}",
-                heard(facts, now)
+                describe_facts(facts, now)
             );
         }
         text

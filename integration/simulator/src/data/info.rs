@@ -5,7 +5,7 @@ use sentinel_proto::info::InstanceReport;
 
 use super::instances::server_of;
 use super::node::Inbound;
-use super::replies::Asked;
+use super::replies::CommandClass;
 use super::world::{Event, World};
 
 /// The model loses packets for good, so an unanswered request is replaced after this long.
@@ -22,36 +22,36 @@ pub(crate) struct InfoRequest {
 impl World {
     pub(crate) fn ask_info(&mut self, node: usize, instance: usize, full: bool) {
         let sent = self.now;
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        let link = watch.link;
-        if watch
+        let link = monitor.link;
+        if monitor
             .info
             .is_some_and(|awaited| awaited.link == link && sent < awaited.sent + LOST_AFTER_MS)
         {
             return;
         }
-        let request = *watch.info.insert(InfoRequest { sent, link, full });
-        if self.net.there(node, server_of(instance)) {
+        let request = *monitor.info.insert(InfoRequest { sent, link, full });
+        if self.net.request_arrives(node, server_of(instance)) {
             let at = sent + self.net.delay(&mut self.rng);
-            self.info_at(at, (node, instance), request, None);
+            self.schedule_info(at, (node, instance), request, None);
         }
     }
 
     /// The request reaches the server, or its reply reaches the monitor. `None` if it is lost.
-    pub(super) fn carry_info(
+    pub(super) fn deliver_info(
         &mut self,
         node: usize,
         instance: usize,
         request: InfoRequest,
         reply: Option<String>,
     ) -> Option<()> {
-        let watch = self
-            .watch_mut(node, instance)
-            .filter(|watch| watch.info == Some(request) && watch.link == request.link)?;
+        let monitor = self
+            .monitor_mut(node, instance)
+            .filter(|monitor| monitor.info == Some(request) && monitor.link == request.link)?;
         if let Some(text) = reply {
-            watch.info = None;
+            monitor.info = None;
             let report = (!text.starts_with('-')).then(|| Box::new(InstanceReport::parse(&text)))?;
             let input = if request.full {
                 MonitorInput::FullInfo(report)
@@ -67,19 +67,19 @@ impl World {
             .process(server)
             .filter(|process| process.run == run)?;
         if process.is_hung(self.now) {
-            self.info_at(process.hung_until, (node, instance), request, None);
-        } else if self.net.back(node, server) {
-            let text = match self.servers.error_to(server, Asked::Info) {
+            self.schedule_info(process.hung_until, (node, instance), request, None);
+        } else if self.net.reply_arrives(node, server) {
+            let text = match self.servers.error_for(server, CommandClass::Info) {
                 Some(error) => format!("-{error}"),
                 None => self.servers.info(server, request.full)?,
             };
             let at = self.now + self.net.delay(&mut self.rng);
-            self.info_at(at, (node, instance), request, Some(text));
+            self.schedule_info(at, (node, instance), request, Some(text));
         }
         Some(())
     }
 
-    fn info_at(
+    fn schedule_info(
         &mut self,
         at: u64,
         (node, instance): (usize, usize),

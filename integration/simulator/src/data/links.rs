@@ -3,19 +3,19 @@
 
 use sentinel_core::commit::disabled::disabled_reason;
 use sentinel_core::decide::groups::GroupsInput;
-use sentinel_core::observe::monitor::{Greeting, LinkFailure, MonitorInput, RoleAnswer, ScriptKill};
+use sentinel_core::observe::monitor::{HandshakeStep, LinkFailure, MonitorInput, RoleAnswer, ScriptKill};
 use sentinel_core::operation::{Guard, Operation, OperationResult};
 
-use super::instances::{SECOND, server_of};
+use super::instances::{SECOND_ADDRESS, server_of};
 use super::log::LEASE_MS;
 use super::mutants::DataMutant;
-use super::node::{Current, Inbound, Request, unanswered};
-use super::operations::{AttemptOutcome, Sending};
-use super::replies::Asked;
+use super::node::{ActiveRequest, Inbound, Request, unanswered};
+use super::operations::{Attempt, AttemptOutcome};
+use super::replies::CommandClass;
 use super::world::{Event, World};
 
-const AUTHORITY_LIMIT_MS: u64 = 500;
-const CONNECT_LIMIT_MS: u64 = 500;
+const LEASE_TIMEOUT_MS: u64 = 500;
+const CONNECT_TIMEOUT_MS: u64 = 500;
 
 /// A request on its way to a server.
 #[derive(Debug, Clone)]
@@ -24,7 +24,7 @@ pub(crate) struct Sent {
     pub(crate) at: u64,
     what: Operation,
     guard: Guard,
-    pub(crate) again: bool,
+    pub(crate) is_retry: bool,
 }
 
 impl World {
@@ -32,7 +32,7 @@ impl World {
         let (Event::Connected { node, boot, .. }
         | Event::Probe { node, boot, .. }
         | Event::Info { node, boot, .. }
-        | Event::Permit { node, boot, .. }
+        | Event::Lease { node, boot, .. }
         | Event::Arrives { node, boot, .. }
         | Event::Answer { node, boot, .. }
         | Event::Timeout { node, boot, .. }) = event
@@ -40,19 +40,19 @@ impl World {
             return;
         };
         // A request in flight arrives even if its sender died. Other events die with the process, or wait while it is frozen.
-        let same = self.nodes[node].boot == boot && self.nodes[node].memory.is_some();
+        let is_same_process = self.nodes[node].boot == boot && self.nodes[node].memory.is_some();
         if let Event::Arrives {
             instance, sending, ..
         } = event
         {
             return self.arrives(node, boot, instance, sending);
         }
-        if !same {
+        if !is_same_process {
             return;
         }
-        let stands_until = self.nodes[node].stands_until;
-        if self.now < stands_until {
-            return self.at(stands_until, event);
+        let frozen_until = self.nodes[node].frozen_until;
+        if self.now < frozen_until {
+            return self.at(frozen_until, event);
         }
         match event {
             Event::Connected {
@@ -72,8 +72,8 @@ impl World {
                 request,
                 reply,
                 ..
-            } => drop(self.carry_info(node, instance, request, reply)),
-            Event::Permit { instance, number, .. } => self.permitted(node, instance, number),
+            } => drop(self.deliver_info(node, instance, request, reply)),
+            Event::Lease { instance, number, .. } => self.send_if_permitted(node, instance, number),
             Event::Answer {
                 instance,
                 number,
@@ -87,14 +87,14 @@ impl World {
 
     pub(crate) fn connect(&mut self, node: usize, instance: usize, generation: u64, timeout_ms: u64) {
         let boot = self.nodes[node].boot;
-        if let Some(watch) = self.watch_mut(node, instance) {
-            watch.connecting = Some(generation);
+        if let Some(monitor) = self.monitor_mut(node, instance) {
+            monitor.connecting = Some(generation);
         }
         let hung_until = self.servers.process(server_of(instance)).map(|p| p.hung_until);
         let reached = self.net.reaches(node, server_of(instance));
         let is_starved = self.nodes[node].starved.contains(&self.now);
         let limit = self.now + timeout_ms;
-        let soon = self.now + self.rng.range(1, 3) + self.net.steady().round_trip;
+        let soon = self.now + self.rng.range(1, 3) + self.net.latency().round_trip;
         let (at, failure) = match hung_until {
             _ if is_starved && self.has_mutation(DataMutant::EmfileIsSilence) => {
                 (soon, Some(LinkFailure::Unreachable))
@@ -104,7 +104,10 @@ impl World {
             None if self.schedule.has_containers => (limit, Some(LinkFailure::ConnectTimeout)),
             None => (soon, Some(LinkFailure::Refused)),
             Some(until) if until > limit => (limit, Some(LinkFailure::HandshakeTimeout)),
-            Some(until) => (soon.max(until) + self.net.steady().connecting(), self.greet(node)),
+            Some(until) => (
+                soon.max(until) + self.net.latency().connecting(),
+                self.handshake_failure(node),
+            ),
         };
         self.at(
             at,
@@ -120,17 +123,17 @@ impl World {
 
     fn connected(&mut self, node: usize, instance: usize, generation: u64, failure: Option<LinkFailure>) {
         let run = self.answering(node, server_of(instance)).map(|p| p.run);
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        if watch.connecting.take_if(|of| *of == generation).is_none() {
+        if monitor.connecting.take_if(|of| *of == generation).is_none() {
             return;
         }
         let failure = failure.or_else(|| run.is_none().then_some(LinkFailure::Closed));
         let input = match failure {
             Some(failure) => MonitorInput::LinkFailed { generation, failure },
             None => {
-                watch.link = run.map(|run| (generation, run));
+                monitor.link = run.map(|run| (generation, run));
                 MonitorInput::LinkUp { generation }
             }
         };
@@ -140,9 +143,9 @@ impl World {
     /// Closes all nodes' probe links to a server.
     pub(crate) fn close_links(&mut self, server: usize) {
         for node in 0..self.nodes.len() {
-            if self.net.back(node, server) {
+            if self.net.reply_arrives(node, server) {
                 self.close_link(node, server);
-                self.close_link(node, server + SECOND);
+                self.close_link(node, server + SECOND_ADDRESS);
             }
         }
     }
@@ -151,35 +154,35 @@ impl World {
     pub(crate) fn close_links_of(&mut self, node: usize) {
         for server in 0..self.servers.list.len() {
             self.close_link(node, server);
-            self.close_link(node, server + SECOND);
+            self.close_link(node, server + SECOND_ADDRESS);
         }
     }
 
     fn close_link(&mut self, node: usize, instance: usize) {
-        let watch = self.watch_mut(node, instance);
-        let Some((generation, _)) = watch.and_then(|w| w.link.take()) else {
+        let monitor = self.monitor_mut(node, instance);
+        let Some((generation, _)) = monitor.and_then(|w| w.link.take()) else {
             return;
         };
         let (failure, after) = (LinkFailure::Closed, self.rng.range(0, 3));
         let input = MonitorInput::LinkFailed { generation, failure };
-        self.tell(node, after, Inbound::Monitor(instance, input));
+        self.deliver(node, after, Inbound::Monitor(instance, input));
     }
 
     /// No model server has a password, so AUTH returns an error if the group has `auth-pass`.
-    fn greet(&self, node: usize) -> Option<LinkFailure> {
+    fn handshake_failure(&self, node: usize) -> Option<LinkFailure> {
         self.group_at(node)?.options.auth_pass.as_ref()?;
 
-        Greeting::Auth.failure(
+        HandshakeStep::Auth.failure(
             Some("ERR"),
             "ERR AUTH <password> called without any password configured",
         )
     }
 
     pub(crate) fn probe(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
-        if let Some(watch) = self.watch_mut(node, instance) {
-            watch.connecting = None;
+        if let Some(monitor) = self.monitor_mut(node, instance) {
+            monitor.connecting = None;
         }
-        if !self.net.there(node, server_of(instance)) {
+        if !self.net.request_arrives(node, server_of(instance)) {
             return;
         }
         let (boot, delay) = (self.nodes[node].boot, self.net.delay(&mut self.rng));
@@ -187,7 +190,7 @@ impl World {
             .servers
             .process(server_of(instance))
             .map_or(0, |p| p.hung_until);
-        let at = (self.now + delay).max(hung) + self.net.steady().round_trip / 2;
+        let at = (self.now + delay).max(hung) + self.net.latency().round_trip / 2;
         self.at(
             at,
             Event::Probe {
@@ -202,9 +205,9 @@ impl World {
 
     fn probed(&mut self, node: usize, instance: usize, generation: u64, with_role: bool) {
         let run = self.servers.process(server_of(instance)).map(|p| p.run);
-        let link = self.watch_mut(node, instance).and_then(|w| w.link);
+        let link = self.monitor_mut(node, instance).and_then(|w| w.link);
         if link.is_none_or(|(of, to)| of != generation || Some(to) != run)
-            || !self.net.back(node, server_of(instance))
+            || !self.net.reply_arrives(node, server_of(instance))
         {
             return;
         }
@@ -226,11 +229,14 @@ impl World {
                 },
             );
         }
-        let ping = match self.servers.error_to(server_of(instance), Asked::Ping) {
+        let ping = match self.servers.error_for(server_of(instance), CommandClass::Ping) {
             Some(error) => Err(error.to_owned()),
             None => Ok("PONG".into()),
         };
-        let role = match (with_role, self.servers.error_to(server_of(instance), Asked::Role)) {
+        let role = match (
+            with_role,
+            self.servers.error_for(server_of(instance), CommandClass::Role),
+        ) {
             (false, _) => RoleAnswer::NotAsked,
             (true, Some(error)) if error.starts_with("NOPERM") => RoleAnswer::Refused,
             (true, Some(_)) => RoleAnswer::Unusable,
@@ -248,7 +254,8 @@ impl World {
     }
 
     pub(crate) fn kill_script(&mut self, node: usize, instance: usize) {
-        let allowed = self.authority(node) && disabled_reason(self.log.last(), &self.master).is_none();
+        let allowed =
+            self.can_confirm_majority(node) && disabled_reason(self.log.last(), &self.master).is_none();
         if allowed {
             let guard = self.no_plan_guard();
             let sending = Box::new(Sent {
@@ -256,10 +263,10 @@ impl World {
                 at: self.now,
                 what: Operation::KillScript,
                 guard,
-                again: false,
+                is_retry: false,
             });
             let boot = self.nodes[node].boot;
-            if self.net.there(node, server_of(instance)) {
+            if self.net.request_arrives(node, server_of(instance)) {
                 self.at(
                     self.now + 1,
                     Event::Arrives {
@@ -276,7 +283,7 @@ impl World {
         } else {
             ScriptKill::NoAnswer
         };
-        self.tell(
+        self.deliver(
             node,
             2,
             Inbound::Monitor(instance, MonitorInput::ScriptKill(outcome)),
@@ -292,15 +299,15 @@ impl World {
             parked: None,
             not_after: None,
             ledger: None,
-            remembered: None,
+            record: None,
         }
     }
 
     pub(crate) fn command(&mut self, node: usize, instance: usize, request: Request) {
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        watch.commands.waiting.push_back(request);
+        monitor.commands.waiting.push_back(request);
         self.next_command(node, instance);
     }
 
@@ -308,17 +315,17 @@ impl World {
         let number = self.next_number();
         let boot = self.nodes[node].boot;
         let runs = self.servers.process(server_of(instance)).is_some();
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        if watch.commands.current.is_some() {
+        if monitor.commands.current.is_some() {
             return;
         }
-        let Some(request) = watch.commands.waiting.pop_front() else {
+        let Some(request) = monitor.commands.waiting.pop_front() else {
             return;
         };
         let is_read = request.what.is_read();
-        watch.commands.current = Some(Current {
+        monitor.commands.current = Some(ActiveRequest {
             number,
             request,
             sent: false,
@@ -333,11 +340,11 @@ impl World {
             // There is no connection.
             return self.at(self.now + 1, timeout);
         }
-        if !self.net.there(node, server_of(instance)) && self.rng.chance(5_000) {
+        if !self.net.request_arrives(node, server_of(instance)) && self.rng.chance(5_000) {
             // Across a cut, a new connection times out, whereas an existing one appears to work.
-            return self.at(self.now + CONNECT_LIMIT_MS, timeout);
+            return self.at(self.now + CONNECT_TIMEOUT_MS, timeout);
         }
-        let (mut wait, steady) = (self.rng.range(0, 4), self.net.steady());
+        let (mut wait, steady) = (self.rng.range(0, 4), self.net.latency());
         if steady.round_trip > 0 {
             // Some connections are new, and a change waits for a majority.
             wait += if self.rng.chance(1_000) {
@@ -353,7 +360,7 @@ impl World {
         }
         self.at(
             self.now + wait,
-            Event::Permit {
+            Event::Lease {
                 node,
                 boot,
                 instance,
@@ -363,7 +370,7 @@ impl World {
     }
 
     /// Whether the node can confirm a majority, and so catch up with the committed log.
-    pub(crate) fn authority(&self, node: usize) -> bool {
+    pub(crate) fn can_confirm_majority(&self, node: usize) -> bool {
         if self.has_mutation(DataMutant::NoLease) || self.has_mutation(DataMutant::NoMajority) {
             return true;
         }
@@ -371,26 +378,26 @@ impl World {
             return false;
         };
         let fresh = self.now < self.log.lease_until
-            || self.log.lease_until + LEASE_MS > self.now && self.has_contact(leader);
+            || self.log.lease_until + LEASE_MS > self.now && self.reaches_majority(leader);
         fresh && self.nodes[leader].runs(self.now) && self.net.both_ways(node, leader)
     }
 
-    fn permitted(&mut self, node: usize, instance: usize, number: u64) {
+    fn send_if_permitted(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
-        let authority = self.authority(node);
-        let unasked = self.has_mutation(DataMutant::NoLease);
-        let trusted = self.has_mutation(DataMutant::PauseTrusted);
+        let has_majority = self.can_confirm_majority(node);
+        let skips_lease = self.has_mutation(DataMutant::NoLease);
+        let ignores_expiry = self.has_mutation(DataMutant::PauseTrusted);
         let clock = self.nodes[node].mono(self.now);
         let committed = std::sync::Arc::clone(self.log.last());
         let applied = &self.log.states[self.nodes[node].applied];
-        let asked = if self.has_mutation(DataMutant::StaleLease) || self.has_mutation(DataMutant::NoMajority)
-        {
-            std::sync::Arc::clone(applied)
-        } else {
-            std::sync::Arc::clone(&committed)
-        };
+        let checked_state =
+            if self.has_mutation(DataMutant::StaleLease) || self.has_mutation(DataMutant::NoMajority) {
+                std::sync::Arc::clone(applied)
+            } else {
+                std::sync::Arc::clone(&committed)
+            };
         let Some(current) = self
-            .watch_mut(node, instance)
+            .monitor_mut(node, instance)
             .and_then(|w| w.commands.current.as_ref())
         else {
             return;
@@ -399,18 +406,18 @@ impl World {
         if current.number != number {
             return;
         }
-        let reads = what.is_read() || unasked;
-        let in_time = trusted || guard.not_after.is_none_or(|until| clock <= until);
+        let is_exempt = what.is_read() || skips_lease;
+        let in_time = ignores_expiry || guard.not_after.is_none_or(|until| clock <= until);
         let denied = match () {
-            () if reads => None,
-            () if !authority => Some("no majority"),
+            () if is_exempt => None,
+            () if !has_majority => Some("no majority"),
             () if !in_time => Some("the command expired"),
-            () if !guard.permits(&asked) => Some("the failover is no longer current"),
+            () if !guard.permits(&checked_state) => Some("the failover is no longer current"),
             () => None,
         };
         if let Some(why) = denied {
             let result = OperationResult::Denied(why.to_owned());
-            let wait = if authority { 0 } else { AUTHORITY_LIMIT_MS };
+            let wait = if has_majority { 0 } else { LEASE_TIMEOUT_MS };
             self.coverage.note("operation denied");
             let answer = Box::new(result);
             return self.at(
@@ -446,25 +453,25 @@ impl World {
 
     fn send(&mut self, node: usize, instance: usize, number: u64) {
         let boot = self.nodes[node].boot;
-        let (there, delay, now) = (
-            self.net.there(node, server_of(instance)),
+        let (is_reachable, delay, now) = (
+            self.net.request_arrives(node, server_of(instance)),
             self.net.delay(&mut self.rng),
             self.now,
         );
         let Some(current) = self
-            .watch_mut(node, instance)
+            .monitor_mut(node, instance)
             .and_then(|w| w.commands.current.as_mut())
         else {
             return;
         };
         current.sent = true;
-        if there {
+        if is_reachable {
             let sending = Box::new(Sent {
                 number,
                 at: now,
                 what: current.request.what.clone(),
                 guard: Guard::clone(&current.request.guard),
-                again: false,
+                is_retry: false,
             });
             self.at(
                 now + delay,
@@ -504,7 +511,7 @@ impl World {
             Some(result) => self.reply(node, boot, instance, sending.number, result),
             None => {
                 let sending = Box::new(Sent {
-                    again: true,
+                    is_retry: true,
                     ..*sending
                 });
                 self.at(
@@ -522,11 +529,11 @@ impl World {
 
     /// Sends the server's reply. Some replies are delivered twice.
     fn reply(&mut self, node: usize, boot: u64, instance: usize, number: u64, answer: OperationResult) {
-        if !self.net.back(node, server_of(instance)) {
+        if !self.net.reply_arrives(node, server_of(instance)) {
             return;
         }
         let at = self.now + self.net.delay(&mut self.rng);
-        if self.rng.chance(self.net.travel().twice) {
+        if self.rng.chance(self.net.conditions().duplicates) {
             let answer = Box::new(answer.clone());
             self.at(
                 at + 20,
@@ -555,9 +562,9 @@ impl World {
     fn execute(&mut self, node: usize, server: usize, sent: &Sent) -> Option<OperationResult> {
         let Sent { what, guard, .. } = sent;
         let number = self.next_number();
-        let sending = Sending {
+        let sending = Attempt {
             number,
-            again: sent.again,
+            is_retry: sent.is_retry,
         };
         if let Operation::CutConnections { of } = what {
             let former = (0..self.nodes.len()).find(|n| {
@@ -571,14 +578,14 @@ impl World {
         self.before_command((node, server), what, guard, number);
         let was_replica = self.servers.process(server).is_some_and(|p| !p.is_master());
         let attempt = self.operate(server, what, guard, sending);
-        self.servers.ordered_at(server, number, sent.at);
+        self.servers.note_sent_at(server, number, sent.at);
         self.after_command((server, was_replica), what, sent, &attempt);
-        self.say(|| format!("n{node} -> R{server}: {what:?} {attempt:?}"));
-        self.order(node, server, what);
+        self.trace_line(|| format!("n{node} -> R{server}: {what:?} {attempt:?}"));
+        self.record_command(node, server, what);
         match attempt {
-            AttemptOutcome::Again => {
+            AttemptOutcome::Retry => {
                 // Blocked writes may run between the two attempts.
-                self.held_writes_go(server);
+                self.run_blocked_writes(server);
                 None
             }
             AttemptOutcome::Answer { result, clients_cut } => {
@@ -587,17 +594,17 @@ impl World {
                     self.close_links(server);
                     self.cut_clients(server);
                 }
-                self.judge_news();
+                self.check_full_syncs();
                 Some(result)
             }
         }
     }
 
     pub(crate) fn answered(&mut self, node: usize, instance: usize, number: u64, answer: OperationResult) {
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        let expected = watch
+        let expected = monitor
             .commands
             .current
             .as_ref()
@@ -606,14 +613,14 @@ impl World {
             // The request has already timed out or been answered.
             return self.unawaited_answer(node, answer);
         }
-        let Some(current) = watch.commands.current.take() else {
+        let Some(current) = monitor.commands.current.take() else {
             return;
         };
-        self.operated(node, instance, current.request, answer);
+        self.report_result(node, instance, current.request, answer);
         self.next_command(node, instance);
     }
 
-    fn operated(
+    fn report_result(
         &mut self,
         node: usize,
         instance: usize,
@@ -627,9 +634,9 @@ impl World {
         for input in MonitorInput::from_reply(&what, &result) {
             self.inbox.push_back((node, Inbound::Monitor(instance, input)));
         }
-        let result = self.as_answered(&what, result);
+        let result = self.mutate_result(&what, result);
         self.coverage.result(&result);
-        let twice = self.rng.chance(self.net.travel().twice);
+        let twice = self.rng.chance(self.net.conditions().duplicates);
         let address = self.servers.address_of(instance);
         let input = |result| {
             Inbound::Groups(GroupsInput::Operated {
@@ -640,22 +647,27 @@ impl World {
             })
         };
         if twice {
-            self.tell(node, 5, input(result.clone()));
+            self.deliver(node, 5, input(result.clone()));
         }
         self.inbox.push_back((node, input(result)));
     }
 
     fn timed_out(&mut self, node: usize, instance: usize, number: u64) {
-        let Some(watch) = self.watch_mut(node, instance) else {
+        let Some(monitor) = self.monitor_mut(node, instance) else {
             return;
         };
-        if watch.commands.current.as_ref().is_none_or(|c| c.number != number) {
+        if monitor
+            .commands
+            .current
+            .as_ref()
+            .is_none_or(|c| c.number != number)
+        {
             return;
         }
-        let Some(current) = watch.commands.current.take() else {
+        let Some(current) = monitor.commands.current.take() else {
             return;
         };
-        self.operated(node, instance, current.request, unanswered(current.sent));
+        self.report_result(node, instance, current.request, unanswered(current.sent));
         self.next_command(node, instance);
     }
 }

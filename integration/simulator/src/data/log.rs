@@ -15,7 +15,7 @@ pub(crate) const LEASE_MS: u64 = 300;
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) command: Command,
-    pub(crate) done: bool,
+    pub(crate) accepted: bool,
     pub(crate) changes: Vec<Change>,
 }
 
@@ -67,14 +67,14 @@ impl Log {
         let mut state = State::clone(self.last());
         let index = self.index(self.entries.len() + 1);
         let (outcome, changes) = apply(&mut state, index, &command);
-        let done = outcome == Outcome::Done;
+        let accepted = outcome == Outcome::Done;
         self.states.push(Arc::new(state));
         self.entries.push(Entry {
             command,
-            done,
+            accepted,
             changes,
         });
-        done
+        accepted
     }
 }
 

@@ -46,11 +46,11 @@ mod world;
 
 pub use coverage::DataCoverage;
 pub use invariants::Kind as InvariantKind;
-pub use mutant_search::{first_noticed, median_seeds, noticed_where_known};
-pub use mutants::{DataMutant, Known};
+pub use mutant_search::{detect_in_known_case, first_detected, median_seeds};
+pub use mutants::{DataMutant, KnownCase};
 pub use outcomes::Outcomes;
 pub use redis::Persistence;
-pub use run::{Failure, History, Many, Options, run, run_many, shrink};
+pub use run::{Failure, History, Options, Summary, run, run_many, shrink};
 pub(crate) use script::ms as parse_ms;
 pub use side_by_side::ModelServers;
 pub use sync::Durability;

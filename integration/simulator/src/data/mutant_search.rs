@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::invariants::Kind;
-use super::mutants::{DataMutant, Known};
+use super::mutants::{DataMutant, KnownCase};
 use super::run::{Failure, Options, run};
 use super::transcript::Scenario;
 use crate::search::first;
@@ -11,10 +11,10 @@ use crate::search::first;
 /// The number of searches over which the median is taken.
 const SEARCHES: usize = 5;
 /// The limit on the median number of variations needed to detect a mutation.
-const SOON: u64 = 50;
+const MAX_VARIATIONS: u64 = 50;
 
 /// A violation that occurs with the mutation, but not without it.
-fn noticed(
+fn detected(
     mutant: DataMutant,
     kinds: &[Kind],
     variation: u64,
@@ -34,23 +34,23 @@ fn noticed(
 }
 
 /// The violation that a mutation causes in one variation of its known seed or scenario.
-fn noticed_in(variation: u64, mutant: DataMutant) -> Option<String> {
-    let known = mutant.known()?;
+fn detected_in(variation: u64, mutant: DataMutant) -> Option<String> {
+    let known = mutant.known_case()?;
     let broken = |options: &Options| match known {
-        Known::Seed(seed) => run(seed, &[], options).failures,
-        Known::Scenario(text) => {
+        KnownCase::Seed(seed) => run(seed, &[], options).failures,
+        KnownCase::Scenario(text) => {
             let scenario = Scenario::parse(text).unwrap_or_else(|why| panic!("{mutant:?}: {why}"));
             scenario.play(options).1
         }
     };
-    noticed(mutant, mutant.noticed_by(), variation, broken).map(|failure| failure.what)
+    detected(mutant, mutant.detected_by(), variation, broken).map(|failure| failure.message)
 }
 
 /// The failure of the lowest seed that detects the mutation.
 #[must_use]
-pub fn first_noticed(seeds: Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> Option<Failure> {
+pub fn first_detected(seeds: Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> Option<Failure> {
     first(seeds, |seed| {
-        noticed(mutant, kinds, 0, |options| run(seed, &[], options).failures)
+        detected(mutant, kinds, 0, |options| run(seed, &[], options).failures)
     })
 }
 
@@ -58,7 +58,7 @@ pub fn first_noticed(seeds: Range<u64>, mutant: DataMutant, kinds: &[Kind]) -> O
 #[must_use]
 pub fn median_seeds(from: u64, limit: u64, mutant: DataMutant, kinds: &[Kind]) -> Option<u64> {
     median(from, limit, |seeds| {
-        Some(first_noticed(seeds, mutant, kinds)?.seed)
+        Some(first_detected(seeds, mutant, kinds)?.seed)
     })
 }
 
@@ -68,16 +68,16 @@ pub fn median_seeds(from: u64, limit: u64, mutant: DataMutant, kinds: &[Kind]) -
 ///
 /// If a scenario cannot be read.
 #[must_use]
-pub fn noticed_where_known(mutant: DataMutant) -> Option<(u64, String)> {
-    let mut what = String::new();
-    let took = median(1, SOON, |variations| {
+pub fn detect_in_known_case(mutant: DataMutant) -> Option<(u64, String)> {
+    let mut message = String::new();
+    let took = median(1, MAX_VARIATIONS, |variations| {
         let (variation, broken) = first(variations, |variation| {
-            Some((variation, noticed_in(variation, mutant)?))
+            Some((variation, detected_in(variation, mutant)?))
         })?;
-        what = broken;
+        message = broken;
         Some(variation)
     })?;
-    Some((took, what))
+    Some((took, message))
 }
 
 /// Each search begins where the last one ended.

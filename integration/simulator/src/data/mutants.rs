@@ -58,14 +58,14 @@ pub enum DataMutant {
 
 /// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Known {
+pub enum KnownCase {
     /// A random history. Find a new seed with `--mutants` when the schedule generator or the rules change.
     Seed(u64),
     /// A scenario in `integration/scripts/rules`, for conditions that are too rare in random histories.
     Scenario(&'static str),
 }
 
-impl std::fmt::Display for Known {
+impl std::fmt::Display for KnownCase {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Seed(seed) => seed.fmt(f),
@@ -75,10 +75,10 @@ impl std::fmt::Display for Known {
 }
 
 /// The name, the mutation, the invariants that it violates, and the case that detects it, if any. See docs/dev/SIMULATION.md.
-type Row = (&'static str, DataMutant, &'static [Kind], Option<Known>);
+type Row = (&'static str, DataMutant, &'static [Kind], Option<KnownCase>);
 
-const fn seed(seed: u64) -> Option<Known> {
-    Some(Known::Seed(seed))
+const fn seed(seed: u64) -> Option<KnownCase> {
+    Some(KnownCase::Seed(seed))
 }
 
 macro_rules! scenario {
@@ -193,13 +193,13 @@ impl DataMutant {
 
     /// The invariants that it breaks.
     #[must_use]
-    pub fn noticed_by(self) -> &'static [Kind] {
+    pub fn detected_by(self) -> &'static [Kind] {
         self.row().map_or(&[], |(.., kinds, _)| *kinds)
     }
 
     /// The seed or scenario that is known to detect it.
     #[must_use]
-    pub fn known(self) -> Option<Known> {
+    pub fn known_case(self) -> Option<KnownCase> {
         self.row().and_then(|(.., known)| *known)
     }
 

@@ -9,8 +9,8 @@ use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 
 use super::mutants::DataMutant;
-use super::node::{Current, Request};
-use super::operations::{AttemptOutcome, Sending};
+use super::node::{ActiveRequest, Request};
+use super::operations::{Attempt, AttemptOutcome};
 use super::world::World;
 
 impl DataMutant {
@@ -25,7 +25,7 @@ impl World {
     }
 
     /// Applies the mutation to a node's observations of a server.
-    pub(crate) fn as_seen(&self, server: usize, facts: &mut InstanceFacts) {
+    pub(crate) fn mutate_facts(&self, server: usize, facts: &mut InstanceFacts) {
         if self.has_mutation(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
             facts.run_id = "".into();
         }
@@ -35,14 +35,14 @@ impl World {
     pub(crate) fn operate(
         &mut self,
         server: usize,
-        what: &Operation,
+        operation: &Operation,
         guard: &Guard,
-        sending: Sending,
+        sending: Attempt,
     ) -> AttemptOutcome {
         let Some(mutant) = self.mutant else {
-            return self.servers.operate(server, what, sending);
+            return self.servers.operate(server, operation, sending);
         };
-        match (mutant, what) {
+        match (mutant, operation) {
             (DataMutant::FollowsNobody, Operation::Follow { .. })
             | (DataMutant::PausesStay, Operation::ResumeWrites)
             | (DataMutant::OldReports, Operation::ReadAll) => AttemptOutcome::nothing(),
@@ -54,13 +54,13 @@ impl World {
                 self.servers.operate(server, &longer, sending)
             }
             (DataMutant::OffsetsAhead, Operation::ReadRole) => {
-                self.servers.operate(server, what, sending).ahead()
+                self.servers.operate(server, operation, sending).with_max_offset()
             }
-            (DataMutant::SecondUncompared, Operation::ReadRole) if self.has_failed(guard) => {
-                self.servers.operate(server, what, sending).ahead()
+            (DataMutant::SecondUncompared, Operation::ReadRole) if self.has_failed_candidate(guard) => {
+                self.servers.operate(server, operation, sending).with_max_offset()
             }
             (DataMutant::NotDemoted, Operation::StepDown { parking: itself, .. }) => {
-                self.demoted_in_name(server, itself)
+                self.fake_demotion(server, itself)
             }
             (DataMutant::PauseTrusted, Operation::PauseWrites { ms, .. }) => {
                 self.paused_at = self.servers.process(server).map(|p| p.offset);
@@ -72,8 +72,8 @@ impl World {
             }
             (DataMutant::PauseTrusted, Operation::StepDown { .. }) => self
                 .servers
-                .operate(server, what, sending)
-                .ended_at(self.paused_at),
+                .operate(server, operation, sending)
+                .with_master_offset(self.paused_at),
             (DataMutant::OldReports, Operation::Promote { .. }) => {
                 let unchecked = Operation::Promote {
                     recheck: Box::default(),
@@ -81,11 +81,11 @@ impl World {
                 };
                 self.servers.operate(server, &unchecked, sending)
             }
-            _ => self.servers.operate(server, what, sending),
+            _ => self.servers.operate(server, operation, sending),
         }
     }
 
-    fn has_failed(&self, guard: &Guard) -> bool {
+    fn has_failed_candidate(&self, guard: &Guard) -> bool {
         let group = self.log.last().groups.get(&guard.master);
         group
             .and_then(|g| g.plan.as_deref())
@@ -93,7 +93,7 @@ impl World {
     }
 
     /// Fakes a demotion: the server reports the replica role and its offset, but remains a writable master.
-    fn demoted_in_name(&mut self, server: usize, master: &HostPort) -> AttemptOutcome {
+    fn fake_demotion(&mut self, server: usize, master: &HostPort) -> AttemptOutcome {
         self.servers.resume_writes(server);
         let report = match self.servers.read_replication(server) {
             OperationResult::Done { report, .. } => report,
@@ -108,7 +108,7 @@ impl World {
     }
 
     /// The command to commit, as altered by the mutation.
-    pub(crate) fn as_committed(&self, command: Command) -> Option<Command> {
+    pub(crate) fn mutate_command(&self, command: Command) -> Option<Command> {
         let plan = self.log.last().groups.get(&self.master);
         let plan = plan.and_then(|g| g.plan.as_deref());
         match (self.mutant, command, plan) {
@@ -140,14 +140,14 @@ impl World {
     }
 
     /// Changes the state after an entry as the mutant would have.
-    pub(crate) fn as_applied(&mut self, command: &Command) {
+    pub(crate) fn mutate_state(&mut self, command: &Command) {
         if let (Some(DataMutant::NoLimits), Command::SetOptions { changes, .. }, Some(state)) =
             (self.mutant, command, self.log.states.last_mut())
             && let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master)
         {
             changes
                 .iter()
-                .for_each(|change| change.make(&mut Arc::make_mut(group).options));
+                .for_each(|change| change.apply_to(&mut Arc::make_mut(group).options));
         }
     }
 
@@ -157,8 +157,8 @@ impl World {
             return;
         }
         let mut monitors = self.nodes[node].memory.iter().flat_map(|memory| &memory.monitors);
-        let promotion = monitors.find_map(|(instance, watch)| match watch.commands.current.as_ref()? {
-            Current {
+        let promotion = monitors.find_map(|(instance, monitor)| match monitor.commands.current.as_ref()? {
+            ActiveRequest {
                 number,
                 request:
                     Request {
@@ -175,8 +175,8 @@ impl World {
     }
 
     /// The result that the core receives, as altered by the mutation.
-    pub(crate) fn as_answered(&self, what: &Operation, result: OperationResult) -> OperationResult {
-        match (self.mutant, what, result) {
+    pub(crate) fn mutate_result(&self, operation: &Operation, result: OperationResult) -> OperationResult {
+        match (self.mutant, operation, result) {
             (
                 Some(DataMutant::SilenceIsRefusal),
                 Operation::Promote { .. },

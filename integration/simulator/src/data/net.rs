@@ -8,27 +8,27 @@ pub(crate) struct Net {
     /// For each sender, a bit set of the nodes that it cannot reach.
     nodes: [u32; NODES],
     /// For each node, a bit set of the servers that it cannot reach. `replies_cut` is the opposite direction.
-    there: [u32; NODES],
-    back: [u32; NODES],
-    travel: NetworkConditions,
+    requests_cut: [u32; NODES],
+    replies_cut: [u32; NODES],
+    conditions: NetworkConditions,
 }
 
 impl Net {
-    pub(crate) fn new(travel: NetworkConditions) -> Self {
+    pub(crate) fn new(conditions: NetworkConditions) -> Self {
         Self {
             nodes: [0; NODES],
-            there: [0; NODES],
-            back: [0; NODES],
-            travel,
+            requests_cut: [0; NODES],
+            replies_cut: [0; NODES],
+            conditions,
         }
     }
 
-    pub(crate) fn travel(&self) -> &NetworkConditions {
-        &self.travel
+    pub(crate) fn conditions(&self) -> &NetworkConditions {
+        &self.conditions
     }
 
-    pub(crate) fn steady(&self) -> crate::steady::BaseLatency {
-        self.travel.steady
+    pub(crate) fn latency(&self) -> crate::steady::BaseLatency {
+        self.conditions.latency
     }
 
     pub(crate) fn node_reaches(&self, from: usize, to: usize) -> bool {
@@ -40,49 +40,49 @@ impl Net {
     }
 
     /// Whether the node's requests reach the server.
-    pub(crate) fn there(&self, node: usize, server: usize) -> bool {
-        self.there[node] & (1 << server) == 0
+    pub(crate) fn request_arrives(&self, node: usize, server: usize) -> bool {
+        self.requests_cut[node] & (1 << server) == 0
     }
 
     /// Whether the server's replies reach the node.
-    pub(crate) fn back(&self, node: usize, server: usize) -> bool {
-        self.back[node] & (1 << server) == 0
+    pub(crate) fn reply_arrives(&self, node: usize, server: usize) -> bool {
+        self.replies_cut[node] & (1 << server) == 0
     }
 
     pub(crate) fn reaches(&self, node: usize, server: usize) -> bool {
-        self.there(node, server) && self.back(node, server)
+        self.request_arrives(node, server) && self.reply_arrives(node, server)
     }
 
-    pub(crate) fn set_node(&mut self, from: usize, to: usize, cut: bool) {
+    pub(crate) fn set_peer_cut(&mut self, from: usize, to: usize, cut: bool) {
         set(&mut self.nodes[from], to, cut);
     }
 
-    pub(crate) fn set_there(&mut self, node: usize, server: usize, cut: bool) {
-        set(&mut self.there[node], server, cut);
+    pub(crate) fn set_request_cut(&mut self, node: usize, server: usize, cut: bool) {
+        set(&mut self.requests_cut[node], server, cut);
     }
 
-    pub(crate) fn set_back(&mut self, node: usize, server: usize, cut: bool) {
-        set(&mut self.back[node], server, cut);
+    pub(crate) fn set_reply_cut(&mut self, node: usize, server: usize, cut: bool) {
+        set(&mut self.replies_cut[node], server, cut);
     }
 
     pub(crate) fn heal(&mut self) {
-        let travel = NetworkConditions {
+        let conditions = NetworkConditions {
             slow: 0,
-            log_trouble: 0,
-            twice: 0,
-            ..self.travel
+            log_faults: 0,
+            duplicates: 0,
+            ..self.conditions
         };
-        *self = Self::new(travel);
+        *self = Self::new(conditions);
     }
 
     /// How long a message takes.
     pub(crate) fn delay(&self, rng: &mut Rng) -> u64 {
-        let varying = if self.travel.slow > 0 && rng.chance(self.travel.slow) {
-            rng.range(2, self.travel.slow_ms)
+        let varying = if self.conditions.slow > 0 && rng.chance(self.conditions.slow) {
+            rng.range(2, self.conditions.slow_ms)
         } else {
             rng.range(0, 2)
         };
-        varying + self.travel.steady.round_trip / 2
+        varying + self.conditions.latency.round_trip / 2
     }
 }
 

@@ -13,7 +13,7 @@ use sentinel_proto::types::NodeId;
 
 /// Which core is woken.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Which {
+pub(crate) enum CoreId {
     Monitor(usize),
     Groups,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Request {
 
 /// The request in progress.
 #[derive(Debug)]
-pub(crate) struct Current {
+pub(crate) struct ActiveRequest {
     pub(crate) number: u64,
     pub(crate) request: Request,
     /// Whether it was sent, and so may be executed even if no reply arrives.
@@ -46,12 +46,12 @@ pub(crate) struct Current {
 #[derive(Debug, Default)]
 pub(crate) struct Commands {
     pub(crate) waiting: VecDeque<Request>,
-    pub(crate) current: Option<Current>,
+    pub(crate) current: Option<ActiveRequest>,
 }
 
 /// A node's monitor of one server, with its connections.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct Monitor {
     pub(crate) core: MonitorCore,
     pub(crate) assignment: Assignment,
     /// Generation of the probe link, and the process at its other end.
@@ -68,7 +68,7 @@ pub(crate) struct Watch {
 #[derive(Debug)]
 pub(crate) struct Memory {
     /// By instance.
-    pub(crate) monitors: BTreeMap<usize, Watch>,
+    pub(crate) monitors: BTreeMap<usize, Monitor>,
     pub(crate) groups: Engine,
     pub(crate) groups_wake: Option<u64>,
     pub(crate) probe_level: ProbeLevel,
@@ -78,16 +78,16 @@ pub(crate) struct Memory {
     /// The end of its read lease, during which its applied state counts as current.
     pub(crate) fresh_until: Option<MonoTime>,
     pub(crate) peers: BTreeSet<usize>,
-    pub(crate) told_peers: bool,
+    pub(crate) peers_reported: bool,
     /// The failover requests that are waiting for the core to find a candidate.
-    pub(crate) asked: BTreeMap<u64, Asking>,
+    pub(crate) pending_failovers: BTreeMap<u64, PendingFailover>,
     /// It has asked the proxies to hold, and not resumed them.
     pub(crate) is_holding: bool,
 }
 
 /// A pending `SENTINEL FAILOVER`.
 #[derive(Debug)]
-pub(crate) struct Asking {
+pub(crate) struct PendingFailover {
     pub(crate) requested: FailoverRequest,
     pub(crate) since: u64,
 }
@@ -100,8 +100,8 @@ pub(crate) struct Node {
     pub(crate) rate: u64,
     pub(crate) offset: u64,
     /// The total adjustment of its wall clock, in milliseconds.
-    pub(crate) set_by: i64,
-    pub(crate) stands_until: u64,
+    pub(crate) wall_shift_ms: i64,
+    pub(crate) frozen_until: u64,
     /// It applies no entries until this time.
     pub(crate) stalls_until: u64,
     /// The period in which it has no file descriptors for connections to servers.
@@ -110,10 +110,10 @@ pub(crate) struct Node {
     pub(crate) applied: usize,
     /// The number of entries whose events this process or an earlier one has published.
     pub(crate) published: usize,
-    pub(crate) back_at: u64,
+    pub(crate) restart_at: u64,
     pub(crate) memory: Option<Box<Memory>>,
     /// When each other node was last heard.
-    pub(crate) heard: [u64; super::schedule::NODES],
+    pub(crate) heard_at: [u64; super::schedule::NODES],
 }
 
 impl Node {
@@ -127,11 +127,11 @@ impl Node {
     }
 
     pub(crate) fn wall(&self, now: u64) -> WallTime {
-        WallTime((1_700_000_000_000 + self.mono(now).0).saturating_add_signed(self.set_by))
+        WallTime((1_700_000_000_000 + self.mono(now).0).saturating_add_signed(self.wall_shift_ms))
     }
 
     pub(crate) fn runs(&self, now: u64) -> bool {
-        self.memory.is_some() && now >= self.stands_until
+        self.memory.is_some() && now >= self.frozen_until
     }
 }
 

@@ -5,9 +5,9 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::HostPort;
 
-use super::redis::{By, HandingOver};
+use super::redis::{HandingOver, SetBy};
 use super::replication::Servers;
-use super::replies::Asked;
+use super::replies::CommandClass;
 
 /// The outcome of one attempt at an operation.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub(crate) enum AttemptOutcome {
         clients_cut: bool,
     },
     /// An optional command was refused, so the transaction must be resent without it.
-    Again,
+    Retry,
 }
 
 impl AttemptOutcome {
@@ -33,7 +33,7 @@ impl AttemptOutcome {
     }
 
     /// Replaces the reported `master_repl_offset`, for a mutation.
-    pub(crate) fn ended_at(mut self, offset: Option<u64>) -> Self {
+    pub(crate) fn with_master_offset(mut self, offset: Option<u64>) -> Self {
         if let Self::Answer {
             result: OperationResult::Done {
                 report: Some(report), ..
@@ -58,7 +58,7 @@ impl AttemptOutcome {
     }
 
     /// Makes a replica report the highest possible offset, for a mutation.
-    pub(crate) fn ahead(self) -> Self {
+    pub(crate) fn with_max_offset(self) -> Self {
         match self {
             Self::Answer {
                 result:
@@ -80,11 +80,11 @@ impl AttemptOutcome {
 
 /// One attempt at an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sending {
+pub(crate) struct Attempt {
     /// A unique ID.
     pub(crate) number: u64,
     /// Whether this is the second attempt, which omits the refused optional commands.
-    pub(crate) again: bool,
+    pub(crate) is_retry: bool,
 }
 
 fn refused(text: &str) -> AttemptOutcome {
@@ -104,12 +104,17 @@ const NOTHING: OperationResult = OperationResult::Done {
 };
 
 impl Servers {
-    pub(crate) fn operate(&mut self, server: usize, what: &Operation, sending: Sending) -> AttemptOutcome {
-        let recheck = what.recheck().filter(|_| !sending.again);
+    pub(crate) fn operate(
+        &mut self,
+        server: usize,
+        operation: &Operation,
+        sending: Attempt,
+    ) -> AttemptOutcome {
+        let recheck = operation.recheck().filter(|_| !sending.is_retry);
         if let Some(attempt) = recheck.and_then(|recheck| self.failed_recheck(server, recheck)) {
             return attempt;
         }
-        match what {
+        match operation {
             Operation::ReadRole => return answer(self.read_role(server)),
             Operation::ReadReplication => return answer(self.read_replication(server)),
             Operation::Release { demoted: true } if self.process(server).is_some_and(|p| p.is_master()) => {
@@ -117,7 +122,7 @@ impl Servers {
             }
             _ => {}
         }
-        let commands = match self.accepted(server, what, sending) {
+        let commands = match self.accepted(server, operation, sending) {
             Ok(commands) => commands,
             Err(attempt) => return attempt,
         };
@@ -131,13 +136,13 @@ impl Servers {
             }
         }
         let (now, may_rewrite) = (self.now, !self.list[server].settings.denied.config);
-        if let Some(ms) = what.rewrite_after_ms().filter(|_| may_rewrite)
+        if let Some(ms) = operation.rewrite_after_ms().filter(|_| may_rewrite)
             && let Some(process) = self.process_mut(server)
         {
             process.rewrite_at = Some(now + ms);
         }
         AttemptOutcome::Answer {
-            result: self.result_of(server, what, report),
+            result: self.result_of(server, operation, report),
             clients_cut: commands.contains(&RedisCommand::KillClients),
         }
     }
@@ -146,20 +151,20 @@ impl Servers {
     fn accepted<'a>(
         &self,
         server: usize,
-        what: &'a Operation,
-        sending: Sending,
+        operation: &'a Operation,
+        sending: Attempt,
     ) -> Result<Vec<RedisCommand<'a>>, AttemptOutcome> {
-        let is_lenient = what.is_transaction() && what.strict_role().is_none();
+        let is_lenient = operation.is_transaction() && operation.sync_role_change().is_none();
         let is_optional = |command: RedisCommand<'_>| is_lenient && !command.is_required();
-        let mut commands = what.commands();
+        let mut commands = operation.commands();
         let mut required = commands.iter().filter(|command| !is_optional(**command));
         if let Some(error) = required.find_map(|command| self.refusal(server, *command)) {
             return Err(refused(error));
         }
         let count = commands.len();
         commands.retain(|command| self.refusal(server, *command).is_none());
-        match commands.len() < count && !sending.again {
-            true => Err(AttemptOutcome::Again),
+        match commands.len() < count && !sending.is_retry {
+            true => Err(AttemptOutcome::Retry),
             false => Ok(commands),
         }
     }
@@ -167,25 +172,25 @@ impl Servers {
     fn refusal(&self, server: usize, command: RedisCommand<'_>) -> Option<&'static str> {
         use RedisCommand::*;
         let denied = self.list[server].settings.denied;
-        let asked = match command {
+        let class = match command {
             KillClients | KillSubscribers | KillReplicas => return denied.kill.then_some("NOPERM"),
             RewriteConfig => return denied.config.then_some("NOPERM"),
             AbortFailover => return None,
-            ReplicaOf(_) => Asked::ReplicaOf,
-            Failover(..) => Asked::Failover,
-            Info | InfoReplication => Asked::Info,
-            Role => Asked::Role,
-            Pause(_) | Unpause => Asked::Pause,
-            KillScript => Asked::ScriptKill,
+            ReplicaOf(_) => CommandClass::ReplicaOf,
+            Failover(..) => CommandClass::Failover,
+            Info | InfoReplication => CommandClass::Info,
+            Role => CommandClass::Role,
+            Pause(_) | Unpause => CommandClass::Pause,
+            KillScript => CommandClass::ScriptKill,
         };
-        self.error_to(server, asked)
+        self.error_for(server, class)
     }
 
     fn apply(
         &mut self,
         server: usize,
         command: RedisCommand<'_>,
-        sending: Sending,
+        sending: Attempt,
     ) -> Result<(), &'static str> {
         use RedisCommand::*;
         let now = self.now;
@@ -197,11 +202,11 @@ impl Servers {
             ReplicaOf(_) if process.handing_over.take().is_some() => {
                 return Err("ERR REPLICAOF not allowed while failing over.");
             }
-            ReplicaOf(None) => self.no_one(server),
+            ReplicaOf(None) => self.promote(server),
             ReplicaOf(Some(master)) => {
                 // The model represents a parked (fenced) server as a replica of itself.
                 let master = self.number_of(master).unwrap_or(server);
-                self.follow(server, master, By::Order(sending.number));
+                self.follow(server, master, SetBy::Sentinel(sending.number));
             }
             Failover(to, ms) => return self.begin_hand_over(server, to, ms),
             AbortFailover => process.handing_over = None,
@@ -219,13 +224,13 @@ impl Servers {
     fn result_of(
         &self,
         server: usize,
-        what: &Operation,
+        operation: &Operation,
         report: Option<Box<InstanceReport>>,
     ) -> OperationResult {
-        let role = match what {
+        let role = match operation {
             Operation::HandOver { .. } | Operation::AbortHandOver => return self.read_replication(server),
-            _ if what.strict_role().is_some() => report.as_deref().and_then(RoleReport::from_info),
-            _ if what.is_transaction() => match self.read_role(server) {
+            _ if operation.sync_role_change().is_some() => report.as_deref().and_then(RoleReport::from_info),
+            _ if operation.is_transaction() => match self.read_role(server) {
                 OperationResult::Done { role, .. } => role,
                 other => return other,
             },
@@ -240,7 +245,7 @@ impl Servers {
             OperationResult::Done {
                 report: Some(report), ..
             } => recheck
-                .judge(&report)
+                .check(&report)
                 .err()
                 .map(|unfit| answer(OperationResult::Unfit(unfit))),
             other => Some(answer(other)),
@@ -268,7 +273,7 @@ impl Servers {
     }
 
     fn read_role(&self, server: usize) -> OperationResult {
-        match (self.error_to(server, Asked::Role), self.role(server)) {
+        match (self.error_for(server, CommandClass::Role), self.role(server)) {
             (None, Some(role)) => OperationResult::Done {
                 role: Some(role),
                 report: None,
@@ -278,7 +283,7 @@ impl Servers {
     }
 
     fn read_all(&self, server: usize) -> OperationResult {
-        if let Some(error) = self.error_to(server, Asked::Info) {
+        if let Some(error) = self.error_for(server, CommandClass::Info) {
             return OperationResult::Refused(error.to_owned());
         }
         OperationResult::Done {
@@ -290,7 +295,7 @@ impl Servers {
     }
 
     pub(crate) fn read_replication(&self, server: usize) -> OperationResult {
-        if let Some(error) = self.error_to(server, Asked::Info) {
+        if let Some(error) = self.error_for(server, CommandClass::Info) {
             return OperationResult::Refused(error.to_owned());
         }
         let report = self.report(server);

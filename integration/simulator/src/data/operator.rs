@@ -6,24 +6,24 @@ use sentinel_core::model::history::ChosenData;
 use sentinel_core::operation::FailoverRequest;
 use sentinel_proto::info::InstanceReport;
 
-use super::redis::By;
+use super::redis::SetBy;
 use super::world::{Event, World};
 
 /// The operator waits this long after healing, so that automatic repairs finish first.
-pub(crate) const COMES_AFTER_MS: u64 = 30_000;
+pub(crate) const OPERATOR_DELAY_MS: u64 = 30_000;
 /// The interval between the operator's later checks.
-const LOOKS_EVERY_MS: u64 = 5_000;
+const CHECK_INTERVAL_MS: u64 = 5_000;
 
 impl World {
     /// Runs `why` on the Raft leader, and follows its advice about the first server that waits for a decision.
-    pub(crate) fn operator_looks(&mut self) {
-        self.at(self.now + LOOKS_EVERY_MS, Event::Operator);
-        let Some(node) = self.log.leader.filter(|leader| self.has_contact(*leader)) else {
+    pub(crate) fn operator_checks(&mut self) {
+        self.at(self.now + CHECK_INTERVAL_MS, Event::Operator);
+        let Some(node) = self.log.leader.filter(|leader| self.reaches_majority(*leader)) else {
             return;
         };
-        let of = &self.nodes[node];
-        let (now, wall) = (of.mono(self.now), of.wall(self.now));
-        let why = of
+        let sentinel = &self.nodes[node];
+        let (now, wall) = (sentinel.mono(self.now), sentinel.wall(self.now));
+        let why = sentinel
             .memory
             .as_ref()
             .and_then(|memory| memory.groups.explain(&self.master, now, wall));
@@ -37,7 +37,7 @@ impl World {
         };
         self.meter.sums.interventions += 1;
         self.coverage.note("an operator decided");
-        self.say(|| format!("-- the operator decides: {}", note.text()));
+        self.trace_line(|| format!("-- the operator decides: {}", note.text()));
         let master = self.committed_master();
         let writes = |server| {
             self.servers
@@ -53,7 +53,7 @@ impl World {
             };
             self.ask_failover(node, requested);
         } else if server != master && note.name() == "foreign-instance" {
-            self.servers.follow(server, master, By::Hand);
+            self.servers.follow(server, master, SetBy::Operator);
         } else {
             self.accept_loss(node, master);
         }
@@ -69,7 +69,7 @@ impl World {
         let other_reports = others.iter().map(|(address, report)| (*address, report));
         let truth = report(master).and_then(|master| ChosenData::of(&master, other_reports));
         let address = self.servers.list[master].address.clone();
-        if let Some(truth) = truth {
+        if let Some(chosen) = truth {
             let master = self.master.clone();
             self.propose(
                 node,
@@ -77,7 +77,7 @@ impl World {
                 Command::AcceptLoss {
                     master,
                     address,
-                    truth,
+                    chosen,
                 },
             );
         }

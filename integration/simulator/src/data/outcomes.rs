@@ -57,7 +57,7 @@ impl World {
         let serves = |server: &usize| {
             self.servers.is_writable(*server)
                 && !self.servers.list[*server].is_foreign()
-                && !self.is_apart(*server)
+                && !self.is_standalone(*server)
         };
         let has_master = serves(&self.committed_master());
         let masters = (0..self.servers.list.len()).filter(serves).count();

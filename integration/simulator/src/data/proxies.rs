@@ -9,7 +9,7 @@ impl World {
     pub(super) fn hold_proxies(&mut self, node: usize, failover_epoch: u64) {
         self.note_holding(node, true, "holds the proxies");
         let drained = GroupsInput::Drained(self.master.clone(), failover_epoch);
-        self.tell(
+        self.deliver(
             node,
             self.schedule.proxy_ms.unwrap_or(0),
             Inbound::Groups(drained),
@@ -28,8 +28,8 @@ impl World {
         if let Some(memory) = &mut self.nodes[node].memory {
             memory.is_holding = is_holding;
         }
-        if self.schedule.proxy_ms.is_some() && self.told.is_some() {
-            self.happens(&format!("s{} {what}", node + 1));
+        if self.schedule.proxy_ms.is_some() && self.transcript.is_some() {
+            self.record_external(&format!("s{} {what}", node + 1));
         }
     }
 }

@@ -16,10 +16,10 @@ pub(crate) struct Queue<T> {
     /// The head and tail of each millisecond's list, as indexes into `nodes`.
     wheel: Vec<(usize, usize)>,
     /// The list nodes: an event and the index of the next node.
-    places: Vec<(Option<T>, usize)>,
+    nodes: Vec<(Option<T>, usize)>,
     free: Vec<usize>,
     /// Events beyond the wheel, by time and sequence number. They precede any pushed directly onto the wheel for the same time.
-    later: BTreeMap<(u64, u64), T>,
+    overflow: BTreeMap<(u64, u64), T>,
     sequence: u64,
 }
 
@@ -28,9 +28,9 @@ impl<T> Queue<T> {
         Self {
             now: 0,
             wheel: vec![(END, END); WHEEL_MS as usize],
-            places: Vec::new(),
+            nodes: Vec::new(),
             free: Vec::new(),
-            later: BTreeMap::new(),
+            overflow: BTreeMap::new(),
             sequence: 0,
         }
     }
@@ -39,35 +39,35 @@ impl<T> Queue<T> {
     pub(crate) fn push(&mut self, at: u64, event: T) {
         if at - self.now >= WHEEL_MS {
             self.sequence += 1;
-            self.later.insert((at, self.sequence), event);
+            self.overflow.insert((at, self.sequence), event);
         } else {
             self.put_on_wheel(at, event);
         }
     }
 
     fn put_on_wheel(&mut self, at: u64, event: T) {
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.places.push((None, END));
-            self.places.len() - 1
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.nodes.push((None, END));
+            self.nodes.len() - 1
         });
-        self.places[place] = (Some(event), END);
+        self.nodes[index] = (Some(event), END);
         let (first, last) = &mut self.wheel[(at % WHEEL_MS) as usize];
         match *first {
-            END => *first = place,
-            _ => self.places[*last].1 = place,
+            END => *first = index,
+            _ => self.nodes[*last].1 = index,
         }
-        *last = place;
+        *last = index;
     }
 
     /// Removes the earliest event, and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
         loop {
             let (first, _) = &mut self.wheel[(self.now % WHEEL_MS) as usize];
-            if let Some((event, next)) = self.places.get_mut(*first) {
+            if let Some((event, next)) = self.nodes.get_mut(*first) {
                 self.free.push(std::mem::replace(first, *next));
                 return Some((self.now, event.take()?));
             }
-            if self.free.len() == self.places.len() && self.later.is_empty() {
+            if self.free.len() == self.nodes.len() && self.overflow.is_empty() {
                 return None;
             }
             self.turn();
@@ -78,7 +78,7 @@ impl<T> Queue<T> {
     fn turn(&mut self) {
         let last = self.now + WHEEL_MS;
         self.now += 1;
-        while let Some(entry) = self.later.first_entry().filter(|entry| entry.key().0 == last) {
+        while let Some(entry) = self.overflow.first_entry().filter(|entry| entry.key().0 == last) {
             let event = entry.remove();
             self.put_on_wheel(last, event);
         }

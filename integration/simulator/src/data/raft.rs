@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use sentinel_core::clients::events::{Seen, of_entry};
+use sentinel_core::clients::events::{NodeState, of_entry};
 use sentinel_core::commit::{Command, State};
 use sentinel_core::decide::groups::{GroupsInput, Proposer};
 use sentinel_proto::event::EventName;
@@ -17,11 +17,11 @@ use super::node::Inbound;
 use super::world::{Event, World};
 
 /// A peer connection that is silent for this long is closed.
-const BREAKS_MS: u64 = 2_000;
+const PEER_TIMEOUT_MS: u64 = 2_000;
 /// The timeout of a proposal.
 const PROPOSE_WITHIN_MS: u64 = 1_600;
 /// The longest injected delay in committing or applying an entry.
-const TROUBLE_MS: u64 = 3_000;
+const MAX_LOG_DELAY_MS: u64 = 3_000;
 /// A node that is this many entries behind may receive a snapshot.
 const SNAPSHOT_FROM: usize = 2;
 
@@ -37,17 +37,17 @@ pub(crate) struct Proposal {
 }
 
 /// The name of the command's variant.
-fn first_word(command: &Command) -> String {
+fn variant_name(command: &Command) -> String {
     let text = format!("{command:?}");
     text.split(' ').next().unwrap_or_default().to_owned()
 }
 
 impl World {
     pub(crate) fn propose(&mut self, node: usize, by: Option<Proposer>, command: Command) {
-        self.say(|| {
+        self.trace_line(|| {
             let opens = matches!(command, Command::OpenFailover { .. } | Command::Choose { .. });
             let why = if opens { self.explain(node) } else { String::new() };
-            format!("n{node} proposes {} {why}", first_word(&command))
+            format!("n{node} proposes {} {why}", variant_name(&command))
         });
         self.note_proposal(node, &command);
         let proposal = self.next_number();
@@ -63,7 +63,7 @@ impl World {
             self.at(self.now + delay, Event::AtLeader { proposal, term });
         }
         self.at(
-            self.now + PROPOSE_WITHIN_MS + self.net.steady().commit(),
+            self.now + PROPOSE_WITHIN_MS + self.net.latency().commit(),
             Event::Answered {
                 proposal,
                 index: None,
@@ -91,29 +91,35 @@ impl World {
         }
     }
 
-    fn trouble(&mut self) -> bool {
-        let often = self.net.travel().log_trouble;
-        self.rng.chance(often)
+    fn draw_log_fault(&mut self) -> bool {
+        let rate = self.net.conditions().log_faults;
+        self.rng.chance(rate)
     }
 
     fn at_leader(&mut self, proposal: u64, term: u64) {
-        let leads = self.log.leader.is_some_and(|leader| self.has_contact(leader));
+        let leads = self
+            .log
+            .leader
+            .is_some_and(|leader| self.reaches_majority(leader));
         if self.log.term != term || !leads {
             return self.coverage.note("log: proposal lost");
         }
         let mut takes = self.rng.range(1, 5);
-        if self.trouble() {
-            takes = self.rng.range(5, TROUBLE_MS);
+        if self.draw_log_fault() {
+            takes = self.rng.range(5, MAX_LOG_DELAY_MS);
         }
-        let steady = self.net.steady();
+        let latency = self.net.latency();
         let at =
-            (self.now + takes + steady.round_trip + steady.fsync * 3 / 2).max(self.log.commit_not_before);
+            (self.now + takes + latency.round_trip + latency.fsync * 3 / 2).max(self.log.commit_not_before);
         self.log.commit_not_before = at;
         self.at(at, Event::Commit { proposal, term });
     }
 
     fn commit(&mut self, proposal: u64, term: u64) {
-        let leads = self.log.leader.is_some_and(|leader| self.has_contact(leader));
+        let leads = self
+            .log
+            .leader
+            .is_some_and(|leader| self.reaches_majority(leader));
         if self.log.term != term {
             // The new Raft leader may or may not have the entry.
             if self.rng.chance(5_000) {
@@ -123,23 +129,23 @@ impl World {
         } else if !leads {
             return self.at(self.now + 50, Event::Commit { proposal, term });
         }
-        let Some(of) = self.proposals.get(&proposal) else {
+        let Some(pending) = self.proposals.get(&proposal) else {
             return;
         };
-        let (command, answered, proposer) = (of.command.clone(), of.answered, of.node);
+        let (command, answered, proposer) = (pending.command.clone(), pending.answered, pending.node);
         if answered {
             self.coverage.note("log: committed after the answer unknown");
         }
-        let Some(committed) = self.as_committed(command.clone()) else {
+        let Some(committed) = self.mutate_command(command.clone()) else {
             return;
         };
         let done = self.log.commit(committed);
-        self.as_applied(&command);
+        self.mutate_state(&command);
         if done {
-            self.judge_conclusion(proposer, &command);
+            self.check_conclusion(proposer, &command);
         }
         self.coverage.command(&self.log.entries[self.log.len() - 1]);
-        self.say(|| {
+        self.trace_line(|| {
             format!(
                 "log {} done {done}: {:?}",
                 self.log.len(),
@@ -150,50 +156,50 @@ impl World {
         for node in 0..self.nodes.len() {
             self.catch_up(node);
         }
-        if self.trouble() {
+        if self.draw_log_fault() {
             return self.coverage.note("log: answer lost");
         }
         let index = done.then(|| self.log.index(self.log.len()));
-        let soon = self.rng.range(0, 3) + self.net.steady().round_trip / 2;
-        if self.leads_or_hears(proposer) {
+        let soon = self.rng.range(0, 3) + self.net.latency().round_trip / 2;
+        if self.reaches_leader(proposer) {
             self.at(self.now + soon, Event::Answered { proposal, index });
         }
     }
 
-    pub(crate) fn leads_or_hears(&self, node: usize) -> bool {
+    pub(crate) fn reaches_leader(&self, node: usize) -> bool {
         self.log
             .leader
             .is_some_and(|leader| self.net.both_ways(node, leader))
     }
 
     fn answer_proposal(&mut self, proposal: u64, index: Option<u64>) {
-        let Some(of) = self.proposals.get_mut(&proposal).filter(|p| !p.answered) else {
+        let Some(pending) = self.proposals.get_mut(&proposal).filter(|p| !p.answered) else {
             return;
         };
-        of.answered = true;
-        let (node, boot, by) = (of.node, of.boot, of.by);
+        pending.answered = true;
+        let (node, boot, by) = (pending.node, pending.boot, pending.by);
         if self.nodes[node].boot != boot || self.nodes[node].memory.is_none() {
             return;
         }
         if let Some(by) = by {
             let input = GroupsInput::Proposed(self.master.clone(), by, index);
-            self.tell(node, 0, Inbound::Groups(input));
+            self.deliver(node, 0, Inbound::Groups(input));
         }
     }
 
     /// Schedules the delivery of missing entries to a node that can reach the Raft leader.
     pub(crate) fn catch_up(&mut self, node: usize) {
         let behind = self.nodes[node].applied < self.log.len() && self.now >= self.nodes[node].stalls_until;
-        if !behind || self.nodes[node].memory.is_none() || !self.leads_or_hears(node) {
+        if !behind || self.nodes[node].memory.is_none() || !self.reaches_leader(node) {
             return;
         }
         let mut after = self.rng.range(0, 4);
-        if self.trouble() {
-            after = self.rng.range(4, TROUBLE_MS);
+        if self.draw_log_fault() {
+            after = self.rng.range(4, MAX_LOG_DELAY_MS);
             self.coverage.note("log: applied late");
         }
         let (boot, entries) = (self.nodes[node].boot, self.log.len());
-        after += self.net.steady().round_trip / 2;
+        after += self.net.latency().round_trip / 2;
         self.at(self.now + after, Event::Applied { node, boot, entries });
     }
 
@@ -201,19 +207,19 @@ impl World {
         if self.nodes[node].boot != boot || self.nodes[node].memory.is_none() {
             return;
         }
-        let stands_until = self.nodes[node].stands_until;
-        if self.now < stands_until {
-            return self.at(stands_until, Event::Applied { node, boot, entries });
+        let frozen_until = self.nodes[node].frozen_until;
+        if self.now < frozen_until {
+            return self.at(frozen_until, Event::Applied { node, boot, entries });
         }
         while self.nodes[node].applied < entries {
-            let of = &mut self.nodes[node];
-            let (index, is_change) = (of.applied, of.applied >= of.published);
-            of.applied = if self.schedule.snapshots && is_change && index + SNAPSHOT_FROM <= entries {
+            let sentinel = &mut self.nodes[node];
+            let (index, is_change) = (sentinel.applied, sentinel.applied >= sentinel.published);
+            sentinel.applied = if self.schedule.snapshots && is_change && index + SNAPSHOT_FROM <= entries {
                 entries
             } else {
                 index + 1
             };
-            let reached = of.applied;
+            let reached = sentinel.applied;
             self.publish(node, index..reached);
             let mut commands = self.log.entries[index..reached]
                 .iter()
@@ -247,22 +253,27 @@ impl World {
         };
         let address = |state: &State| state.groups.get(&self.master).map(|group| group.address.clone());
         let switches = usize::from(address(before) != address(after));
-        let events = of_entry(changes, Seen { state: before, me }, Seen { state: after, me });
-        let said = events
+        let events = of_entry(
+            changes,
+            NodeState { state: before, me },
+            NodeState { state: after, me },
+        );
+        let switch_events = events
             .iter()
             .filter(|e| e.name == EventName::SwitchMaster)
             .count();
         for event in &events {
             self.event(node, event);
         }
-        self.invariants.published(node, entries, (switches, said));
+        self.invariants
+            .published(node, entries, (switches, switch_events));
         if switches > 0 {
-            self.clients_hear();
+            self.notify_clients_of_switch();
         }
     }
 
     /// Whether the node is running and can reach a majority.
-    pub(crate) fn has_contact(&self, node: usize) -> bool {
+    pub(crate) fn reaches_majority(&self, node: usize) -> bool {
         let all = self.nodes.len();
         let reached = (0..all)
             .filter(|n| self.nodes[*n].runs(self.now) && self.net.both_ways(node, *n))
@@ -271,34 +282,36 @@ impl World {
     }
 
     pub(crate) fn raft_tick(&mut self) {
-        self.lead();
+        self.update_leader();
         for node in 0..self.nodes.len() {
             if !self.nodes[node].runs(self.now) {
                 continue;
             }
-            self.hear(node);
-            self.tell_peers(node);
-            self.tell_raft(node);
+            self.record_heartbeats(node);
+            self.report_peers(node);
+            self.report_raft(node);
             self.confirm_reads(node);
             self.catch_up(node);
         }
     }
 
-    fn lead(&mut self) {
+    fn update_leader(&mut self) {
         let now = self.now;
         if let Some(leader) = self.log.leader {
-            if self.has_contact(leader) {
+            if self.reaches_majority(leader) {
                 self.log.lease_until = now + LEASE_MS;
             } else if now > self.log.lease_until {
                 self.log.leader = None;
-                self.log.election_at = now + self.rng.range(50, 400) + 2 * self.net.steady().commit();
+                self.log.election_at = now + self.rng.range(50, 400) + 2 * self.net.latency().commit();
             }
             return;
         }
         if now < self.log.election_at {
             return;
         }
-        let candidates: Vec<usize> = (0..self.nodes.len()).filter(|n| self.has_contact(*n)).collect();
+        let candidates: Vec<usize> = (0..self.nodes.len())
+            .filter(|n| self.reaches_majority(*n))
+            .collect();
         if candidates.is_empty() {
             return;
         }
@@ -310,51 +323,54 @@ impl World {
         self.log.leader = Some(leader);
         self.log.term += 1;
         self.log.lease_until = self.now + LEASE_MS;
-        self.say(|| format!("n{leader} is raft_leader"));
+        self.trace_line(|| format!("n{leader} is raft_leader"));
     }
 
-    fn hear(&mut self, node: usize) {
+    fn record_heartbeats(&mut self, node: usize) {
         for other in 0..self.nodes.len() {
             if self.nodes[other].runs(self.now) && self.net.both_ways(node, other) {
-                self.nodes[node].heard[other] = self.now;
+                self.nodes[node].heard_at[other] = self.now;
             }
         }
     }
 
-    fn tell_peers(&mut self, node: usize) {
+    fn report_peers(&mut self, node: usize) {
         let now = self.now;
         let connected = (0..self.nodes.len()).filter(|other| {
-            let heard = self.nodes[node].heard[*other];
-            *other != node && self.nodes[*other].memory.is_some() && heard > 0 && now - heard <= BREAKS_MS
+            let heard = self.nodes[node].heard_at[*other];
+            *other != node
+                && self.nodes[*other].memory.is_some()
+                && heard > 0
+                && now - heard <= PEER_TIMEOUT_MS
         });
         let connected: BTreeSet<usize> = connected.collect();
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        if memory.peers == connected && memory.told_peers {
+        if memory.peers == connected && memory.peers_reported {
             return;
         }
-        memory.told_peers = true;
+        memory.peers_reported = true;
         memory.peers.clone_from(&connected);
         let ids: BTreeSet<NodeId> = connected.into_iter().map(node_id).collect();
-        self.tell(node, 0, Inbound::Groups(GroupsInput::Peers(ids)));
-        let steady = self.net.steady();
-        if steady.is_slow() {
+        self.deliver(node, 0, Inbound::Groups(GroupsInput::Peers(ids)));
+        let latency = self.net.latency();
+        if latency.is_slow() {
             let measured = sentinel_core::observe::infrastructure::Infrastructure {
-                round_trip_ms: steady.round_trip,
-                fsync_ms: steady.fsync,
+                round_trip_ms: latency.round_trip,
+                fsync_ms: latency.fsync,
                 stalled: BTreeSet::new(),
             };
-            self.tell(node, 0, Inbound::Groups(GroupsInput::Infrastructure(measured)));
+            self.deliver(node, 0, Inbound::Groups(GroupsInput::Infrastructure(measured)));
         }
     }
 
-    fn tell_raft(&mut self, node: usize) {
+    fn report_raft(&mut self, node: usize) {
         let fresh = |leader: usize| {
-            let heard = self.nodes[node].heard[leader];
+            let heard = self.nodes[node].heard_at[leader];
             heard > 0 && self.now - heard <= LEASE_MS
         };
-        let seen = match self.log.leader {
+        let status = match self.log.leader {
             Some(leader) if leader == node => (Some(node_id(node)), self.now < self.log.lease_until),
             Some(leader) if fresh(leader) => (Some(node_id(leader)), true),
             _ => (None, false),
@@ -362,12 +378,12 @@ impl World {
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        if memory.raft == Some(seen) {
+        if memory.raft == Some(status) {
             return;
         }
-        memory.raft = Some(seen);
-        let (raft_leader, has_majority) = seen;
-        self.tell(
+        memory.raft = Some(status);
+        let (raft_leader, has_majority) = status;
+        self.deliver(
             node,
             0,
             Inbound::Groups(GroupsInput::Raft {

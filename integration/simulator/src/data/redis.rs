@@ -107,18 +107,18 @@ pub(crate) struct Disk {
 
 /// The origin of a server's `replicaof` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum By {
+pub(crate) enum SetBy {
     /// Its configuration file.
     File,
     /// An operator.
-    Hand,
+    Operator,
     /// The sentinel command with this number.
-    Order(u64),
+    Sentinel(u64),
 }
 
 /// A full sync in progress.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Copying {
+pub(crate) struct FullSync {
     /// The run ID of the sending master.
     pub(crate) run: u64,
     pub(crate) taken_at: u64,
@@ -133,7 +133,7 @@ pub(crate) struct Copying {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Link {
     Down { retry_at: u64 },
-    Copying(Copying),
+    FullSync(FullSync),
     Up,
 }
 
@@ -147,7 +147,7 @@ pub(crate) struct Upstream {
     /// When the link went down, or `None` if it has never been up.
     pub(crate) down_since: Option<u64>,
     pub(crate) last_io: u64,
-    pub(crate) by: By,
+    pub(crate) by: SetBy,
     /// The master's run ID at the time of `REPLICAOF`, or 0 if it was not running.
     pub(crate) master_run: u64,
 }
@@ -205,7 +205,7 @@ impl Process {
     }
 
     pub(crate) fn is_loading(&self, now: u64) -> bool {
-        let copy = matches!(self.upstream.map(|u| u.link), Some(Link::Copying(c)) if c.loading);
+        let copy = matches!(self.upstream.map(|u| u.link), Some(Link::FullSync(c)) if c.loading);
         now < self.loading_until || copy
     }
 
@@ -230,13 +230,13 @@ pub(crate) struct Server {
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// Its data when its last process ended.
-    pub(crate) last: Point,
+    pub(crate) last_data: Point,
     /// Whether that process was a master.
     pub(crate) was_master: bool,
     /// The run ID of that process, or 0 if there was none.
     pub(crate) last_run: u64,
     /// Its data at the end of each process so far.
-    pub(crate) ends: Vec<Point>,
+    pub(crate) data_at_exits: Vec<Point>,
     /// If this is an unrelated server, the group's own server whose address it has taken.
     pub(crate) replaced: Option<Box<Server>>,
     /// Until then, it needs a full copy from any master, and cannot load it.
@@ -255,10 +255,10 @@ impl Server {
                 follows: None,
             },
             process: None,
-            last: Point::EMPTY,
+            last_data: Point::EMPTY,
             was_master: false,
             last_run: 0,
-            ends: Vec::new(),
+            data_at_exits: Vec::new(),
             replaced: None,
             fails_loads_until: 0,
         }
@@ -270,7 +270,7 @@ impl Server {
 
     /// The data and replication state that a new process loads from disk. `id` is a fresh replication ID.
     pub(crate) fn loaded(&self, id: u64) -> Loaded {
-        let blank = Loaded {
+        let empty = Loaded {
             data: Point::EMPTY,
             id,
             offset: 0,
@@ -281,16 +281,16 @@ impl Server {
         if self.settings.persistence == Persistence::Aof {
             return Loaded {
                 data: self.disk.aof,
-                ..blank
+                ..empty
             };
         }
         let Some(snapshot) = self.disk.snapshot else {
-            return blank;
+            return empty;
         };
         let whole = Loaded {
             data: snapshot.data,
             from_snapshot: true,
-            ..blank
+            ..empty
         };
         match (snapshot.position, self.disk.follows) {
             (None, _) => whole,
@@ -323,7 +323,7 @@ pub(crate) struct Loaded {
 }
 
 /// What INFO needs beside the process itself.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct InfoContext<'a> {
     pub(crate) now: u64,
     pub(crate) history: &'a History,
     /// The address of its master.
@@ -340,10 +340,10 @@ pub(crate) fn hex_id(id: u64) -> String {
 
 impl Server {
     /// The INFO reply: all sections if `full`, otherwise only the replication section.
-    pub(crate) fn info(&self, process: &Process, around: &Surroundings<'_>, full: bool) -> String {
+    pub(crate) fn info(&self, process: &Process, context: &InfoContext<'_>, full: bool) -> String {
         let mut text = String::with_capacity(1_200);
         // Writing to a `String` cannot fail.
-        let _ = self.sections(&mut text, process, around, full);
+        let _ = self.sections(&mut text, process, context, full);
         text
     }
 
@@ -351,20 +351,20 @@ impl Server {
         &self,
         text: &mut String,
         process: &Process,
-        around: &Surroundings<'_>,
+        context: &InfoContext<'_>,
         full: bool,
     ) -> std::fmt::Result {
         if full {
-            self.process_lines(text, process, around.now)?;
+            self.process_lines(text, process, context.now)?;
         }
         writeln!(text, "# Replication")?;
-        if let (Some(upstream), Some(master)) = (&process.upstream, around.master) {
-            self.replica_lines(text, process, upstream, (master, around.now))?;
+        if let (Some(upstream), Some(master)) = (&process.upstream, context.master) {
+            self.replica_lines(text, process, upstream, (master, context.now))?;
         } else {
             writeln!(text, "role:master")?;
         }
-        writeln!(text, "connected_slaves:{}", around.attached.len())?;
-        for (number, (replica, offset, lag)) in around.attached.iter().enumerate() {
+        writeln!(text, "connected_slaves:{}", context.attached.len())?;
+        for (number, (replica, offset, lag)) in context.attached.iter().enumerate() {
             let (ip, port) = (&replica.host, replica.port);
             writeln!(
                 text,
@@ -394,7 +394,7 @@ impl Server {
         writeln!(text, "second_repl_offset:{second}\nrepl_backlog_active:{active}")?;
         if full {
             writeln!(text, "# Keyspace")?;
-            match around.history.keys(process.data) {
+            match context.history.keys(process.data) {
                 0 => {}
                 keys => writeln!(text, "db0:keys={keys},expires=0,avg_ttl=0")?,
             }
@@ -444,7 +444,7 @@ impl Server {
         (master, now): (&HostPort, u64),
     ) -> std::fmt::Result {
         let up = matches!(upstream.link, Link::Up);
-        let syncing = u8::from(matches!(upstream.link, Link::Copying(_)));
+        let syncing = u8::from(matches!(upstream.link, Link::FullSync(_)));
         let position = if upstream.has_position { process.offset } else { 1 };
         writeln!(
             text,

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use super::super::rng::Rng;
 use super::history::{History, Kind, Point};
-use super::redis::{By, Copying, Link, Loaded, Persistence, Process, Server, Settings, Snapshot, Upstream};
+use super::redis::{
+    FullSync, Link, Loaded, Persistence, Process, Server, SetBy, Settings, Snapshot, Upstream,
+};
 
 /// The delay before a replica retries a master that does not answer.
 const RETRY_MS: u64 = 1_000;
@@ -18,7 +20,7 @@ const SYNC_EVERY_MS: u64 = 1_000;
 /// A link that is silent for this long is closed (`repl-timeout`).
 const SILENT_LINK_MS: u64 = 60_000;
 /// Bounds the number of in-flight commands that a replica still receives after its master is killed.
-const IN_THE_AIR: u64 = 4;
+const MAX_IN_FLIGHT: u64 = 4;
 
 /// Records that a full sync replaced a server's data.
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +28,7 @@ pub(crate) struct Replaced {
     pub(crate) server: usize,
     pub(crate) old: Point,
     pub(crate) new: Point,
-    pub(crate) by: By,
+    pub(crate) by: SetBy,
     /// Whether the master's process has changed since the server was told to replicate from it.
     pub(crate) other_process: bool,
 }
@@ -38,7 +40,7 @@ pub(crate) struct Servers {
     pub(crate) list: Vec<Server>,
     pub(crate) now: u64,
     /// The full syncs that the invariants have not checked yet.
-    pub(crate) news: Vec<Replaced>,
+    pub(crate) full_syncs: Vec<Replaced>,
     /// For each server, a bit set of the servers that it cannot reach.
     pub(crate) cut: Vec<u32>,
     /// The servers that have ever been a master, however briefly.
@@ -61,7 +63,7 @@ impl Servers {
             cut: vec![0; list.len()],
             list,
             now: 0,
-            news: Vec::new(),
+            full_syncs: Vec::new(),
             have_been_masters: BTreeSet::new(),
             confirmed: Vec::new(),
             given_up: 0,
@@ -132,7 +134,7 @@ impl Servers {
                     self.receive(replica, arriving, true);
                     self.link_lost(replica);
                 }
-                Link::Copying(copying) => self.copy_broken(replica, copying),
+                Link::FullSync(copying) => self.abort_full_sync(replica, copying),
                 Link::Down { .. } => {}
             }
         }
@@ -147,7 +149,7 @@ impl Servers {
     }
 
     /// Interrupts a full sync. A fully received file is still loaded, but an interrupted diskless load leaves the replica empty.
-    fn copy_broken(&mut self, replica: usize, copying: Copying) {
+    fn abort_full_sync(&mut self, replica: usize, copying: FullSync) {
         let now = self.now;
         let in_place = self.list[replica].settings.load_in_place;
         let Some(process) = self.process_mut(replica) else {
@@ -155,9 +157,9 @@ impl Servers {
         };
         if copying.loading && !in_place {
             // Run ID 0 makes the replica find its link closed after the load.
-            let last = Copying { run: 0, ..copying };
+            let last = FullSync { run: 0, ..copying };
             if let Some(upstream) = process.upstream.as_mut() {
-                upstream.link = Link::Copying(last);
+                upstream.link = Link::FullSync(last);
             }
             return;
         }
@@ -173,8 +175,8 @@ impl Servers {
         }
     }
 
-    /// Applies up to `limit` commands of the master's stream. Unless `at_once`, only those older than the replica's lag qualify.
-    fn receive(&mut self, replica: usize, most: u64, at_once: bool) {
+    /// Applies up to `limit` commands of the master's stream. Unless `os_error_text`, only those older than the replica's lag qualify.
+    fn receive(&mut self, replica: usize, limit: u64, at_once: bool) {
         let Some(process) = self.list[replica].process.as_ref() else {
             return;
         };
@@ -189,7 +191,7 @@ impl Servers {
         };
         let (mut data, mut offset, mut changes, mut taken) =
             (process.data, process.offset, process.changes, 0);
-        while taken < most && data != goal {
+        while taken < limit && data != goal {
             let next = self.history.towards(data, goal);
             let step = self.history.step(next);
             if step.at + lag > self.now {
@@ -215,12 +217,12 @@ impl Servers {
         }
     }
 
-    fn remember(&mut self, server: usize) {
-        let of = &mut self.list[server];
-        of.last = of.process.as_ref().map_or(of.last, |p| p.data);
-        of.was_master = of.process.as_ref().is_some_and(Process::is_master);
-        of.last_run = of.process.as_ref().map_or(0, |p| p.run);
-        of.ends.push(of.last);
+    fn record_exit(&mut self, server: usize) {
+        let host = &mut self.list[server];
+        host.last_data = host.process.as_ref().map_or(host.last_data, |p| p.data);
+        host.was_master = host.process.as_ref().is_some_and(Process::is_master);
+        host.last_run = host.process.as_ref().map_or(0, |p| p.run);
+        host.data_at_exits.push(host.last_data);
     }
 
     /// `kill -9`, or with `power` a power loss, which also discards unsynced writes.
@@ -228,16 +230,20 @@ impl Servers {
         if self.process(server).is_none() {
             return;
         }
-        let arriving = if power { 0 } else { self.rng.range(0, IN_THE_AIR) };
-        self.drop_replicas(server, arriving);
-        self.remember(server);
-        let of = &mut self.list[server];
-        if power {
-            of.disk.aof = of.disk.aof_synced;
+        let arriving = if power {
+            0
         } else {
-            of.disk.aof_synced = of.disk.aof;
+            self.rng.range(0, MAX_IN_FLIGHT)
+        };
+        self.drop_replicas(server, arriving);
+        self.record_exit(server);
+        let host = &mut self.list[server];
+        if power {
+            host.disk.aof = host.disk.aof_synced;
+        } else {
+            host.disk.aof_synced = host.disk.aof;
         }
-        of.process = None;
+        host.process = None;
     }
 
     /// SIGTERM: the replicas receive the whole stream, and the data is persisted as configured.
@@ -249,7 +255,7 @@ impl Servers {
             self.save(server);
         }
         self.drop_replicas(server, u64::MAX);
-        self.remember(server);
+        self.record_exit(server);
         let disk = &mut self.list[server].disk;
         disk.aof_synced = disk.aof;
         self.list[server].process = None;
@@ -280,9 +286,9 @@ impl Servers {
             return;
         }
         let (id, run, now) = (self.new_id(), self.new_id(), self.now);
-        let of = &self.list[server];
+        let host = &self.list[server];
         self.have_been_masters
-            .extend(of.disk.follows.is_none().then_some(server));
+            .extend(host.disk.follows.is_none().then_some(server));
         let Loaded {
             data,
             id,
@@ -290,11 +296,11 @@ impl Servers {
             former,
             has_position,
             from_snapshot,
-        } = of.loaded(id);
+        } = host.loaded(id);
         let empty = data == Point::EMPTY;
-        let appended = of.settings.persistence == Persistence::Aof;
-        let loading_until = if empty { now } else { now + of.settings.load };
-        let upstream = of.disk.follows.map(|master| Upstream {
+        let appended = host.settings.persistence == Persistence::Aof;
+        let loading_until = if empty { now } else { now + host.settings.load };
+        let upstream = host.disk.follows.map(|master| Upstream {
             master,
             link: Link::Down {
                 retry_at: loading_until,
@@ -302,7 +308,7 @@ impl Servers {
             has_position,
             down_since: None,
             last_io: now,
-            by: By::File,
+            by: SetBy::File,
             master_run: 0,
         });
         let process = Process {
@@ -341,7 +347,7 @@ impl Servers {
     }
 
     /// `REPLICAOF NO ONE`.
-    pub(crate) fn no_one(&mut self, server: usize) {
+    pub(crate) fn promote(&mut self, server: usize) {
         if self.process(server).is_none_or(Process::is_master) {
             return;
         }
@@ -357,7 +363,7 @@ impl Servers {
     }
 
     /// `REPLICAOF`. Naming the current master leaves the link unchanged.
-    pub(crate) fn follow(&mut self, server: usize, master: usize, by: By) {
+    pub(crate) fn follow(&mut self, server: usize, master: usize, by: SetBy) {
         let now = self.now;
         let soon = self.rng.range(1, 5);
         let master_run = self.process(master).map_or(0, |p| p.run);
@@ -393,11 +399,11 @@ impl Servers {
     }
 
     /// Records that the command just executed was sent at `at`. A master process that started later is not the intended one.
-    pub(crate) fn ordered_at(&mut self, server: usize, order: u64, at: u64) {
+    pub(crate) fn note_sent_at(&mut self, server: usize, command: u64, at: u64) {
         let upstream = self
             .process(server)
             .and_then(|p| p.upstream)
-            .filter(|u| u.by == By::Order(order));
+            .filter(|u| u.by == SetBy::Sentinel(command));
         let is_later = upstream
             .and_then(|u| self.process(u.master))
             .is_some_and(|p| p.started > at);
@@ -433,7 +439,7 @@ impl Servers {
                 self.rewrite_config(server);
             }
             if self.process(server).is_some_and(Process::is_master) {
-                self.lead(server);
+                self.tick_master(server);
             } else {
                 self.replicate(server);
             }
@@ -441,11 +447,11 @@ impl Servers {
         }
     }
 
-    fn lead(&mut self, server: usize) {
+    fn tick_master(&mut self, server: usize) {
         let (now, attached) = (self.now, self.attached(server).next().is_some());
         let settings = &self.list[server].settings;
         let (ttl, every) = (settings.backlog_ttl, settings.ping_every);
-        let copied = self.is_copied(server);
+        let copied = self.sends_full_sync(server);
         let Some(process) = self.process_mut(server) else {
             return;
         };
@@ -466,10 +472,10 @@ impl Servers {
         self.hand_over(server);
     }
 
-    fn is_copied(&self, master: usize) -> bool {
+    fn sends_full_sync(&self, master: usize) -> bool {
         let copies = |p: &Process| {
             p.upstream
-                .is_some_and(|u| u.master == master && matches!(u.link, Link::Copying(_)))
+                .is_some_and(|u| u.master == master && matches!(u.link, Link::FullSync(_)))
         };
         self.list.iter().any(|s| s.process.as_ref().is_some_and(copies))
     }
@@ -480,15 +486,15 @@ impl Servers {
         let Some(process) = self.process(server) else {
             return;
         };
-        let Some(order) = process.handing_over else { return };
-        let equal = self.attached(server).any(|r| r == order.to)
+        let Some(swap) = process.handing_over else { return };
+        let equal = self.attached(server).any(|r| r == swap.to)
             && self
-                .process(order.to)
+                .process(swap.to)
                 .is_some_and(|p| p.data == process.data && !p.is_hung(now));
         if equal {
-            self.no_one(order.to);
-            self.follow(server, order.to, By::Hand);
-        } else if now >= order.until {
+            self.promote(swap.to);
+            self.follow(server, swap.to, SetBy::Operator);
+        } else if now >= swap.until {
             if let Some(process) = self.process_mut(server) {
                 process.handing_over = None;
             }
@@ -497,16 +503,16 @@ impl Servers {
 
     fn persist(&mut self, server: usize) {
         let now = self.now;
-        let of = &mut self.list[server];
-        let Some(process) = of.process.as_mut() else {
+        let host = &mut self.list[server];
+        let Some(process) = host.process.as_mut() else {
             return;
         };
         if now - process.synced_at >= SYNC_EVERY_MS {
             process.synced_at = now;
-            of.disk.aof_synced = of.disk.aof;
+            host.disk.aof_synced = host.disk.aof;
         }
-        let due = of.settings.persistence == Persistence::Rdb
-            && now - process.saved_at >= of.settings.save_every
+        let due = host.settings.persistence == Persistence::Rdb
+            && now - process.saved_at >= host.settings.save_every
             && process.changes > 0
             && !process.disk_full;
         if due {
@@ -520,7 +526,7 @@ impl Servers {
         };
         match upstream.link {
             Link::Up => self.stream(replica, upstream),
-            Link::Copying(copying) => self.copy(replica, upstream, copying),
+            Link::FullSync(copying) => self.advance_full_sync(replica, upstream, copying),
             Link::Down { retry_at } if self.now >= retry_at => self.ask_for_sync(replica, upstream),
             Link::Down { .. } => {}
         }
@@ -564,18 +570,18 @@ impl Servers {
         Some(())
     }
 
-    fn copy(&mut self, replica: usize, upstream: Upstream, mut copying: Copying) {
+    fn advance_full_sync(&mut self, replica: usize, upstream: Upstream, mut copying: FullSync) {
         let (now, master) = (self.now, upstream.master);
         if copying.loading {
             if now >= copying.done_at {
-                self.copied(replica, upstream, copying);
+                self.finish_full_sync(replica, upstream, copying);
             }
             return;
         }
         let same = self.process(master).is_some_and(|p| p.run == copying.run);
         if !self.serves(replica, master) || !same {
             if !same {
-                self.copy_broken(replica, copying);
+                self.abort_full_sync(replica, copying);
             }
             return;
         }
@@ -593,7 +599,7 @@ impl Servers {
             copying.loading = true;
             self.load_copy(replica, upstream, content);
         }
-        self.set_link(replica, Link::Copying(copying));
+        self.set_link(replica, Link::FullSync(copying));
     }
 
     /// Breaks a replica's link, and makes it fail to load any copy until then.
@@ -646,7 +652,7 @@ impl Servers {
         } else {
             self.list[replica].disk.snapshot = Some(content);
         }
-        self.news.push(Replaced {
+        self.full_syncs.push(Replaced {
             server: replica,
             old,
             new: content.data,
@@ -655,7 +661,7 @@ impl Servers {
         });
     }
 
-    fn copied(&mut self, replica: usize, upstream: Upstream, copying: Copying) {
+    fn finish_full_sync(&mut self, replica: usize, upstream: Upstream, copying: FullSync) {
         let now = self.now;
         let Some(content) = copying.content else { return };
         let Some((id, offset)) = content.position else {
@@ -706,7 +712,7 @@ impl Servers {
                 },
             );
         }
-        if self.continues(replica, upstream) && now >= self.list[replica].fails_loads_until {
+        if self.can_psync(replica, upstream) && now >= self.list[replica].fails_loads_until {
             return self.resume(replica, master);
         }
         let (delay, run) = (
@@ -714,7 +720,7 @@ impl Servers {
             self.process(master).map_or(0, |p| p.run),
         );
         let Settings { transfer, load, .. } = &self.list[replica].settings;
-        let copying = Copying {
+        let copying = FullSync {
             run,
             taken_at: now + delay,
             load_at: now + delay + transfer,
@@ -723,23 +729,23 @@ impl Servers {
             loading: false,
         };
         self.open_backlog(master);
-        self.set_link(replica, Link::Copying(copying));
+        self.set_link(replica, Link::FullSync(copying));
     }
 
     /// Whether PSYNC is answered with CONTINUE.
-    fn continues(&self, replica: usize, upstream: Upstream) -> bool {
-        let (Some(of), Some(master)) = (self.process(replica), self.process(upstream.master)) else {
+    fn can_psync(&self, replica: usize, upstream: Upstream) -> bool {
+        let (Some(own), Some(master)) = (self.process(replica), self.process(upstream.master)) else {
             return false;
         };
-        let wanted = of.offset + 1;
-        let same_id = of.id == master.id;
+        let wanted = own.offset + 1;
+        let same_id = own.id == master.id;
         let before = master
             .former
-            .is_some_and(|(id, from)| id == of.id && wanted <= from);
-        let held = master
+            .is_some_and(|(id, from)| id == own.id && wanted <= from);
+        let in_backlog = master
             .backlog
             .is_some_and(|first| wanted >= first && wanted <= master.offset + 1);
-        upstream.has_position && held && (same_id || before)
+        upstream.has_position && in_backlog && (same_id || before)
     }
 
     fn resume(&mut self, replica: usize, master: usize) {

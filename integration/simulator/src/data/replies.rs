@@ -3,12 +3,12 @@
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 
-use super::redis::{Link, Surroundings};
+use super::redis::{InfoContext, Link};
 use super::replication::Servers;
 
 /// The classes of command that differ in which errors they can get.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum CommandClass {
     Ping,
     Info,
     Role,
@@ -20,27 +20,30 @@ pub(crate) enum Asked {
 
 impl Servers {
     /// The error with which a running server rejects the command, if it does.
-    pub(crate) fn error_to(&self, server: usize, asked: Asked) -> Option<&'static str> {
+    pub(crate) fn error_for(&self, server: usize, class: CommandClass) -> Option<&'static str> {
         let process = self.process(server)?;
         let denied = self.list[server].settings.denied;
-        let may_not = match asked {
-            Asked::Pause => denied.pause,
-            Asked::Role => denied.role,
+        let may_not = match class {
+            CommandClass::Pause => denied.pause,
+            CommandClass::Role => denied.role,
             _ => false,
         };
         // A loading server still reports its role.
-        let told_while_loading = matches!(asked, Asked::Info | Asked::Role | Asked::Pause);
+        let ok_while_loading = matches!(
+            class,
+            CommandClass::Info | CommandClass::Role | CommandClass::Pause
+        );
         if may_not {
             Some("NOPERM this user has no permissions to run this command")
-        } else if process.is_busy(self.now) && asked != Asked::ScriptKill {
+        } else if process.is_busy(self.now) && class != CommandClass::ScriptKill {
             Some("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.")
-        } else if process.is_loading(self.now) && !told_while_loading {
+        } else if process.is_loading(self.now) && !ok_while_loading {
             Some("LOADING Redis is loading the dataset in memory")
-        } else if process.disk_full && asked == Asked::Ping {
+        } else if process.disk_full && class == CommandClass::Ping {
             Some(
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk.",
             )
-        } else if asked == Asked::ScriptKill && !process.is_busy(self.now) {
+        } else if class == CommandClass::ScriptKill && !process.is_busy(self.now) {
             Some("NOTBUSY No scripts in execution right now.")
         } else {
             None
@@ -67,13 +70,13 @@ impl Servers {
     pub(crate) fn info(&self, server: usize, full: bool) -> Option<String> {
         let process = self.process(server)?;
         let attached = self.attached_with_offsets(server);
-        let around = Surroundings {
+        let context = InfoContext {
             now: self.now,
             history: &self.history,
             master: process.upstream.map(|u| &self.list[u.master].address),
             attached: &attached,
         };
-        Some(self.list[server].info(process, &around, full))
+        Some(self.list[server].info(process, &context, full))
     }
 
     /// ROLE of a running server.
@@ -93,7 +96,7 @@ impl Servers {
                 master: self.list[upstream.master].address.clone(),
                 link: match upstream.link {
                     Link::Up => ReplicaLink::Connected,
-                    Link::Copying(_) => ReplicaLink::Sync,
+                    Link::FullSync(_) => ReplicaLink::Sync,
                     Link::Down { .. } => ReplicaLink::Connect,
                 },
                 offset: match upstream.link {

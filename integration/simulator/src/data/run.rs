@@ -30,7 +30,9 @@ impl Options {
     pub(super) fn failures(&self, seed: u64, broken: BTreeMap<Kind, String>) -> Vec<Failure> {
         let counts = |kind: &Kind| self.kinds.is_empty() || self.kinds.contains(kind);
         let broken = broken.into_iter().filter(|(kind, _)| counts(kind));
-        broken.map(|(kind, what)| Failure { seed, kind, what }).collect()
+        broken
+            .map(|(kind, message)| Failure { seed, kind, message })
+            .collect()
     }
 }
 
@@ -42,7 +44,7 @@ pub struct Failure {
     /// The violated invariant.
     pub kind: Kind,
     /// A description of the violation.
-    pub what: String,
+    pub message: String,
 }
 
 /// The result of one history.
@@ -96,7 +98,7 @@ pub fn run(seed: u64, without: &[usize], options: &Options) -> History {
 
 /// Sums over many histories.
 #[derive(Debug, Clone, Default)]
-pub struct Many {
+pub struct Summary {
     /// The number of histories.
     pub histories: u64,
     /// The number of histories that violated each invariant.
@@ -114,9 +116,9 @@ pub struct Many {
 }
 
 /// How many failures of each invariant are kept with their messages.
-const KEPT: usize = 40;
+const MAX_FAILURES: usize = 40;
 
-impl Many {
+impl Summary {
     /// Fails if the default `async` rules lost a larger share of the acknowledged writes than they are known to. The histories
     /// overlap many faults, so the share is high; without the data rules it is half as high again.
     ///
@@ -133,7 +135,7 @@ impl Many {
             )),
         }
     }
-    fn take(&mut self, history: History) {
+    fn record(&mut self, history: History) {
         self.histories += 1;
         self.virtual_ms += history.virtual_ms;
         self.digest ^= history.digest;
@@ -143,16 +145,16 @@ impl Many {
             *self.broken.entry(failure.kind).or_insert(0) += 1;
             self.failures.push(failure);
         }
-        self.keep();
+        self.trim_failures();
     }
 
-    fn keep(&mut self) {
+    fn trim_failures(&mut self) {
         self.failures.sort_by_key(|failure| (failure.kind, failure.seed));
         let mut seen: BTreeMap<Kind, usize> = BTreeMap::new();
         self.failures.retain(|failure| {
             let count = seen.entry(failure.kind).or_insert(0);
             *count += 1;
-            *count <= KEPT
+            *count <= MAX_FAILURES
         });
     }
 
@@ -166,29 +168,29 @@ impl Many {
             *self.broken.entry(kind).or_insert(0) += count;
         }
         self.failures.extend(other.failures);
-        self.keep();
+        self.trim_failures();
     }
 }
 
 /// Runs the histories of these seeds in parallel.
 #[must_use]
-pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, options: &Options) -> Many {
+pub fn run_many(seeds: std::ops::Range<u64>, threads: u64, options: &Options) -> Summary {
     let threads = threads.max(1);
     let part = |nth: u64| {
-        let mut many = Many::default();
+        let mut summary = Summary::default();
         let mut seed = seeds.start + nth;
         while seed < seeds.end {
-            many.take(run(seed, &[], options));
+            summary.record(run(seed, &[], options));
             seed += threads;
         }
-        many
+        summary
     };
-    let mut sum = Many::default();
+    let mut sum = Summary::default();
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..threads).map(|nth| scope.spawn(move || part(nth))).collect();
         for worker in workers {
             match worker.join() {
-                Ok(many) => sum.add(many),
+                Ok(summary) => sum.add(summary),
                 Err(panic) => std::panic::resume_unwind(panic),
             }
         }
@@ -212,7 +214,7 @@ pub fn shrink(seed: u64, kind: Kind, options: &Options) -> (Vec<usize>, usize) {
             without.pop();
         }
     }
-    let left = count - without.len();
+    let remaining = count - without.len();
     without.sort_unstable();
-    (without, left)
+    (without, remaining)
 }

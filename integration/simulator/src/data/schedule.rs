@@ -8,7 +8,7 @@ pub(crate) const NODES: usize = 7;
 
 /// A server of the group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum At {
+pub(crate) enum Target {
     Server(usize),
     /// The committed master at the time of the fault.
     Master,
@@ -19,42 +19,42 @@ pub(crate) enum At {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     Kill {
-        at: At,
-        back: u64,
+        at: Target,
+        down_ms: u64,
     },
     Stop {
-        at: At,
-        back: u64,
+        at: Target,
+        down_ms: u64,
     },
     /// A dead server is started.
     Start {
-        at: At,
+        at: Target,
     },
     /// These servers lose power, and restart at different times.
     Power {
         servers: u32,
-        back: u64,
+        down_ms: u64,
     },
     Hang {
-        at: At,
+        at: Target,
         lasts: u64,
     },
     Busy {
-        at: At,
+        at: Target,
         lasts: u64,
     },
     DiskFull {
-        at: At,
+        at: Target,
         lasts: u64,
     },
     /// A replica needs a full copy, and cannot load any for that time.
     FailLoad {
-        at: At,
+        at: Target,
         lasts: u64,
     },
     /// A replica acknowledges a command that it could not apply.
     FailCommand {
-        at: At,
+        at: Target,
     },
     /// `SENTINEL ACCEPT-LOSS` under `durability sync`. Scenarios only.
     Override {
@@ -62,20 +62,20 @@ pub(crate) enum Fault {
     },
     /// These nodes are cut off from a server, in one direction or both.
     CutServer {
-        at: At,
+        at: Target,
         nodes: u32,
-        way: Way,
+        direction: Direction,
         lasts: u64,
     },
     /// A server is cut off from the other servers.
     CutReplication {
-        at: At,
+        at: Target,
         lasts: u64,
     },
     /// Nodes are cut off from the other nodes.
     CutNodes {
         nodes: u32,
-        way: Way,
+        direction: Direction,
         lasts: u64,
     },
     CrashNodes {
@@ -87,7 +87,7 @@ pub(crate) enum Fault {
         lasts: u64,
     },
     /// SIGSTOP.
-    StandStill {
+    Freeze {
         node: usize,
         lasts: u64,
     },
@@ -113,26 +113,26 @@ pub(crate) enum Fault {
     },
     /// The `sentinel monitor` line is changed to this server.
     Monitor {
-        at: At,
+        at: Target,
     },
     ManualMaster {
-        at: At,
+        at: Target,
         /// The clients switch to the promoted server.
         clients: bool,
     },
     ManualReplica {
-        at: At,
-        of: At,
+        at: Target,
+        of: Target,
     },
     Flush,
     /// An unrelated server takes over an address until healing.
     UnrelatedServer {
-        at: At,
+        at: Target,
         /// It reports the same config file name as the server that it replaces.
         same_file: bool,
     },
     Priority {
-        at: At,
+        at: Target,
         priority: u64,
     },
     /// SENTINEL FAILOVER at a node.
@@ -144,12 +144,12 @@ pub(crate) enum Fault {
 
 /// Directions of a cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Direction {
     Both,
     /// Only traffic from the selected sentinels is dropped.
-    There,
+    Outbound,
     /// Only traffic to the selected sentinels is dropped.
-    Back,
+    Inbound,
 }
 
 /// Kinds of histories.
@@ -177,28 +177,28 @@ pub(crate) struct NetworkConditions {
     /// The longest delay of a slow message.
     pub(crate) slow_ms: u64,
     /// The rate per 10,000 at which entries are committed late, go unanswered, or are applied late.
-    pub(crate) log_trouble: u32,
+    pub(crate) log_faults: u32,
     /// Duplicated replies per 10,000 operations.
-    pub(crate) twice: u32,
-    pub(crate) steady: crate::steady::BaseLatency,
+    pub(crate) duplicates: u32,
+    pub(crate) latency: crate::steady::BaseLatency,
 }
 
 impl NetworkConditions {
     fn draw(rng: &mut Rng, troubled: bool) -> Self {
         Self {
-            steady: crate::steady::BaseLatency::default(),
+            latency: crate::steady::BaseLatency::default(),
             slow: if troubled {
                 rng.pick(&[20, 100, 500]) as u32
             } else {
                 0
             },
             slow_ms: rng.pick(&[50, 400, 3_000]),
-            log_trouble: if troubled {
+            log_faults: if troubled {
                 rng.pick(&[200, 1_000, 3_000]) as u32
             } else {
                 0
             },
-            twice: if troubled { 500 } else { 0 },
+            duplicates: if troubled { 500 } else { 0 },
         }
     }
 }
@@ -211,7 +211,7 @@ pub(crate) struct Schedule {
     pub(crate) odown_quorum: u32,
     pub(crate) servers: Vec<Settings>,
     /// Standalone masters that are outside the group until a `monitor` line names them. Scenarios only.
-    pub(crate) apart: Vec<usize>,
+    pub(crate) standalone: Vec<usize>,
     /// Replicas that are missing from the initial state. Scenarios only.
     pub(crate) unknown: Vec<usize>,
     /// Servers that the initial state also lists under their second address. Scenarios only.
@@ -222,7 +222,7 @@ pub(crate) struct Schedule {
     pub(crate) has_containers: bool,
     pub(crate) failover_timeout: u64,
     /// The `replica_witness` option: a master is not replaced while a replica still receives from it.
-    pub(crate) witness: bool,
+    pub(crate) replica_witness: bool,
     /// `data-park`.
     pub(crate) park: bool,
     /// `data-grace`, if not the default.
@@ -233,19 +233,19 @@ pub(crate) struct Schedule {
     /// How long the proxies take to drain, if there are any.
     pub(crate) proxy_ms: Option<u64>,
     /// From this time on, a server is killed once the group is reported healthy (`invariants/heals.rs`).
-    pub(crate) probe_from: Option<u64>,
+    pub(crate) test_kill_from: Option<u64>,
     /// A node that is several entries behind gets a snapshot in their place.
     pub(crate) snapshots: bool,
     /// Milliseconds between writes of each client.
     pub(crate) clients: Vec<u64>,
     /// The chance per 10,000 ticks that a key expires on a master.
     pub(crate) expiry: u32,
-    pub(crate) travel: NetworkConditions,
+    pub(crate) network: NetworkConditions,
     /// Each node's clock speed, in thousandths of real time, and its initial reading.
     pub(crate) clocks: Vec<(u64, u64)>,
     pub(crate) events: Vec<(u64, Fault)>,
     /// Faults triggered by the first publication of an event, as event name, delay and fault. Scenarios only.
-    pub(crate) on: Vec<(String, u64, Fault)>,
+    pub(crate) triggers: Vec<(String, u64, Fault)>,
     pub(crate) heal_at: u64,
     /// When a scenario ends, if it does so without healing.
     pub(crate) ends_at: Option<u64>,
@@ -272,14 +272,14 @@ impl Schedule {
             nodes => nodes.unwrap_or(3),
         };
         let servers = draw_servers(rng, profile);
-        let steady = crate::steady::BaseLatency::of(seed);
+        let latency = crate::steady::BaseLatency::of(seed);
         let down_after = rng
             .pick(&[500, 1_000, 2_000, 5_000])
-            .max(if steady.is_slow() { 5_000 } else { 0 });
-        let busy = rng.pick(&[20, 50, 100, 400]);
+            .max(if latency.is_slow() { 5_000 } else { 0 });
+        let write_interval = rng.pick(&[20, 50, 100, 400]);
         let troubled = !ordinary && rng.chance(5_000);
-        let travel = NetworkConditions {
-            steady,
+        let network = NetworkConditions {
+            latency,
             ..NetworkConditions::draw(rng, troubled)
         };
         let rate = |rng: &mut Rng| if ordinary { 1_000 } else { rng.range(900, 1_101) };
@@ -293,21 +293,21 @@ impl Schedule {
             crash_down_after: if seed % 4 == 3 { 100 } else { 0 },
             has_containers: seed % 8 == 7,
             failover_timeout: rng.pick(&[5_000, 10_000, 30_000]),
-            witness: !rng.chance(1_000),
+            replica_witness: !rng.chance(1_000),
             data_grace: None,
             durability: super::Durability::Async,
             overrides: false,
             proxy_ms: None,
-            probe_from: None,
+            test_kill_from: None,
             park: false,
             snapshots: false,
-            clients: vec![busy, busy * 3],
+            clients: vec![write_interval, write_interval * 3],
             expiry: if rng.chance(2_000) { 300 } else { 0 },
             servers,
-            travel,
+            network,
             events: Vec::new(),
-            on: Vec::new(),
-            apart: Vec::new(),
+            triggers: Vec::new(),
+            standalone: Vec::new(),
             unknown: Vec::new(),
             known_twice: Vec::new(),
             heal_at: 0,
@@ -317,19 +317,19 @@ impl Schedule {
         schedule.park = rng.chance(1_250);
         schedule.snapshots = rare.chance(1_000);
         if rare.chance(500) {
-            schedule.set_a_clock(rare);
+            schedule.add_clock_jump(rare);
         }
         schedule
     }
 
-    fn set_a_clock(&mut self, rng: &mut Rng) {
+    fn add_clock_jump(&mut self, rng: &mut Rng) {
         let at = rng.range(2_000, self.heal_at);
         let (node, by) = (
             rng.index(self.nodes),
             rng.pick(&[-3_600_000, -5_000, 5_000, 3_600_000]),
         );
-        let place = self.events.partition_point(|(other, _)| *other <= at);
-        self.events.insert(place, (at, Fault::SetClock { node, by }));
+        let index = self.events.partition_point(|(other, _)| *other <= at);
+        self.events.insert(index, (at, Fault::SetClock { node, by }));
     }
 
     fn draw_events(&mut self, rng: &mut Rng) {
@@ -337,7 +337,7 @@ impl Schedule {
             Profile::Mixed => {
                 let count = rng.range(1, 8);
                 (0..count)
-                    .map(|_| (rng.range(6_500, 26_000), self.any(rng)))
+                    .map(|_| (rng.range(6_500, 26_000), self.any_fault(rng)))
                     .collect()
             }
             Profile::Outage => self.outage(rng),
@@ -357,11 +357,11 @@ impl Schedule {
             };
     }
 
-    fn server(&self, rng: &mut Rng) -> At {
+    fn server(&self, rng: &mut Rng) -> Target {
         if rng.chance(3_000) {
-            At::Master
+            Target::Master
         } else {
-            At::Server(rng.index(self.servers.len()))
+            Target::Server(rng.index(self.servers.len()))
         }
     }
 
@@ -369,20 +369,31 @@ impl Schedule {
         rng.range(1, 1 << self.nodes) as u32
     }
 
-    fn any(&self, rng: &mut Rng) -> Fault {
+    fn any_fault(&self, rng: &mut Rng) -> Fault {
         let at = self.server(rng);
-        let way = rng.pick(&[Way::Both, Way::Both, Way::There, Way::Back]);
+        let direction = rng.pick(&[
+            Direction::Both,
+            Direction::Both,
+            Direction::Outbound,
+            Direction::Inbound,
+        ]);
         let number = rng.range(0, 26);
         match number {
             0..=3 => Fault::Kill {
-                at: At::Master,
-                back: back(rng),
+                at: Target::Master,
+                down_ms: restart_delay(rng),
             },
-            4 | 5 => Fault::Kill { at, back: back(rng) },
-            6 => Fault::Stop { at, back: back(rng) },
+            4 | 5 => Fault::Kill {
+                at,
+                down_ms: restart_delay(rng),
+            },
+            6 => Fault::Stop {
+                at,
+                down_ms: restart_delay(rng),
+            },
             7 => Fault::Power {
                 servers: rng.range(1, 32) as u32,
-                back: back(rng),
+                down_ms: restart_delay(rng),
             },
             8 => Fault::Hang {
                 at,
@@ -399,7 +410,7 @@ impl Schedule {
             11 | 12 => Fault::CutServer {
                 at,
                 nodes: self.some_nodes(rng),
-                way,
+                direction,
                 lasts: rng.range(300, 15_000),
             },
             13 => Fault::CutReplication {
@@ -408,20 +419,20 @@ impl Schedule {
             },
             14 => Fault::CutNodes {
                 nodes: self.some_nodes(rng),
-                way,
+                direction,
                 lasts: rng.range(300, 15_000),
             },
-            _ => self.of_nodes_and_operators(number, at, rng),
+            _ => self.node_or_operator_fault(number, at, rng),
         }
     }
 
-    fn of_nodes_and_operators(&self, number: u64, at: At, rng: &mut Rng) -> Fault {
+    fn node_or_operator_fault(&self, number: u64, at: Target, rng: &mut Rng) -> Fault {
         match number {
             15 | 16 => Fault::CrashNodes {
                 nodes: self.some_nodes(rng),
                 lasts: rng.range(200, 20_000),
             },
-            17 => Fault::StandStill {
+            17 => Fault::Freeze {
                 node: rng.index(self.nodes),
                 lasts: rng.range(100, 8_000),
             },
@@ -464,8 +475,8 @@ impl Schedule {
             events.push((
                 rng.range(6_500, at),
                 Fault::Kill {
-                    at: At::Master,
-                    back: back(rng),
+                    at: Target::Master,
+                    down_ms: restart_delay(rng),
                 },
             ));
         }
@@ -484,14 +495,14 @@ impl Schedule {
                 at,
                 Fault::Power {
                     servers: all,
-                    back: rng.range(500, 20_000),
+                    down_ms: rng.range(500, 20_000),
                 },
             ));
         } else {
             for server in 0..self.servers.len() {
                 let stop = Fault::Stop {
-                    at: At::Server(server),
-                    back: rng.range(500, 20_000),
+                    at: Target::Server(server),
+                    down_ms: rng.range(500, 20_000),
                 };
                 events.push((at + rng.range(0, 3_000), stop));
             }
@@ -513,16 +524,16 @@ impl Schedule {
         let at = rng.range(6_500, 12_000);
         let first = match rng.range(0, 4) {
             0 => Fault::Stop {
-                at: At::Master,
-                back: back(rng),
+                at: Target::Master,
+                down_ms: restart_delay(rng),
             },
             1 => Fault::Hang {
-                at: At::Master,
+                at: Target::Master,
                 lasts: rng.range(800, 20_000),
             },
             _ => Fault::Kill {
-                at: At::Master,
-                back: back(rng),
+                at: Target::Master,
+                down_ms: restart_delay(rng),
             },
         };
         let mut events = vec![(at, first)];
@@ -530,12 +541,12 @@ impl Schedule {
             let soon = self.down_after + rng.range(0, 3_000);
             let then = match rng.range(0, 8) {
                 0 | 1 => Fault::Kill {
-                    at: At::Server(rng.index(self.servers.len())),
-                    back: back(rng),
+                    at: Target::Server(rng.index(self.servers.len())),
+                    down_ms: restart_delay(rng),
                 },
                 2 => Fault::Kill {
-                    at: At::Master,
-                    back: back(rng),
+                    at: Target::Master,
+                    down_ms: restart_delay(rng),
                 },
                 3 | 4 => Fault::CrashNodes {
                     nodes: self.some_nodes(rng),
@@ -544,11 +555,11 @@ impl Schedule {
                 5 => Fault::CutServer {
                     at: self.server(rng),
                     nodes: self.some_nodes(rng),
-                    way: Way::Back,
+                    direction: Direction::Inbound,
                     lasts: rng.range(500, 8_000),
                 },
                 6 => Fault::MoveLeader,
-                _ => Fault::StandStill {
+                _ => Fault::Freeze {
                     node: rng.index(self.nodes),
                     lasts: rng.range(100, 6_000),
                 },
@@ -560,29 +571,29 @@ impl Schedule {
 
     fn ordinary(&self, rng: &mut Rng) -> Vec<(u64, Fault)> {
         let at = rng.range(8_000, 12_000);
-        let replica = At::Server(rng.range(1, self.servers.len() as u64) as usize);
-        let master = At::Master;
+        let replica = Target::Server(rng.range(1, self.servers.len() as u64) as usize);
+        let master = Target::Master;
         let (all, nodes) = ((1 << self.servers.len()) - 1, (1 << self.nodes) - 1);
         let fault = match rng.range(0, 9) {
             0 => Fault::Kill {
                 at: master,
-                back: rng.range(15_000, 30_000),
+                down_ms: rng.range(15_000, 30_000),
             },
             1 => Fault::Kill {
                 at: master,
-                back: rng.range(100, 1_500),
+                down_ms: rng.range(100, 1_500),
             },
             2 => Fault::Kill {
                 at: replica,
-                back: rng.range(100, 15_000),
+                down_ms: rng.range(100, 15_000),
             },
             3 => Fault::Stop {
                 at: master,
-                back: rng.range(300, 3_000),
+                down_ms: rng.range(300, 3_000),
             },
             4 => Fault::Power {
                 servers: 1,
-                back: rng.range(15_000, 30_000),
+                down_ms: rng.range(15_000, 30_000),
             },
             5 => Fault::Hang {
                 at: master,
@@ -590,7 +601,7 @@ impl Schedule {
             },
             6 => Fault::Power {
                 servers: all,
-                back: rng.range(5_000, 15_000),
+                down_ms: rng.range(5_000, 15_000),
             },
             7 => Fault::CrashNodes {
                 nodes,
@@ -606,17 +617,17 @@ impl Schedule {
 
     fn planned(&self, rng: &mut Rng) -> Vec<(u64, Fault)> {
         let at = rng.range(6_500, 9_000);
-        let order = Fault::Failover {
+        let request = Fault::Failover {
             node: rng.index(self.nodes),
             coordinated: rng.chance(4_000),
         };
-        let mut events = vec![(at, order)];
+        let mut events = vec![(at, request)];
         for _ in 0..rng.range(0, 3) {
-            let server = At::Server(rng.index(self.servers.len()));
+            let server = Target::Server(rng.index(self.servers.len()));
             let then = match rng.range(0, 7) {
                 0 => Fault::Kill {
                     at: server,
-                    back: back(rng),
+                    down_ms: restart_delay(rng),
                 },
                 1 | 2 => Fault::Hang {
                     at: server,
@@ -629,7 +640,7 @@ impl Schedule {
                 4 => Fault::CutServer {
                     at: server,
                     nodes: self.some_nodes(rng),
-                    way: Way::Both,
+                    direction: Direction::Both,
                     lasts: rng.range(100, 8_000),
                 },
                 5 => Fault::Priority {
@@ -641,7 +652,7 @@ impl Schedule {
                     lasts: rng.range(100, 6_000),
                 },
             };
-            events.push((busy_stage(at) + rng.range(0, 60), then));
+            events.push((critical_moment(at) + rng.range(0, 60), then));
         }
         events
     }
@@ -652,9 +663,9 @@ impl Schedule {
         let mut events = vec![(
             at,
             Fault::CutServer {
-                at: At::Master,
+                at: Target::Master,
                 nodes,
-                way: Way::Both,
+                direction: Direction::Both,
                 lasts,
             },
         )];
@@ -663,7 +674,7 @@ impl Schedule {
                 at,
                 Fault::CutNodes {
                     nodes,
-                    way: Way::Both,
+                    direction: Direction::Both,
                     lasts,
                 },
             ));
@@ -672,7 +683,7 @@ impl Schedule {
             events.push((
                 at,
                 Fault::CutReplication {
-                    at: At::Master,
+                    at: Target::Master,
                     lasts,
                 },
             ));
@@ -681,8 +692,8 @@ impl Schedule {
             events.push((
                 at + rng.range(0, lasts),
                 Fault::Kill {
-                    at: At::Master,
-                    back: back(rng),
+                    at: Target::Master,
+                    down_ms: restart_delay(rng),
                 },
             ));
         }
@@ -691,7 +702,7 @@ impl Schedule {
 }
 
 /// A random restart delay. 0 means after healing.
-fn back(rng: &mut Rng) -> u64 {
+fn restart_delay(rng: &mut Rng) -> u64 {
     match rng.range(0, 6) {
         0 => 100,
         1 => rng.range(100, 1_000),
@@ -702,10 +713,10 @@ fn back(rng: &mut Rng) -> u64 {
 }
 
 /// When to inject a fault into a planned failover requested at a random time: usually at the pause, otherwise at the choice.
-pub(super) fn busy_stage(ordered: u64) -> u64 {
-    match ordered % 4 {
-        0 => ordered,
-        _ => ordered + sentinel_core::deadlines::GRACE_MS,
+pub(super) fn critical_moment(requested_at: u64) -> u64 {
+    match requested_at % 4 {
+        0 => requested_at,
+        _ => requested_at + sentinel_core::deadlines::GRACE_MS,
     }
 }
 

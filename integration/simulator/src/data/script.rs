@@ -16,7 +16,7 @@
 //! docs/dev/SIMULATION.md lists what can happen.
 
 use super::redis::{Denied, Persistence, Settings};
-use super::schedule::{At, Fault, NetworkConditions, Profile, Schedule, Way};
+use super::schedule::{Direction, Fault, NetworkConditions, Profile, Schedule, Target};
 
 /// A time beyond the end of any scenario, which stands for "never".
 const FOR_EVER_MS: u64 = 10_000_000;
@@ -32,27 +32,27 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         crash_down_after: 0,
         has_containers: false,
         failover_timeout: 10_000,
-        witness: true,
+        replica_witness: true,
         data_grace: None,
         durability: super::Durability::Async,
         overrides: false,
         proxy_ms: None,
-        probe_from: None,
+        test_kill_from: None,
         park: false,
         snapshots: false,
         clients: Vec::new(),
         expiry: 0,
-        travel: NetworkConditions {
-            steady: Default::default(),
+        network: NetworkConditions {
+            latency: Default::default(),
             slow: 0,
             slow_ms: 0,
-            log_trouble: 0,
-            twice: 0,
+            log_faults: 0,
+            duplicates: 0,
         },
         clocks: Vec::new(),
         events: Vec::new(),
-        on: Vec::new(),
-        apart: Vec::new(),
+        triggers: Vec::new(),
+        standalone: Vec::new(),
         unknown: Vec::new(),
         known_twice: Vec::new(),
         heal_at: FOR_EVER_MS,
@@ -93,15 +93,15 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
             schedule.clients = rest.iter().map(|word| ms(word)).collect::<Result<_, _>>()?;
             Ok(())
         }
-        "round-trip" => ms(&rest.concat()).map(|time| schedule.travel.steady.round_trip = time),
+        "round-trip" => ms(&rest.concat()).map(|time| schedule.network.latency.round_trip = time),
         "proxy-drains-in" => ms(&rest.concat()).map(|time| schedule.proxy_ms = Some(time)),
-        "fsync" => ms(&rest.concat()).map(|time| schedule.travel.steady.fsync = time),
+        "fsync" => ms(&rest.concat()).map(|time| schedule.network.latency.fsync = time),
         "durability" if rest == ["sync"] => {
             schedule.durability = super::Durability::Sync;
             Ok(())
         }
         "log" if rest == ["is", "late"] => {
-            schedule.travel.log_trouble = 3_000;
+            schedule.network.log_faults = 3_000;
             Ok(())
         }
         "on" => {
@@ -110,11 +110,11 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
                 ["after", after, what @ ..] => (ms(after)?, what),
                 what => (0, what),
             };
-            schedule.on.push(((*event).to_owned(), after, fault(what)?));
+            schedule.triggers.push(((*event).to_owned(), after, fault(what)?));
             Ok(())
         }
         _ => match (server(first), ms(first)) {
-            (Ok(At::Server(number)), _) => setting(schedule, number, rest),
+            (Ok(Target::Server(number)), _) => setting(schedule, number, rest),
             (_, Ok(at)) if rest == ["end"] => {
                 schedule.ends_at = Some(at);
                 Ok(())
@@ -150,34 +150,34 @@ fn sentinels(schedule: &mut Schedule, words: &[&str]) -> Result<(), String> {
 }
 
 fn setting(schedule: &mut Schedule, server: usize, words: &[&str]) -> Result<(), String> {
-    let of = schedule.servers.get_mut(server).ok_or("no such server")?;
+    let settings = schedule.servers.get_mut(server).ok_or("no such server")?;
     for pair in words.chunks(2) {
         match *pair {
-            ["is", "apart"] => schedule.apart.push(server),
+            ["is", "apart"] => schedule.standalone.push(server),
             ["is", "unknown"] => schedule.unknown.push(server),
             ["is", "known-twice"] => schedule.known_twice.push(server),
-            ["priority", value] => of.priority = number(value)?,
-            ["lag", value] => of.lag = ms(value)?,
-            ["save-every", value] => of.save_every = ms(value)?,
-            ["sync-delay", value] => of.sync_delay = ms(value)?,
-            ["load", value] => of.load = ms(value)?,
-            ["min-replicas-to-write", value] => of.min_replicas = number(value)?,
+            ["priority", value] => settings.priority = number(value)?,
+            ["lag", value] => settings.lag = ms(value)?,
+            ["save-every", value] => settings.save_every = ms(value)?,
+            ["sync-delay", value] => settings.sync_delay = ms(value)?,
+            ["load", value] => settings.load = ms(value)?,
+            ["min-replicas-to-write", value] => settings.min_replicas = number(value)?,
             ["without", "config"] => {
-                of.denied = Denied {
+                settings.denied = Denied {
                     config: true,
-                    ..of.denied
+                    ..settings.denied
                 }
             }
             ["without", "pause"] => {
-                of.denied = Denied {
+                settings.denied = Denied {
                     pause: true,
-                    ..of.denied
+                    ..settings.denied
                 }
             }
             ["without", "role"] => {
-                of.denied = Denied {
+                settings.denied = Denied {
                     role: true,
-                    ..of.denied
+                    ..settings.denied
                 }
             }
             _ => return Err(format!("unknown setting {pair:?}")),
@@ -190,20 +190,20 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
     Ok(match *words {
         ["kill", at] => Fault::Kill {
             at: server(at)?,
-            back: 0,
+            down_ms: 0,
         },
-        ["kill", at, "for", back] => Fault::Kill {
+        ["kill", at, "for", down_ms] => Fault::Kill {
             at: server(at)?,
-            back: ms(back)?,
+            down_ms: ms(down_ms)?,
         },
         ["stop", at] => Fault::Stop {
             at: server(at)?,
-            back: 0,
+            down_ms: 0,
         },
         ["start", at] => Fault::Start { at: server(at)? },
         ["power", "off"] => Fault::Power {
             servers: u32::MAX,
-            back: 0,
+            down_ms: 0,
         },
         ["hang", at, "for", lasts] => Fault::Hang {
             at: server(at)?,
@@ -225,28 +225,28 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
         ["cut", at, "from", ref nodes @ .., "for", lasts] => Fault::CutServer {
             at: server(at)?,
             nodes: sentinel_set(nodes)?,
-            way: Way::Both,
+            direction: Direction::Both,
             lasts: ms(lasts)?,
         },
         ["mute", at, "to", ref nodes @ .., "for", lasts] => Fault::CutServer {
             at: server(at)?,
             nodes: sentinel_set(nodes)?,
-            way: Way::Back,
+            direction: Direction::Inbound,
             lasts: ms(lasts)?,
         },
         ["isolate", at, "from", "servers", "for", lasts] => Fault::CutReplication {
             at: server(at)?,
             lasts: ms(lasts)?,
         },
-        _ => of_sentinels(words)?,
+        _ => sentinel_fault(words)?,
     })
 }
 
-fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
+fn sentinel_fault(words: &[&str]) -> Result<Fault, String> {
     Ok(match *words {
         ["split", ref nodes @ .., "for", lasts] => Fault::CutNodes {
             nodes: sentinel_set(nodes)?,
-            way: Way::Both,
+            direction: Direction::Both,
             lasts: ms(lasts)?,
         },
         ["crash", "executor", "for", lasts] => Fault::CrashFailoverLeader { lasts: ms(lasts)? },
@@ -254,13 +254,13 @@ fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
             nodes: sentinel_set(nodes)?,
             lasts: ms(lasts)?,
         },
-        ["freeze", node, "for", lasts] => Fault::StandStill {
+        ["freeze", node, "for", lasts] => Fault::Freeze {
             node: sentinel(node)?,
             lasts: ms(lasts)?,
         },
-        ["set", "clock", "of", node, way @ ("forward" | "back"), by] => Fault::SetClock {
+        ["set", "clock", "of", node, direction @ ("forward" | "back"), by] => Fault::SetClock {
             node: sentinel(node)?,
-            by: i64::try_from(ms(by)?).unwrap_or(i64::MAX) * if way == "back" { -1 } else { 1 },
+            by: i64::try_from(ms(by)?).unwrap_or(i64::MAX) * if direction == "back" { -1 } else { 1 },
         },
         ["move", "raft_leader"] => Fault::MoveLeader,
         ["stall", node, "for", lasts] => Fault::Stall {
@@ -271,12 +271,12 @@ fn of_sentinels(words: &[&str]) -> Result<Fault, String> {
             nodes: sentinel_set(nodes)?,
             lasts: ms(lasts)?,
         },
-        _ => manually(words)?,
+        _ => operator_action(words)?,
     })
 }
 
 /// Parses operator actions, and the appearance of unrelated servers.
-fn manually(words: &[&str]) -> Result<Fault, String> {
+fn operator_action(words: &[&str]) -> Result<Fault, String> {
     Ok(match *words {
         ["make", at, "master"] => Fault::ManualMaster {
             at: server(at)?,
@@ -324,60 +324,62 @@ fn manually(words: &[&str]) -> Result<Fault, String> {
 
 impl Fault {
     /// Formats the fault in scenario syntax.
-    pub(crate) fn in_words(&self) -> String {
+    pub(crate) fn to_script(&self) -> String {
         match *self {
-            Self::Kill { at, back: 0 } => format!("kill {}", at.word()),
-            Self::Kill { at, back } => format!("kill {} for {back}ms", at.word()),
-            Self::Stop { at, .. } => format!("stop {}", at.word()),
-            Self::Start { at } => format!("start {}", at.word()),
+            Self::Kill { at, down_ms: 0 } => format!("kill {}", at.label()),
+            Self::Kill { at, down_ms } => format!("kill {} for {down_ms}ms", at.label()),
+            Self::Stop { at, .. } => format!("stop {}", at.label()),
+            Self::Start { at } => format!("start {}", at.label()),
             Self::Power { .. } => "power off".to_owned(),
-            Self::Hang { at, lasts } => format!("hang {} for {lasts}ms", at.word()),
-            Self::Busy { at, lasts } => format!("busy {} for {lasts}ms", at.word()),
-            Self::DiskFull { at, lasts } => format!("disk-full {} for {lasts}ms", at.word()),
+            Self::Hang { at, lasts } => format!("hang {} for {lasts}ms", at.label()),
+            Self::Busy { at, lasts } => format!("busy {} for {lasts}ms", at.label()),
+            Self::DiskFull { at, lasts } => format!("disk-full {} for {lasts}ms", at.label()),
             Self::CutServer {
                 at,
                 nodes,
                 lasts,
-                way,
+                direction,
             } => {
-                let (cut, from) = match way {
-                    Way::Back => ("mute", "to"),
-                    Way::Both | Way::There => ("cut", "from"),
+                let (cut, from) = match direction {
+                    Direction::Inbound => ("mute", "to"),
+                    Direction::Both | Direction::Outbound => ("cut", "from"),
                 };
                 let nodes = sentinel_words(nodes);
-                format!("{cut} {} {from} {nodes} for {lasts}ms", at.word())
+                format!("{cut} {} {from} {nodes} for {lasts}ms", at.label())
             }
-            Self::CutReplication { at, lasts } => format!("isolate {} from servers for {lasts}ms", at.word()),
+            Self::CutReplication { at, lasts } => {
+                format!("isolate {} from servers for {lasts}ms", at.label())
+            }
             Self::CutNodes { nodes, lasts, .. } => format!("split {} for {lasts}ms", sentinel_words(nodes)),
             Self::CrashNodes { nodes, lasts } => format!("crash {} for {lasts}ms", sentinel_words(nodes)),
             Self::CrashFailoverLeader { lasts } => format!("crash executor for {lasts}ms"),
-            Self::StandStill { node, lasts } => format!("freeze s{} for {lasts}ms", node + 1),
+            Self::Freeze { node, lasts } => format!("freeze s{} for {lasts}ms", node + 1),
             Self::SetClock { node, by } => {
-                let way = if by < 0 { "back" } else { "forward" };
-                format!("set clock of s{} {way} {}ms", node + 1, by.abs())
+                let direction = if by < 0 { "back" } else { "forward" };
+                format!("set clock of s{} {direction} {}ms", node + 1, by.abs())
             }
             Self::MoveLeader => "move raft_leader".to_owned(),
             Self::ManualMaster { at, clients } => {
                 format!(
                     "make {} master{}",
-                    at.word(),
+                    at.label(),
                     if clients { " with clients" } else { "" }
                 )
             }
-            Self::ManualReplica { at, of } => format!("make {} replica of {}", at.word(), of.word()),
+            Self::ManualReplica { at, of } => format!("make {} replica of {}", at.label(), of.label()),
             Self::Starve { nodes, lasts } => format!("starve {} for {lasts}ms", sentinel_words(nodes)),
             Self::Stall { node, lasts } => format!("stall s{} for {lasts}ms", node + 1),
             Self::Password { bytes } => format!("auth-pass of {bytes} bytes"),
-            Self::Monitor { at } => format!("monitor {}", at.word()),
+            Self::Monitor { at } => format!("monitor {}", at.label()),
             Self::Flush => "flush".to_owned(),
-            Self::FailLoad { at, lasts } => format!("fail-load {} for {lasts}ms", at.word()),
-            Self::FailCommand { at } => format!("fail-command {}", at.word()),
+            Self::FailLoad { at, lasts } => format!("fail-load {} for {lasts}ms", at.label()),
+            Self::FailCommand { at } => format!("fail-command {}", at.label()),
             Self::Override { node } => format!("accept-loss at s{}", node + 1),
             Self::UnrelatedServer { at, same_file } => {
                 let file = if same_file { " with the same file" } else { "" };
-                format!("stranger at {}{file}", at.word())
+                format!("stranger at {}{file}", at.label())
             }
-            Self::Priority { at, priority } => format!("priority {} {priority}", at.word()),
+            Self::Priority { at, priority } => format!("priority {} {priority}", at.label()),
             Self::Failover { node, coordinated } => {
                 let kind = if coordinated { "coordinated " } else { "" };
                 format!("{kind}failover at s{}", node + 1)
@@ -386,8 +388,8 @@ impl Fault {
     }
 }
 
-impl At {
-    fn word(self) -> String {
+impl Target {
+    fn label(self) -> String {
         match self {
             Self::Server(server) => format!("r{}", server + 1),
             Self::Master => "master".to_owned(),
@@ -440,12 +442,12 @@ fn nth(word: &str, letter: char) -> Option<usize> {
     number.checked_sub(1)
 }
 
-fn server(word: &str) -> Result<At, String> {
+fn server(word: &str) -> Result<Target, String> {
     if word == "master" {
-        return Ok(At::Master);
+        return Ok(Target::Master);
     }
     nth(word, 'r')
-        .map(At::Server)
+        .map(Target::Server)
         .ok_or_else(|| format!("no server: {word:?}"))
 }
 
@@ -495,7 +497,7 @@ mod tests {
             "move raft_leader",
         ] {
             let split: Vec<&str> = words.split(' ').collect();
-            assert_eq!(fault(&split).unwrap().in_words(), words);
+            assert_eq!(fault(&split).unwrap().to_script(), words);
         }
     }
 
@@ -512,7 +514,7 @@ mod tests {
         assert_eq!(schedule.events[0].0, 10_000);
         assert!(matches!(schedule.events[1].1, Fault::CutServer { nodes: 3, .. }));
         assert_eq!(
-            schedule.on,
+            schedule.triggers,
             [(
                 "+odown".to_owned(),
                 0,

@@ -4,9 +4,9 @@ use sentinel_proto::role::RoleReport;
 
 use super::super::rng::Rng;
 use super::history::{Kind, Point};
-use super::redis::{By, Persistence, Settings};
+use super::redis::{Persistence, SetBy, Settings};
 use super::replication::Servers;
-use super::replies::Asked;
+use super::replies::CommandClass;
 
 /// Time passes in steps of this many milliseconds.
 const TICK_MS: u64 = 5;
@@ -105,13 +105,13 @@ impl ModelServers {
     }
 
     /// REPLICAOF NO ONE.
-    pub fn no_one(&mut self, server: usize) {
-        self.servers.no_one(server);
+    pub fn promote(&mut self, server: usize) {
+        self.servers.promote(server);
     }
 
     /// REPLICAOF.
     pub fn follow(&mut self, server: usize, master: usize) {
-        self.servers.follow(server, master, By::Hand);
+        self.servers.follow(server, master, SetBy::Operator);
     }
 
     /// Blocks a server with a script for `ms`.
@@ -123,7 +123,7 @@ impl ModelServers {
     }
 
     /// Advances time.
-    pub fn pass(&mut self, ms: u64) {
+    pub fn advance(&mut self, ms: u64) {
         let end = self.servers.now + ms;
         while self.servers.now < end {
             self.servers.tick(self.servers.now + TICK_MS);
@@ -134,7 +134,7 @@ impl ModelServers {
     #[must_use]
     pub fn info(&self, server: usize) -> Option<Result<String, String>> {
         let text = self.servers.info(server, true)?;
-        Some(match self.servers.error_to(server, Asked::Info) {
+        Some(match self.servers.error_for(server, CommandClass::Info) {
             Some(error) => Err(error.to_owned()),
             None => Ok(text),
         })
@@ -148,14 +148,14 @@ impl ModelServers {
 
     /// The error, if any, that the server returns for `PING`, `INFO`, `ROLE` or `REPLICAOF`.
     #[must_use]
-    pub fn error_to(&self, server: usize, command: &str) -> Option<&'static str> {
+    pub fn error_for(&self, server: usize, command: &str) -> Option<&'static str> {
         let asked = match command {
-            "PING" => Asked::Ping,
-            "INFO" => Asked::Info,
-            "ROLE" => Asked::Role,
-            _ => Asked::ReplicaOf,
+            "PING" => CommandClass::Ping,
+            "INFO" => CommandClass::Info,
+            "ROLE" => CommandClass::Role,
+            _ => CommandClass::ReplicaOf,
         };
-        self.servers.error_to(server, asked)
+        self.servers.error_for(server, asked)
     }
 
     /// The data that a server actually has, whatever it reports.

@@ -17,7 +17,7 @@ use super::node::Inbound;
 use super::world::World;
 
 /// A failover that is still blocked this long after healing needs an operator.
-const HELD_AFTER_MS: u64 = 20_000;
+const BLOCKED_AFTER_MS: u64 = 20_000;
 /// With `Schedule::overrides`, the operator checks this often, and forces any blocked failover.
 const OVERRIDE_EVERY_MS: u64 = 4_000;
 /// The periods of the node's surveys: with findings, and without.
@@ -57,7 +57,7 @@ impl World {
         self.schedule.durability.is_sync() && !self.is_sync()
     }
 
-    pub(super) fn watch_sync(&mut self) {
+    pub(super) fn tick_sync(&mut self) {
         if self.is_enabling() {
             self.enable_sync();
         }
@@ -66,26 +66,27 @@ impl World {
         }
         self.store_sync();
         (0..self.nodes.len()).for_each(|node| self.survey(node));
-        self.watch_health();
-        self.watch_choice();
-        if self.schedule.overrides && !self.is_probing() {
+        self.drive_test_kill();
+        self.check_chosen_is_proven();
+        if self.schedule.overrides && !self.is_after_test_kill() {
             let leader = self.log.leader.filter(|_| self.now % OVERRIDE_EVERY_MS == 0);
             if let Some(node) = leader.filter(|node| self.is_unproven(*node)) {
-                self.override_hold(node);
+                self.force_failover(node);
             }
-        } else if self.healed_at.is_some_and(|at| self.now > at + HELD_AFTER_MS) && self.is_held() {
-            self.end_held();
+        } else if self.healed_at.is_some_and(|at| self.now > at + BLOCKED_AFTER_MS) && self.is_blocked() {
+            self.end_blocked();
         }
     }
 
     /// A process that a failover has chosen has every confirmed write for as long as it runs, however often its promotion is interrupted.
     /// Its replication IDs prove that until Redis discards them, after `repl-backlog-ttl` as a master without replicas.
-    fn watch_choice(&mut self) -> Option<()> {
+    fn check_chosen_is_proven(&mut self) -> Option<()> {
         let ledger = self.log.last().groups.get(&self.master)?.ledger.as_ref()?;
         let server = self.servers.number_of(&ledger.chosen.as_ref()?.1)?;
         self.servers.process(server)?.backlog.as_ref()?;
-        let is_calm = self.now > self.healed_at? + HELD_AFTER_MS && !self.is_probing();
-        if is_calm && self.servers.list[server].ends.is_empty() && self.is_unproven(self.log.leader?) {
+        let is_calm = self.now > self.healed_at? + BLOCKED_AFTER_MS && !self.is_after_test_kill();
+        if is_calm && self.servers.list[server].data_at_exits.is_empty() && self.is_unproven(self.log.leader?)
+        {
             self.invariants.fail(
                 Kind::NeverHeld,
                 format!("held, although the chosen R{server} has never restarted"),
@@ -94,9 +95,14 @@ impl World {
         Some(())
     }
 
-    fn end_held(&mut self) {
+    fn end_blocked(&mut self) {
         // Only a restart destroys a proof, and a single fault must never do so.
-        let restarts: usize = self.servers.list.iter().map(|server| server.ends.len()).sum();
+        let restarts: usize = self
+            .servers
+            .list
+            .iter()
+            .map(|server| server.data_at_exits.len())
+            .sum();
         if restarts == 0 || restarts == 1 && self.schedule.events.len() == 1 {
             self.invariants
                 .fail(Kind::NeverHeld, format!("held after {restarts} restarts"));
@@ -144,8 +150,8 @@ impl World {
 
     /// If it is due, asks each server for its `INFO` over a new connection.
     fn survey(&mut self, node: usize) {
-        let of = &self.nodes[node];
-        let observations = of
+        let sentinel = &self.nodes[node];
+        let observations = sentinel
             .memory
             .as_ref()
             .and_then(|memory| memory.groups.groups().get(&self.master));
@@ -153,7 +159,7 @@ impl World {
             Some(observations) if observations.surveyed.1.is_empty() => SURVEY_MS.1,
             _ => SURVEY_MS.0,
         };
-        let is_due = of.runs(self.now) && (self.now + node as u64 * 700) % period == 0;
+        let is_due = sentinel.runs(self.now) && (self.now + node as u64 * 700) % period == 0;
         let Some(group) = self
             .group_at(node)
             .filter(|group| is_due && group.ledger.is_some())
@@ -174,15 +180,15 @@ impl World {
             }
         };
         let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
-        let (found, _) = requests::review_sync(&self.log.states[of.applied], group, &servers);
+        let (found, _) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
         let input = GroupsInput::Surveyed(self.master.clone(), true, found);
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
     /// `SENTINEL ACCEPT-LOSS <name>`.
-    pub(super) fn override_hold(&mut self, node: usize) {
+    pub(super) fn force_failover(&mut self, node: usize) {
         self.meter.sums.interventions += 1;
-        self.say(|| format!("-- accept-loss at n{node}"));
+        self.trace_line(|| format!("-- accept-loss at n{node}"));
         let requested = FailoverRequest {
             master: self.master.clone(),
             target: None,
@@ -193,9 +199,9 @@ impl World {
     }
 
     pub(super) fn why(&self, node: usize) -> Option<Explanation> {
-        let of = Some(&self.nodes[node]).filter(|of| of.runs(self.now))?;
-        let groups = &of.memory.as_ref()?.groups;
-        groups.explain(&self.master, of.mono(self.now), of.wall(self.now))
+        let sentinel = Some(&self.nodes[node]).filter(|sentinel| sentinel.runs(self.now))?;
+        let groups = &sentinel.memory.as_ref()?.groups;
+        groups.explain(&self.master, sentinel.mono(self.now), sentinel.wall(self.now))
     }
 
     fn is_unproven(&self, node: usize) -> bool {
@@ -204,7 +210,7 @@ impl World {
     }
 
     /// There is no master, and every sentinel's `why` says that no candidate is proven.
-    fn is_held(&self) -> bool {
+    fn is_blocked(&self) -> bool {
         let has_master = self
             .servers
             .process(self.committed_master())

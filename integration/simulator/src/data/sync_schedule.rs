@@ -2,7 +2,7 @@
 
 use super::super::rng::Rng;
 use super::redis::Denied;
-use super::schedule::{At, Fault, Profile, Schedule, Way, busy_stage};
+use super::schedule::{Direction, Fault, Profile, Schedule, Target, critical_moment};
 
 /// Faults begin this much later, so that the first full copies are complete.
 const SETUP_MS: u64 = 3_000;
@@ -25,7 +25,7 @@ impl Schedule {
             .heal_at
             .max(last + 8_000 * u64::from(last >= self.heal_at) + 1);
         if rng.chance(2_000) {
-            self.probe_from = Some(last + 1);
+            self.test_kill_from = Some(last + 1);
             // Delay healing in half of these histories, so that the test kill can overlap another fault.
             self.heal_at += rng.pick(&[0, 15_000]);
         }
@@ -45,7 +45,7 @@ impl Schedule {
             *time += SETUP_MS;
             *fault = match *fault {
                 Fault::ManualMaster { at, .. } | Fault::UnrelatedServer { at, .. } => {
-                    Fault::Kill { at, back: 100 }
+                    Fault::Kill { at, down_ms: 100 }
                 }
                 Fault::ManualReplica { at, .. } => Fault::CutReplication { at, lasts: 5_000 },
                 Fault::Priority { at, priority: 0 } => Fault::Priority { at, priority: 1 },
@@ -63,7 +63,7 @@ impl Schedule {
         let first = self.events.first().map_or(10_000, |(at, _)| *at);
         for _ in 0..rng.range(1, 3) {
             let (at, lasts) = (
-                At::Server(rng.index(self.servers.len())),
+                Target::Server(rng.index(self.servers.len())),
                 rng.range(3_000, 50_000),
             );
             let fault = rng.pick(&[
@@ -85,32 +85,32 @@ impl Schedule {
             coordinated: false,
         };
         let lost = Fault::CutServer {
-            at: At::Server(rng.range(1, count as u64) as usize),
+            at: Target::Server(rng.range(1, count as u64) as usize),
             nodes: u32::MAX,
-            way: Way::Both,
+            direction: Direction::Both,
             lasts: rng.range(10_000, 60_000),
         };
         let restart = Fault::Stop {
-            at: At::Master,
-            back: 100,
+            at: Target::Master,
+            down_ms: 100,
         };
         let mut time = 11_000 + self.down_after;
         let mut events = vec![(10_000, lost), (time, rng.pick(&[restart, switchover]))];
         for _ in 0..rng.range(2, 6) {
             time += rng.range(2_000, 9_000);
-            let (at, back) = (At::Master, rng.range(100, 20_000));
+            let (at, down_ms) = (Target::Master, rng.range(100, 20_000));
             let behind = Fault::CutReplication {
-                at: At::Server(rng.index(count)),
+                at: Target::Server(rng.index(count)),
                 lasts: rng.range(2_000, 20_000),
             };
-            let crash = (time + 1_000, Fault::Kill { at, back });
+            let crash = (time + 1_000, Fault::Kill { at, down_ms });
             match rng.range(0, 6) {
                 0 => events.push((time, switchover)),
                 1 => events.extend([
                     (time, switchover),
                     (
-                        busy_stage(time) + rng.range(0, 30),
-                        Fault::CrashFailoverLeader { lasts: back },
+                        critical_moment(time) + rng.range(0, 30),
+                        Fault::CrashFailoverLeader { lasts: down_ms },
                     ),
                 ]),
                 2 => events.push(crash),

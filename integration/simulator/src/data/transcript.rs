@@ -12,12 +12,12 @@ use super::script;
 use super::world::World;
 
 /// Separates a scenario from its transcript.
-const RULE: &str = "----";
+const SEPARATOR: &str = "----";
 
 /// A scenario file: the script and, below a line of dashes, its expected transcript.
 #[derive(Debug)]
 pub struct Scenario {
-    words: String,
+    source: String,
     schedule: Schedule,
     expected: String,
 }
@@ -29,10 +29,10 @@ impl Scenario {
     ///
     /// A description of the syntax error, with the offending line.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (words, expected) = text.split_once(&format!("{RULE}\n")).unwrap_or((text, ""));
+        let (source, expected) = text.split_once(&format!("{SEPARATOR}\n")).unwrap_or((text, ""));
         Ok(Self {
-            words: words.trim_end().to_owned(),
-            schedule: script::parse(words)?,
+            source: source.trim_end().to_owned(),
+            schedule: script::parse(source)?,
             expected: expected.to_owned(),
         })
     }
@@ -54,56 +54,61 @@ impl Scenario {
     pub fn play(&self, options: &Options) -> (String, Vec<Failure>) {
         let (schedule, seed) = self.schedule.clone().varied(1, options.variation);
         let mut world = World::new(schedule, seed, options.mutant, options.trace);
-        world.told = Some(String::new());
+        world.transcript = Some(String::new());
         let broken = world.run();
-        world.tell_the_end();
-        (world.told.unwrap_or_default(), options.failures(1, broken))
+        world.record_final_state();
+        (world.transcript.unwrap_or_default(), options.failures(1, broken))
     }
 
     /// The text of the file with its transcript replaced.
     #[must_use]
-    pub fn with(&self, transcript: &str) -> String {
-        format!("{}\n{RULE}\n{transcript}", self.words)
+    pub fn with_transcript(&self, transcript: &str) -> String {
+        format!("{}\n{SEPARATOR}\n{transcript}", self.source)
     }
 }
 
 impl World {
-    fn line(&mut self, who: &str, text: &str) {
+    fn record_line(&mut self, actor: &str, text: &str) {
         let now = self.now;
-        if let Some(told) = &mut self.told {
-            let _ = writeln!(told, "{:3}.{:03}  {who:<8} {text}", now / 1_000, now % 1_000);
+        if let Some(transcript) = &mut self.transcript {
+            let _ = writeln!(
+                transcript,
+                "{:3}.{:03}  {actor:<8} {text}",
+                now / 1_000,
+                now % 1_000
+            );
         }
     }
 
     /// Records a fault or another external event.
-    pub(crate) fn happens(&mut self, what: &str) {
-        self.line("--", what);
+    pub(crate) fn record_external(&mut self, text: &str) {
+        self.record_line("--", text);
     }
 
     /// Records an event that a node publishes, and schedules the faults that it triggers.
     pub(crate) fn event(&mut self, node: usize, event: &Event) {
         let name = event.name.as_str();
-        self.say(|| format!("n{node} says {name} {}", event.payload));
-        if self.told.is_some() {
-            self.line(&format!("s{}", node + 1), &format!("{name} {}", event.payload));
+        self.trace_line(|| format!("n{node} says {name} {}", event.payload));
+        if self.transcript.is_some() {
+            self.record_line(&format!("s{}", node + 1), &format!("{name} {}", event.payload));
         }
-        while let Some(waits) = self.schedule.on.iter().position(|(on, ..)| on == name) {
-            let (_, after, fault) = self.schedule.on.remove(waits);
-            self.at(self.now + after, super::world::Event::Now(fault));
+        while let Some(waits) = self.schedule.triggers.iter().position(|(on, ..)| on == name) {
+            let (_, after, fault) = self.schedule.triggers.remove(waits);
+            self.at(self.now + after, super::world::Event::Triggered(fault));
         }
     }
 
     /// Records a command that a server receives. Reads are omitted.
-    pub(crate) fn order(&mut self, node: usize, server: usize, what: &Operation) {
-        if self.told.is_some()
-            && let Some(command) = command(what)
+    pub(crate) fn record_command(&mut self, node: usize, server: usize, operation: &Operation) {
+        if self.transcript.is_some()
+            && let Some(command) = command(operation)
         {
-            self.line(&format!("s{} > r{}", node + 1, server + 1), &command);
+            self.record_line(&format!("s{} > r{}", node + 1, server + 1), &command);
         }
     }
 
     /// Records each server's final role, and how many acknowledged writes were lost.
-    fn tell_the_end(&mut self) {
+    fn record_final_state(&mut self) {
         let master = self.committed_master();
         for server in 0..self.servers.list.len() {
             let role = match self.servers.process(server) {
@@ -122,14 +127,14 @@ impl World {
             } else {
                 ""
             };
-            self.line(&format!("r{}", server + 1), &format!("{role}{committed}"));
+            self.record_line(&format!("r{}", server + 1), &format!("{role}{committed}"));
         }
         let acknowledged: u64 = self.clients.iter().map(|client| client.acknowledged).sum();
         if acknowledged > 0 {
             let data = self.servers.process(master).map(|process| process.data);
-            let there = data.map_or(0, |data| self.servers.history.step(data).writes);
-            let lost = acknowledged.saturating_sub(there);
-            self.line(
+            let kept = data.map_or(0, |data| self.servers.history.step(data).writes);
+            let lost = acknowledged.saturating_sub(kept);
+            self.record_line(
                 "clients",
                 &format!("{acknowledged} writes acknowledged, {lost} of them lost"),
             );
@@ -137,8 +142,8 @@ impl World {
     }
 }
 
-fn command(what: &Operation) -> Option<String> {
-    Some(match what {
+fn command(operation: &Operation) -> Option<String> {
+    Some(match operation {
         Operation::Follow {
             master,
             resume_writes,

@@ -23,13 +23,13 @@ impl Schedule {
         self.events.sort_by_key(|(at, _)| *at);
         for (at, _) in &mut self.events {
             let gap = *at - before.unwrap_or(0);
-            let play = if stretches && before.is_some() {
+            let jitter = if stretches && before.is_some() {
                 gap / GAP_PARTS
             } else {
                 0
             };
             before = Some(*at);
-            moved += rng.range(gap - play, gap + play + 1);
+            moved += rng.range(gap - jitter, gap + jitter + 1);
             *at = moved;
         }
         for end in self.ends_at.iter_mut().chain([&mut self.heal_at]) {

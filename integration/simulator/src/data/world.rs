@@ -19,12 +19,12 @@ use super::super::node::Digest;
 use super::super::rng::Rng;
 use super::client::Client;
 use super::coverage::DataCoverage;
-use super::instances::{SECOND, server_of};
+use super::instances::{SECOND_ADDRESS, server_of};
 use super::invariants::{Invariants, Kind};
 use super::log::{Log, node_id};
 use super::mutants::DataMutant;
 use super::net::Net;
-use super::node::{Commands, Inbound, Memory, Node, Request, Watch, Which};
+use super::node::{Commands, CoreId, Inbound, Memory, Monitor, Node, Request};
 use super::queue::Queue;
 use super::raft::Proposal;
 use super::redis::Process;
@@ -39,18 +39,18 @@ const TICK_MS: u64 = 10;
 pub(crate) enum Event {
     Tick,
     Fault(usize),
-    Now(super::schedule::Fault),
+    Triggered(super::schedule::Fault),
     Heal,
-    Back(usize),
-    Uncut(super::schedule::Fault),
+    RestartNode(usize),
+    EndFault(super::schedule::Fault),
     Start(usize),
     Wake {
         node: usize,
         boot: u64,
-        which: Which,
+        which: CoreId,
         at: u64,
     },
-    Tell {
+    Deliver {
         node: usize,
         boot: u64,
         input: Box<Inbound>,
@@ -77,7 +77,7 @@ pub(crate) enum Event {
         /// Set on the way back.
         reply: Option<String>,
     },
-    Permit {
+    Lease {
         node: usize,
         boot: u64,
         instance: usize,
@@ -148,7 +148,7 @@ pub(crate) struct World {
     pub(crate) mutant: Option<DataMutant>,
     pub(crate) trace: bool,
     /// The transcript of a scenario.
-    pub(crate) told: Option<String>,
+    pub(crate) transcript: Option<String>,
     pub(crate) healed_at: Option<u64>,
     pub(crate) stable_since: Option<u64>,
     pub(crate) number: u64,
@@ -156,7 +156,7 @@ pub(crate) struct World {
     /// When each server last closed its client connections.
     pub(crate) clients_cut_at: Vec<u64>,
     /// When each server's cut from the other servers last began or ended.
-    pub(crate) whole_since: Vec<u64>,
+    pub(crate) cut_changed_at: Vec<u64>,
     /// For each server, when it last closed each node's connections. Commands sent earlier are dropped.
     pub(crate) node_cut_at: Vec<[u64; NODES]>,
     pub(crate) done: bool,
@@ -174,20 +174,20 @@ impl World {
             boot: 0,
             rate: *rate,
             offset: *offset,
-            set_by: 0,
-            stands_until: 0,
+            wall_shift_ms: 0,
+            frozen_until: 0,
             stalls_until: 0,
             starved: 0..0,
             applied: 0,
             published: 0,
-            back_at: 0,
+            restart_at: 0,
             memory: None,
-            heard: [0; NODES],
+            heard_at: [0; NODES],
         });
         let count = schedule.servers.len();
         let mut world = Self {
             nodes: nodes.collect(),
-            net: Net::new(schedule.travel),
+            net: Net::new(schedule.network),
             clients: schedule.clients.iter().map(|every| Client::new(*every)).collect(),
             invariants: Invariants::default(),
             meter: super::outcomes::Meter::default(),
@@ -201,7 +201,7 @@ impl World {
             stable_since: None,
             number: 0,
             clients_cut_at: vec![0; count],
-            whole_since: vec![0; count],
+            cut_changed_at: vec![0; count],
             node_cut_at: vec![[0; NODES]; count],
             done: false,
             paused_at: None,
@@ -211,7 +211,7 @@ impl World {
             servers,
             mutant,
             trace,
-            told: None,
+            transcript: None,
             master,
         };
         world.begin();
@@ -220,7 +220,7 @@ impl World {
 
     fn begin(&mut self) {
         for server in 1..self.servers.list.len() {
-            self.servers.list[server].disk.follows = (!self.is_apart(server)).then_some(0);
+            self.servers.list[server].disk.follows = (!self.is_standalone(server)).then_some(0);
         }
         for server in 0..self.servers.list.len() {
             self.servers.start(server);
@@ -247,7 +247,7 @@ impl World {
         self.number
     }
 
-    pub(crate) fn say(&self, text: impl FnOnce() -> String) {
+    pub(crate) fn trace_line(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:8} {}", self.now, text());
         }
@@ -259,16 +259,16 @@ impl World {
         while let Some((at, event)) = self.queue.pop() {
             self.now = at;
             self.servers.now = at;
-            self.invariants.at(at);
-            if at > end && !self.is_probing() {
+            self.invariants.set_time(at);
+            if at > end && !self.is_after_test_kill() {
                 if self.schedule.ends_at.is_none() {
                     self.not_converged();
                 }
                 break;
             }
             self.digest.mix(at);
-            self.happen(event);
-            self.settle();
+            self.dispatch(event);
+            self.drain_inbox();
             if self.done {
                 break;
             }
@@ -276,16 +276,17 @@ impl World {
         std::mem::take(&mut self.invariants.broken)
     }
 
-    fn happen(&mut self, event: Event) {
+    fn dispatch(&mut self, event: Event) {
         match event {
             Event::Tick => self.tick(),
-            Event::Fault(_) | Event::Heal | Event::Uncut(_) | Event::Start(_) if self.is_probing() => {}
+            Event::Fault(_) | Event::Heal | Event::EndFault(_) | Event::Start(_)
+                if self.is_after_test_kill() => {}
             Event::Fault(_) | Event::Heal if self.is_enabling() => self.at(self.now + 5_000, event),
             Event::Fault(number) => self.fault(self.schedule.events[number].1),
-            Event::Now(fault) => self.fault(fault),
+            Event::Triggered(fault) => self.fault(fault),
             Event::Heal => self.heal(),
-            Event::Back(node) => self.node_back(node),
-            Event::Uncut(fault) => self.uncut(fault),
+            Event::RestartNode(node) => self.restart_node(node),
+            Event::EndFault(fault) => self.end_fault(fault),
             Event::Start(server) => self.start_server(server),
             Event::Wake {
                 node,
@@ -293,10 +294,10 @@ impl World {
                 which,
                 at,
             } => self.woken(node, boot, which, at),
-            Event::Tell { node, boot, input } => {
-                if self.postponed(node, boot) {
-                    let until = self.nodes[node].stands_until;
-                    self.at(until, Event::Tell { node, boot, input });
+            Event::Deliver { node, boot, input } => {
+                if self.is_frozen(node, boot) {
+                    let until = self.nodes[node].frozen_until;
+                    self.at(until, Event::Deliver { node, boot, input });
                 } else if self.nodes[node].boot == boot {
                     self.inbox.push_back((node, *input));
                 }
@@ -304,7 +305,7 @@ impl World {
             Event::Connected { .. }
             | Event::Probe { .. }
             | Event::Info { .. }
-            | Event::Permit { .. }
+            | Event::Lease { .. }
             | Event::Arrives { .. }
             | Event::Answer { .. }
             | Event::Timeout { .. } => self.link_event(event),
@@ -320,7 +321,7 @@ impl World {
                     .is_some_and(|m| m.peers.contains(&from));
                 if self.nodes[to].boot == boot && peer {
                     let input = GroupsInput::Opinions(node_id(from), opinions);
-                    self.tell(to, 0, Inbound::Groups(input));
+                    self.deliver(to, 0, Inbound::Groups(input));
                 }
             }
             Event::AtLeader { .. }
@@ -330,41 +331,41 @@ impl World {
                 self.log_event(event);
             }
             Event::Client(client) => self.client_acts(client),
-            Event::Operator => self.operator_looks(),
+            Event::Operator => self.operator_checks(),
         }
     }
 
     /// Whether the node is still the process `boot`, and is currently frozen.
-    fn postponed(&self, node: usize, boot: u64) -> bool {
-        self.nodes[node].boot == boot && self.now < self.nodes[node].stands_until
+    fn is_frozen(&self, node: usize, boot: u64) -> bool {
+        self.nodes[node].boot == boot && self.now < self.nodes[node].frozen_until
     }
 
     /// Delivers an input after a delay. A frozen node receives it when it resumes.
-    pub(crate) fn tell(&mut self, node: usize, after: u64, input: Inbound) {
+    pub(crate) fn deliver(&mut self, node: usize, after: u64, input: Inbound) {
         let boot = self.nodes[node].boot;
-        let at = (self.now + after).max(self.nodes[node].stands_until);
+        let at = (self.now + after).max(self.nodes[node].frozen_until);
         if at == self.now {
             self.inbox.push_back((node, input));
         } else {
             let input = Box::new(input);
-            self.at(at, Event::Tell { node, boot, input });
+            self.at(at, Event::Deliver { node, boot, input });
         }
     }
 
     fn tick(&mut self) {
         self.servers.tick(self.now);
-        self.judge_news();
+        self.check_full_syncs();
         if self.now % 50 == 0 {
             self.raft_tick();
         }
         if self.now % 100 == 0 {
-            self.watch();
+            self.run_periodic_checks();
         }
         self.expire();
         self.at(self.now + TICK_MS, Event::Tick);
     }
 
-    fn settle(&mut self) {
+    fn drain_inbox(&mut self) {
         let mut rounds = 0;
         while let Some((node, input)) = self.inbox.pop_front() {
             rounds += 1;
@@ -379,7 +380,7 @@ impl World {
                 self.input(node, input);
             }
         }
-        self.judge_news();
+        self.check_full_syncs();
     }
 
     fn input(&mut self, node: usize, input: Inbound) {
@@ -389,24 +390,24 @@ impl World {
         }
     }
 
-    fn woken(&mut self, node: usize, boot: u64, which: Which, at: u64) {
+    fn woken(&mut self, node: usize, boot: u64, which: CoreId, at: u64) {
         if self.nodes[node].boot != boot {
             return;
         }
-        let stands_until = self.nodes[node].stands_until;
+        let frozen_until = self.nodes[node].frozen_until;
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
         let armed = match which {
-            Which::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
-            Which::Groups => Some(&mut memory.groups_wake),
+            CoreId::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
+            CoreId::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed.filter(|armed| **armed == Some(at)) else {
             return;
         };
-        if self.now < stands_until {
-            *armed = Some(stands_until);
-            let at = stands_until;
+        if self.now < frozen_until {
+            *armed = Some(frozen_until);
+            let at = frozen_until;
             return self.at(
                 at,
                 Event::Wake {
@@ -419,14 +420,14 @@ impl World {
         }
         *armed = None;
         let input = match which {
-            Which::Monitor(instance) => Inbound::Monitor(instance, MonitorInput::Timer),
-            Which::Groups => Inbound::Groups(GroupsInput::Timer),
+            CoreId::Monitor(instance) => Inbound::Monitor(instance, MonitorInput::Timer),
+            CoreId::Groups => Inbound::Groups(GroupsInput::Timer),
         };
         self.inbox.push_back((node, input));
     }
 
     /// Arms a timer, unless an earlier one is armed.
-    fn arm(&mut self, node: usize, which: Which, due: Option<MonoTime>) {
+    fn arm(&mut self, node: usize, which: CoreId, due: Option<MonoTime>) {
         let Some(due) = due else { return };
         let at = self.nodes[node].real(due).max(self.now + 1);
         let boot = self.nodes[node].boot;
@@ -434,8 +435,8 @@ impl World {
             return;
         };
         let armed = match which {
-            Which::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
-            Which::Groups => Some(&mut memory.groups_wake),
+            CoreId::Monitor(instance) => memory.monitors.get_mut(&instance).map(|w| &mut w.wake),
+            CoreId::Groups => Some(&mut memory.groups_wake),
         };
         let Some(armed) = armed else { return };
         if armed.is_none_or(|armed| at < armed) {
@@ -457,7 +458,7 @@ impl World {
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
-        let Some(watch) = memory.monitors.get_mut(&instance) else {
+        let Some(monitor) = memory.monitors.get_mut(&instance) else {
             return;
         };
         let mut effects = Vec::new();
@@ -468,15 +469,15 @@ impl World {
                 ..
             }
         );
-        watch.core.step(now, input, &mut effects);
-        let due = watch.core.poll_timeout(now);
+        monitor.core.step(now, input, &mut effects);
+        let due = monitor.core.poll_timeout(now);
         if is_refused {
-            self.judge_unanswered(node, instance);
+            self.check_unanswered(node, instance);
         }
         for effect in effects {
             self.monitor_effect(node, instance, effect);
         }
-        self.arm(node, Which::Monitor(instance), due);
+        self.arm(node, CoreId::Monitor(instance), due);
     }
 
     fn monitor_effect(&mut self, node: usize, instance: usize, effect: MonitorEffect) {
@@ -487,8 +488,8 @@ impl World {
                 timeout_ms,
             } => self.connect(node, instance, generation, timeout_ms),
             MonitorEffect::Disconnect => {
-                if let Some(watch) = self.watch_mut(node, instance) {
-                    watch.link = None;
+                if let Some(monitor) = self.monitor_mut(node, instance) {
+                    monitor.link = None;
                 }
             }
             MonitorEffect::SendProbe {
@@ -509,17 +510,17 @@ impl World {
         }
     }
 
-    pub(crate) fn watch_mut(&mut self, node: usize, instance: usize) -> Option<&mut Watch> {
+    pub(crate) fn monitor_mut(&mut self, node: usize, instance: usize) -> Option<&mut Monitor> {
         self.nodes[node].memory.as_mut()?.monitors.get_mut(&instance)
     }
 
     fn report(&mut self, node: usize, instance: usize) {
-        let Some(facts) = self.watch_mut(node, instance).map(|w| w.core.facts().clone()) else {
+        let Some(facts) = self.monitor_mut(node, instance).map(|w| w.core.facts().clone()) else {
             return;
         };
-        let mut told = facts;
-        self.as_seen(server_of(instance), &mut told);
-        let input = GroupsInput::Instance(self.master.clone(), told.into());
+        let mut reported = facts;
+        self.mutate_facts(server_of(instance), &mut reported);
+        let input = GroupsInput::Instance(self.master.clone(), reported.into());
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
@@ -528,7 +529,10 @@ impl World {
         if self.mutant.is_some() {
             return self.report(node, instance);
         }
-        if let Some(progress) = self.watch_mut(node, instance).map(|w| w.core.facts().progress()) {
+        if let Some(progress) = self
+            .monitor_mut(node, instance)
+            .map(|w| w.core.facts().progress())
+        {
             let address = self.servers.address_of(instance);
             let input = GroupsInput::Progressed(self.master.clone(), address, progress);
             self.inbox.push_back((node, Inbound::Groups(input)));
@@ -543,11 +547,11 @@ impl World {
         let mut effects = Vec::new();
         memory.groups.step(now, wall, input, &mut effects);
         let due = memory.groups.poll_timeout(now);
-        self.judge_announcements(node, &effects);
+        self.check_announcements(node, &effects);
         for effect in effects {
             self.groups_effect(node, effect);
         }
-        self.arm(node, Which::Groups, Some(due));
+        self.arm(node, CoreId::Groups, Some(due));
     }
 
     fn groups_effect(&mut self, node: usize, effect: GroupsEffect) {
@@ -555,7 +559,7 @@ impl World {
         match effect {
             GroupsEffect::Broadcast(opinions) => self.broadcast(node, &opinions),
             GroupsEffect::ProbeLevel(_, probe_level) => {
-                self.say(|| format!("n{node} attention {probe_level:?}"));
+                self.trace_line(|| format!("n{node} attention {probe_level:?}"));
                 if let Some(memory) = self.nodes[node].memory.as_mut() {
                     memory.probe_level = probe_level;
                 }
@@ -568,7 +572,7 @@ impl World {
                 }
                 self.reassign(node);
             }
-            GroupsEffect::Note(command) => self.propose(node, None, command),
+            GroupsEffect::ProposeUntracked(command) => self.propose(node, None, command),
             GroupsEffect::Propose(_, by, command) => self.propose(node, Some(by), command),
             GroupsEffect::Execute {
                 operation,
@@ -585,7 +589,9 @@ impl World {
                     instance = (instance + 1) % self.servers.list.len();
                 }
                 if matches!(what, Operation::Follow { .. }) {
-                    self.say(|| format!("n{node} decides on order {operation}, {}", self.explain(node)));
+                    self.trace_line(|| {
+                        format!("n{node} decides on order {operation}, {}", self.explain(node))
+                    });
                 }
                 let request = Request {
                     operation,
@@ -616,7 +622,7 @@ impl World {
         if let Some(memory) = self.nodes[node].memory.as_mut() {
             memory
                 .monitors
-                .retain(|_, watch| members.contains(&watch.core.facts().address));
+                .retain(|_, monitor| members.contains(&monitor.core.facts().address));
         }
         for address in members.iter() {
             let Some(instance) = self.servers.instance_at(address) else {
@@ -649,14 +655,14 @@ impl World {
                 },
             };
             match memory.monitors.get_mut(&instance) {
-                Some(watch) if watch.assignment == assignment => continue,
-                Some(watch) => {
-                    watch.assignment = assignment.clone();
+                Some(monitor) if monitor.assignment == assignment => continue,
+                Some(monitor) => {
+                    monitor.assignment = assignment.clone();
                     let input = Inbound::Monitor(instance, MonitorInput::Assigned(assignment));
                     self.inbox.push_back((node, input));
                 }
                 None => {
-                    let watch = Watch {
+                    let monitor = Monitor {
                         core: MonitorCore::new(address.clone(), assignment.clone(), now),
                         assignment,
                         link: None,
@@ -665,7 +671,7 @@ impl World {
                         commands: Commands::default(),
                         wake: None,
                     };
-                    memory.monitors.insert(instance, watch);
+                    memory.monitors.insert(instance, monitor);
                     self.inbox
                         .push_back((node, Inbound::Monitor(instance, MonitorInput::Timer)));
                 }
@@ -675,15 +681,15 @@ impl World {
 
     /// Starts a node from its applied state, or from up to two entries earlier.
     pub(crate) fn start_node(&mut self, node: usize) {
-        let again = self.rng.range(0, 3) as usize;
-        let of = &mut self.nodes[node];
-        of.applied = of.applied.saturating_sub(again);
-        of.boot += 1;
-        of.stands_until = 0;
-        of.heard = [0; NODES];
-        let state = Arc::clone(&self.log.states[of.applied]);
-        let now = of.mono(self.now);
-        of.memory = Some(Box::new(Memory {
+        let replayed = self.rng.range(0, 3) as usize;
+        let sentinel = &mut self.nodes[node];
+        sentinel.applied = sentinel.applied.saturating_sub(replayed);
+        sentinel.boot += 1;
+        sentinel.frozen_until = 0;
+        sentinel.heard_at = [0; NODES];
+        let state = Arc::clone(&self.log.states[sentinel.applied]);
+        let now = sentinel.mono(self.now);
+        sentinel.memory = Some(Box::new(Memory {
             monitors: BTreeMap::new(),
             groups: Engine::new(node_id(node), state, now),
             groups_wake: None,
@@ -692,8 +698,8 @@ impl World {
             raft: None,
             fresh_until: None,
             peers: BTreeSet::new(),
-            told_peers: false,
-            asked: BTreeMap::new(),
+            peers_reported: false,
+            pending_failovers: BTreeMap::new(),
             is_holding: false,
         }));
         self.reassign(node);
@@ -708,8 +714,8 @@ impl World {
     }
 
     /// Whether the scenario deliberately keeps this server outside the committed master's group.
-    pub(crate) fn is_apart(&self, server: usize) -> bool {
-        let apart = &self.schedule.apart;
+    pub(crate) fn is_standalone(&self, server: usize) -> bool {
+        let apart = &self.schedule.standalone;
         !apart.is_empty() && apart.contains(&server) != apart.contains(&self.committed_master())
     }
 
@@ -738,7 +744,7 @@ fn first_state(
     options.down_after_ms = schedule.down_after;
     options.crash_down_after_ms = schedule.crash_down_after;
     options.failover_timeout_ms = schedule.failover_timeout;
-    options.replica_witness = schedule.witness;
+    options.replica_witness = schedule.replica_witness;
     options.is_sync = schedule.durability.is_sync();
     options.data_park = schedule.park;
     options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
@@ -750,8 +756,9 @@ fn first_state(
         myid: SentinelId::from_bytes([node as u8 + 1; 20]),
         address: HostPort::new(format!("10.1.0.{}", node + 1), 26379),
     });
-    let is_known = |server: &usize| !schedule.apart.contains(server) && !schedule.unknown.contains(server);
-    let twice = schedule.known_twice.iter().map(|server| server + SECOND);
+    let is_known =
+        |server: &usize| !schedule.standalone.contains(server) && !schedule.unknown.contains(server);
+    let twice = schedule.known_twice.iter().map(|server| server + SECOND_ADDRESS);
     let known = (1..servers.list.len()).filter(is_known).chain(twice);
     let monitor = Command::Monitor {
         master: master.clone(),
@@ -765,16 +772,16 @@ fn first_state(
         replicas: known.map(|instance| servers.address_of(instance)).collect(),
         at: WallTime(1),
     };
-    let settle = Command::EnableFailover {
+    let enable = Command::EnableFailover {
         master: master.clone(),
     };
     let mut state = State::default();
     Arc::make_mut(&mut state.membership).cluster_id = 1;
-    state.understood = match schedule.durability {
+    state.log_version = match schedule.durability {
         super::Durability::WithoutStrays => sentinel_proto::peer::STRAYS_SINCE - 1,
         _ => sentinel_proto::peer::LOG_VERSION,
     };
-    for (index, command) in (1..).zip(members.chain([monitor, replicas, settle])) {
+    for (index, command) in (1..).zip(members.chain([monitor, replicas, enable])) {
         let _ = apply(&mut state, index, &command);
     }
     state

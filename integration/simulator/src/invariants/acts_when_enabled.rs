@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 
 use sentinel_proto::types::MasterName;
 
-use super::Actor;
+use super::ActingLeader;
 
-pub(super) fn acting(enabled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor]) -> Result<(), String> {
+pub(super) fn acting(
+    enabled: &BTreeMap<u64, Vec<MasterName>>,
+    actors: &[ActingLeader],
+) -> Result<(), String> {
     let not_enabled = actors.iter().find(|actor| {
         let names = enabled.get(&actor.cluster_id);
         !names.is_some_and(|names| names.iter().any(|n| n.as_str() == format!("name{}", actor.name)))

@@ -10,7 +10,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 /// A Raft leader's proposal to enable failover for a master.
 #[derive(Debug)]
-pub(crate) struct Enables {
+pub(crate) struct EnableProposal {
     pub(crate) master: MasterName,
     /// The master's config epoch in the leader's state.
     pub(crate) config_epoch: u64,
@@ -18,17 +18,18 @@ pub(crate) struct Enables {
     pub(crate) members: BTreeSet<NodeId>,
 }
 
-impl Enables {
+impl EnableProposal {
     /// Returns `None` if the leader has unapplied committed entries. They precede the proposal, and may import the newer file.
     pub(crate) fn new<'a>(
         raft: &RaftFacts,
         master: MasterName,
-        said: impl Iterator<Item = &'a Statement>,
+        statements: impl Iterator<Item = &'a Statement>,
     ) -> Option<Self> {
         if raft.state.last_applied < raft.committed {
             return None;
         }
-        let members = said.filter(|said| said.cluster_id == raft.cluster_id && raft.config.has(said.raft_id));
+        let members =
+            statements.filter(|said| said.cluster_id == raft.cluster_id && raft.config.has(said.raft_id));
         Some(Self {
             config_epoch: raft
                 .state

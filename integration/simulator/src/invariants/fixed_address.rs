@@ -8,7 +8,7 @@ use crate::raft_log::Payload;
 use crate::raft_model::Applied;
 
 pub(super) fn applied(applied: &Applied) -> Result<(), String> {
-    let Payload::Command(Command::Import { master, .. } | Command::Claim { master, .. }) =
+    let Payload::Command(Command::Import { master, .. } | Command::CorrectAddress { master, .. }) =
         &applied.entry.payload
     else {
         return Ok(());

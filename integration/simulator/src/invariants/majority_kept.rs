@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::types::NodeId;
 
-use crate::raft_log::{Payload, Votes};
+use crate::raft_log::{Payload, RaftConfig};
 use crate::raft_model::Applied;
 
 #[derive(Debug, Default)]
 pub(crate) struct MajorityKept {
     /// The last committed configuration and its log index, by cluster ID.
-    votes: BTreeMap<u64, (u64, Votes)>,
+    votes: BTreeMap<u64, (u64, RaftConfig)>,
     left: BTreeMap<u64, BTreeSet<NodeId>>,
     enabled: BTreeSet<u64>,
     wiped: BTreeSet<NodeId>,
@@ -21,7 +21,7 @@ pub(crate) struct MajorityKept {
 
 impl MajorityKept {
     pub(crate) fn applied(&mut self, applied: &Applied) {
-        if let Payload::Votes(votes) = &applied.entry.payload {
+        if let Payload::Config(votes) = &applied.entry.payload {
             let last = self.votes.entry(applied.cluster_id).or_default();
             if applied.index >= last.0 {
                 *last = (applied.index, votes.clone());
@@ -32,7 +32,7 @@ impl MajorityKept {
         }
     }
 
-    pub(crate) fn half_made(&mut self, raft_id: NodeId, cluster_id: u64) {
+    pub(crate) fn left_half_formed(&mut self, raft_id: NodeId, cluster_id: u64) {
         self.left.entry(cluster_id).or_default().insert(raft_id);
     }
 
@@ -41,19 +41,19 @@ impl MajorityKept {
     }
 
     /// The last committed configuration of a cluster.
-    pub(crate) fn votes(&self, cluster_id: u64) -> Option<&Votes> {
+    pub(crate) fn votes(&self, cluster_id: u64) -> Option<&RaftConfig> {
         self.votes.get(&cluster_id).map(|(_, votes)| votes)
     }
 
     /// Runs at the end of a history. `disk_exists` says whether a disk with this cluster ID and Raft ID still exists.
-    pub(crate) fn check(&self, is_there: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
+    pub(crate) fn check(&self, disk_exists: impl Fn(u64, NodeId) -> bool) -> Result<(), String> {
         for cluster_id in &self.enabled {
             let (Some(votes), Some(left)) = (self.votes(*cluster_id), self.left.get(cluster_id)) else {
                 continue;
             };
-            let there = |node: NodeId| is_there(*cluster_id, node);
-            let but_for_those = |node: NodeId| there(node) || left.contains(&node);
-            if !votes.is_majority(there) && votes.is_majority(but_for_those) {
+            let exists = |node: NodeId| disk_exists(*cluster_id, node);
+            let exists_or_left = |node: NodeId| exists(node) || left.contains(&node);
+            if !votes.is_majority(exists) && votes.is_majority(exists_or_left) {
                 return Err(format!(
                     "the settled group {:x} lost its majority because members left it as half-made",
                     cluster_id >> 48

@@ -27,7 +27,7 @@ pub(crate) struct Merged {
     published: BTreeMap<PublicKey, Published>,
     in_reach_ms: BTreeMap<Claim, u64>,
     /// The claims of sentinels that have joined the first cluster.
-    pub(crate) brought: BTreeSet<Claim>,
+    pub(crate) joined_claims: BTreeSet<Claim>,
     /// An operator has asked to remove a master.
     pub(crate) has_removal: bool,
 }
@@ -39,7 +39,7 @@ fn values(group: &Group) -> [u64; 2] {
 impl Merged {
     /// Checks and records the state that a member publishes. `is_branch` says whether a cluster has the same origin. Returns the
     /// member's previous state, if that belonged to another branch.
-    pub(crate) fn shows(
+    pub(crate) fn check_published(
         &mut self,
         key: PublicKey,
         state: &Arc<State>,
@@ -91,7 +91,7 @@ impl Merged {
                 state
                     .audit
                     .entries()
-                    .any(|entry| entry.what.ends_with(&format!(" {value}")))
+                    .any(|entry| entry.summary.ends_with(&format!(" {value}")))
             };
             // Of two concurrent changes, either may win.
             let is_revert = before.values.contains(&new) && !has_lost(&before.state, new);
@@ -114,7 +114,8 @@ impl Merged {
 
     /// The first cluster has overwritten a master that accepted writes under the second.
     pub(crate) fn overwrites(&self, claim: &Claim) -> Result<(), String> {
-        match self.brought.contains(claim) || self.in_reach_ms.get(claim).is_some_and(|ms| *ms >= MEETING_MS)
+        match self.joined_claims.contains(claim)
+            || self.in_reach_ms.get(claim).is_some_and(|ms| *ms >= MEETING_MS)
         {
             true => Err(format!(
                 "group {:x} overwrote the unprotected master of {:x}",

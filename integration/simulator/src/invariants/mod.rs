@@ -26,7 +26,7 @@ use super::raft_log::Payload;
 use super::raft_model::Applied;
 use super::schedule::Schedule;
 
-pub(crate) use one_acts::Actor;
+pub(crate) use one_acts::ActingLeader;
 
 /// The state of all invariant checkers.
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ pub(crate) struct Invariants {
     one_log: one_log::OneLog,
     nothing_lost: nothing_lost::NothingLost,
     majority_kept: majority_kept::MajorityKept,
-    one_settles: one_enables::OneEnables,
-    order: precedence::Precedence,
+    one_enables: one_enables::OneEnables,
+    precedence: precedence::Precedence,
     one_acts: one_acts::OneActs,
     pub(crate) succession: succession::Succession,
     pub(crate) merged: merged::Merged,
@@ -64,17 +64,17 @@ impl Invariants {
                 cluster_id,
                 rank,
             } => {
-                self.order.enters(cluster_id, rank);
+                self.precedence.enters(cluster_id, rank);
                 let result = self.one_log.enters(raft_id, cluster_id);
                 self.check(result);
             }
             Note::Leaves {
                 raft_id,
                 cluster_id,
-                half_made,
+                half_formed,
             } => {
-                if half_made {
-                    self.majority_kept.half_made(raft_id, cluster_id);
+                if half_formed {
+                    self.majority_kept.left_half_formed(raft_id, cluster_id);
                 }
             }
             Note::Rebuilds { old, new: _, kept } => {
@@ -89,7 +89,7 @@ impl Invariants {
             }
             Note::Deserts(cluster_id) => self.check(self.succession.deserts(cluster_id)),
             Note::Enables(_) | Note::Promotes(_) => {}
-            Note::Broken(what) => self.check(Err(format!("{what} (n{node})"))),
+            Note::Broken(message) => self.check(Err(format!("{message} (n{node})"))),
         }
     }
 
@@ -119,12 +119,12 @@ impl Invariants {
             let enabled = self.enabled.entry(applied.cluster_id).or_default();
             enabled.extend(new.iter().cloned());
         }
-        let based = matches!(applied.entry.payload, Payload::Base(_));
-        for name in new.iter().filter(|_| !based) {
-            let result = self.one_settles.enabled(name, applied.cluster_id, schedule);
+        let is_base = matches!(applied.entry.payload, Payload::Base(_));
+        for name in new.iter().filter(|_| !is_base) {
+            let result = self.one_enables.enabled(name, applied.cluster_id, schedule);
             self.check(result);
         }
-        let result = self.order.applied(applied, &self.enabled);
+        let result = self.precedence.applied(applied, &self.enabled);
         self.check(result);
         self.check(epochs::applied(applied));
         self.check(fixed_address::applied(applied));
@@ -135,8 +135,8 @@ impl Invariants {
     pub(crate) fn acting(
         &mut self,
         now: u64,
-        actors: &[Actor],
-        hear: impl Fn(&Actor, &Actor) -> bool,
+        actors: &[ActingLeader],
+        hear: impl Fn(&ActingLeader, &ActingLeader) -> bool,
     ) -> bool {
         let result = acts_when_enabled::acting(&self.enabled, actors);
         self.check(result);
@@ -181,7 +181,7 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         }
         (Command::Suspend { .. }, None) => coverage.note("suspend applied"),
         (Command::Merge(step), None) => merge_notes(step).for_each(|note| coverage.note(note)),
-        (Command::Claim { .. }, None) => coverage.note("claim applied"),
+        (Command::CorrectAddress { .. }, None) => coverage.note("claim applied"),
         (Command::Import { master, .. }, None) => {
             let address = |state: &sentinel_core::commit::State| {
                 state.groups.get(master).map(|group| group.address.clone())
@@ -197,14 +197,14 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
 
 fn merge_notes(step: &MergeStep) -> impl Iterator<Item = &'static str> {
     let notes = match step {
-        MergeStep::Hold(_) => vec![(true, "merge holds")],
+        MergeStep::Suspend(_) => vec![(true, "merge holds")],
         MergeStep::Lost(..) => vec![(true, "merge loses a change")],
         MergeStep::Master(merged) => vec![
             (merged.adopted.is_some(), "merge adopts a master"),
             (!merged.options.is_empty(), "merge takes an option"),
             (!merged.protected.is_empty(), "merge protects a server"),
         ],
-        MergeStep::Done { .. } | MergeStep::Release => Vec::new(),
+        MergeStep::Done { .. } | MergeStep::Resume => Vec::new(),
     };
     notes
         .into_iter()

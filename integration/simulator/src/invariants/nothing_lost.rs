@@ -11,17 +11,17 @@ pub(crate) struct NothingLost {
     /// Entry IDs by cluster ID and log index.
     committed: BTreeMap<u64, BTreeMap<u64, u64>>,
     /// The clusters that were rebuilt.
-    anew: BTreeSet<u64>,
+    rebuilt: BTreeSet<u64>,
 }
 
 impl NothingLost {
     pub(crate) fn applied(&mut self, applied: &Applied) {
-        let group = self.committed.entry(applied.cluster_id).or_default();
-        group.insert(applied.index, applied.entry.id);
+        let entries = self.committed.entry(applied.cluster_id).or_default();
+        entries.insert(applied.index, applied.entry.id);
     }
 
     pub(crate) fn rebuilds(&mut self, old: u64, kept: &[u64]) -> Result<(), String> {
-        if !self.anew.insert(old) {
+        if !self.rebuilt.insert(old) {
             return Err(format!("group {:x} was made anew twice", old >> 48));
         }
         let lost = self

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 /// The time allowed to hear the other cluster's hello (5 s), connect to it, and commit the suspension.
-const LONGEST_MS: u64 = 15_000;
+const MAX_OVERLAP_MS: u64 = 15_000;
 
 /// A Raft leader that may act on a master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Actor {
+pub(crate) struct ActingLeader {
     pub(crate) cluster_id: u64,
     pub(crate) node: usize,
     /// The index of the master.
@@ -26,18 +26,18 @@ impl OneActs {
     pub(crate) fn acting(
         &mut self,
         now: u64,
-        actors: &[Actor],
-        hear: impl Fn(&Actor, &Actor) -> bool,
+        actors: &[ActingLeader],
+        hear: impl Fn(&ActingLeader, &ActingLeader) -> bool,
     ) -> (bool, Result<(), String>) {
         let mut pairs = BTreeMap::new();
-        let mut side_by_side = false;
+        let mut overlaps = false;
         let mut result = Ok(());
         for (at, a) in actors.iter().enumerate() {
             for b in actors.iter().skip(at + 1) {
                 if a.name != b.name || a.cluster_id == b.cluster_id {
                     continue;
                 }
-                side_by_side = true;
+                overlaps = true;
                 if !hear(a, b) {
                     continue;
                 }
@@ -48,7 +48,7 @@ impl OneActs {
                 );
                 let since = self.since.get(&pair).copied().unwrap_or(now);
                 pairs.insert(pair, since);
-                if now - since > LONGEST_MS {
+                if now - since > MAX_OVERLAP_MS {
                     result = Err(format!(
                         "groups {:x} and {:x} act side by side on name {} for {} ms",
                         pair.0 >> 48,
@@ -60,6 +60,6 @@ impl OneActs {
             }
         }
         self.since = pairs;
-        (side_by_side, result)
+        (overlaps, result)
     }
 }

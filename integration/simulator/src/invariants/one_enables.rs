@@ -21,7 +21,7 @@ impl OneEnables {
         schedule: &Schedule,
     ) -> Result<(), String> {
         let before = self.by.insert(name.clone(), cluster_id);
-        let hears = schedule.kind != Kind::Chaos && schedule.refused == 0;
+        let hears = schedule.kind != Kind::Chaos && schedule.hellos_refused == 0;
         match before.filter(|before| *before != cluster_id && hears) {
             Some(_) => Err(format!("two groups settled {name} although all hear each other")),
             None => Ok(()),

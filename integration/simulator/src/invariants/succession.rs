@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use sentinel_core::membership::RebuildCause;
 use sentinel_proto::types::NodeId;
 
-use crate::raft_log::Votes;
+use crate::raft_log::RaftConfig;
 
 /// A survivor has started a successor cluster.
 #[derive(Debug)]
-pub(crate) struct Succeeds {
+pub(crate) struct SuccessorStarted {
     pub(crate) old: u64,
     pub(crate) new: u64,
     pub(crate) survivor: NodeId,
@@ -31,7 +31,11 @@ pub(crate) struct Succession {
 
 impl Succession {
     /// `votes` is the old cluster's last committed configuration.
-    pub(crate) fn succeeds(&mut self, event: &Succeeds, votes: Option<&Votes>) -> Result<(), String> {
+    pub(crate) fn succeeds(
+        &mut self,
+        event: &SuccessorStarted,
+        votes: Option<&RaftConfig>,
+    ) -> Result<(), String> {
         self.parents.insert(event.new, event.old);
         if event.cause != RebuildCause::Automatic {
             self.ended.insert(event.old);

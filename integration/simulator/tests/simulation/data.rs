@@ -1,6 +1,6 @@
 //! Runs the failover simulation, and checks its invariants, coverage, detection of mutations, and determinism.
 
-use simulator::data::{DataMutant, Durability, InvariantKind, Options, noticed_where_known, run, run_many};
+use simulator::data::{DataMutant, Durability, InvariantKind, Options, detect_in_known_case, run, run_many};
 
 /// `make sim` runs 20,000.
 const HISTORIES: u64 = 2_000;
@@ -16,7 +16,7 @@ fn histories_break_no_invariant() {
         println!(
             "seed {}: {}\n  cargo run --release -p simulator -- --data --seed {} --invariants {} --trace",
             failure.seed,
-            failure.what,
+            failure.message,
             failure.seed,
             failure.kind.name()
         );
@@ -62,7 +62,7 @@ fn an_override_remembers_strays_before_the_ledger_is_upgraded() {
 fn every_mutation_is_detected() {
     let mut unnoticed = Vec::new();
     for (name, mutant) in DataMutant::all() {
-        match noticed_where_known(mutant) {
+        match detect_in_known_case(mutant) {
             Some((median, _)) => println!("{name:22} in {median} variations on the median"),
             None => unnoticed.push(name),
         }

@@ -15,7 +15,7 @@ fn histories_break_no_invariant() {
     for failure in &sum.failures {
         println!(
             "seed {}: {}\n  cargo run --release -p simulator -- --seed {} --trace",
-            failure.seed, failure.what, failure.seed
+            failure.seed, failure.message, failure.seed
         );
     }
     assert_eq!(sum.failed, 0, "of {} histories", sum.histories);

@@ -24,13 +24,13 @@ fn scenarios_match_their_transcripts() {
         wrong.extend(
             broken
                 .into_iter()
-                .map(|failure| format!("{name}: {}", failure.what)),
+                .map(|failure| format!("{name}: {}", failure.message)),
         );
         if transcript == scenario.expected() {
             continue;
         }
         if update {
-            std::fs::write(file, scenario.with(&transcript)).unwrap();
+            std::fs::write(file, scenario.with_transcript(&transcript)).unwrap();
             continue;
         }
         let mut lines = transcript.lines().zip(scenario.expected().lines());

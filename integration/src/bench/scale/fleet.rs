@@ -11,10 +11,10 @@ pub(super) const SERVERS: usize = 3;
 /// All simulated servers use this port, each on its own IP address.
 pub(super) const PORT: u16 = 6379;
 /// Bytes a second that clients write to each master.
-const WRITTEN: u64 = 1_000;
+const BYTES_PER_S: u64 = 1_000;
 const NO_ID: &str = "0000000000000000000000000000000000000000";
 /// The sections of INFO that no sentinel reads, as Redis 7.0 fills them.
-const UNREAD: &str = include_str!("info.txt");
+const INFO_PADDING: &str = include_str!("info.txt");
 
 /// Address of server `index` of group `group`; `net` tells runs apart.
 #[must_use]
@@ -30,10 +30,10 @@ pub(super) struct Server {
     address: Ipv4Addr,
     run_id: String,
     /// The configured master, or `None` if this server is a master.
-    follows: Option<Ipv4Addr>,
-    id: String,
+    replica_of: Option<Ipv4Addr>,
+    replid: String,
     /// The previous replication ID, and the offset at which it ended.
-    former: Option<(String, u64)>,
+    replid2: Option<(String, u64)>,
     /// Its offset at `since_ms`.
     offset: u64,
     since_ms: u64,
@@ -48,7 +48,7 @@ pub(super) struct Fleet {
     servers: Vec<Server>,
     /// The index of this fleet's first server among the servers of all processes.
     first: usize,
-    ids: u64,
+    last_id: u64,
 }
 
 impl Fleet {
@@ -58,7 +58,7 @@ impl Fleet {
         let mut fleet = Self {
             servers: Vec::new(),
             first: first * SERVERS,
-            ids: u64::try_from(first * SERVERS * 1_000).unwrap_or(0),
+            last_id: u64::try_from(first * SERVERS * 1_000).unwrap_or(0),
         };
         for group in first..first + groups {
             let id = fleet.fresh_id();
@@ -67,9 +67,9 @@ impl Fleet {
                 fleet.servers.push(Server {
                     address: address(net, group, index),
                     run_id,
-                    follows: (index > 0).then(|| address(net, group, 0)),
-                    id: id.clone(),
-                    former: None,
+                    replica_of: (index > 0).then(|| address(net, group, 0)),
+                    replid: id.clone(),
+                    replid2: None,
                     offset: 100_000,
                     since_ms: 0,
                     unlinked_ms: None,
@@ -93,10 +93,10 @@ impl Fleet {
     }
 
     fn fresh_id(&mut self) -> String {
-        self.ids += 1;
+        self.last_id += 1;
         // Vary the leading digits too, as real IDs do.
-        let high = self.ids.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        format!("{high:016x}{:024x}", self.ids)
+        let high = self.last_id.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        format!("{high:016x}{:024x}", self.last_id)
     }
 
     fn group_of(server: usize) -> std::ops::Range<usize> {
@@ -109,11 +109,11 @@ impl Fleet {
         let address = self.address_of(server);
         Self::group_of(server).filter(move |other| {
             let other = self.servers.get(*other);
-            other.is_some_and(|o| o.alive && o.follows == address && o.unlinked_ms.is_none())
+            other.is_some_and(|o| o.alive && o.replica_of == address && o.unlinked_ms.is_none())
         })
     }
 
-    fn at(&self, address: Ipv4Addr) -> Option<usize> {
+    fn index_of(&self, address: Ipv4Addr) -> Option<usize> {
         let [.., high, low] = address.octets();
         let number = usize::from(high) * 256 + usize::from(low);
         let server = number.checked_sub(self.first)?;
@@ -121,21 +121,21 @@ impl Fleet {
     }
 
     fn master_of(&self, server: &Server) -> Option<&Server> {
-        self.servers.get(self.at(server.follows?)?)
+        self.servers.get(self.index_of(server.replica_of?)?)
     }
 
     fn offset(&self, server: &Server, now_ms: u64) -> u64 {
         match self.master_of(server).filter(|_| server.unlinked_ms.is_none()) {
-            Some(master) if master.follows.is_none() => self.offset(master, now_ms),
-            None if server.follows.is_none() => {
-                server.offset + now_ms.saturating_sub(server.since_ms) * WRITTEN / 1_000
+            Some(master) if master.replica_of.is_none() => self.offset(master, now_ms),
+            None if server.replica_of.is_none() => {
+                server.offset + now_ms.saturating_sub(server.since_ms) * BYTES_PER_S / 1_000
             }
             _ => server.offset,
         }
     }
 
     /// Stores the server's current offset, so that it survives a change of role or link.
-    fn settle(&mut self, server: usize, now_ms: u64) {
+    fn store_offset(&mut self, server: usize, now_ms: u64) {
         let Some(offset) = self.servers.get(server).map(|s| self.offset(s, now_ms)) else {
             return;
         };
@@ -147,12 +147,12 @@ impl Fleet {
     /// Simulates `kill -9`.
     pub(super) fn kill(&mut self, server: usize, now_ms: u64) {
         for replica in self.replicas(server).collect::<Vec<_>>() {
-            self.settle(replica, now_ms);
+            self.store_offset(replica, now_ms);
             if let Some(replica) = self.servers.get_mut(replica) {
                 replica.unlinked_ms = Some(now_ms);
             }
         }
-        self.settle(server, now_ms);
+        self.store_offset(server, now_ms);
         if let Some(server) = self.servers.get_mut(server) {
             server.alive = false;
         }
@@ -164,9 +164,9 @@ impl Fleet {
         let Some(revived) = self.servers.get_mut(server).filter(|s| !s.alive) else {
             return;
         };
-        let former = std::mem::replace(&mut revived.id, id);
-        revived.former = Some((former, revived.offset));
-        (revived.run_id, revived.alive, revived.follows) = (run_id, true, None);
+        let former = std::mem::replace(&mut revived.replid, id);
+        revived.replid2 = Some((former, revived.offset));
+        (revived.run_id, revived.alive, revived.replica_of) = (run_id, true, None);
         (revived.since_ms, revived.unlinked_ms) = (now_ms, None);
         self.relink(server, now_ms);
     }
@@ -178,9 +178,9 @@ impl Fleet {
         };
         for other in Self::group_of(server) {
             if let Some(other) = self.servers.get_mut(other) {
-                let follows = other.alive && other.follows == Some(master.address);
-                if follows && master.alive && master.follows.is_none() {
-                    (other.id, other.former) = (master.id.clone(), master.former.clone());
+                let follows = other.alive && other.replica_of == Some(master.address);
+                if follows && master.alive && master.replica_of.is_none() {
+                    (other.replid, other.replid2) = (master.replid.clone(), master.replid2.clone());
                     (other.unlinked_ms, other.since_ms) = (None, now_ms);
                 }
             }
@@ -188,19 +188,19 @@ impl Fleet {
     }
 
     /// Applies `REPLICAOF`. `None` means `NO ONE`.
-    pub(super) fn follow(&mut self, server: usize, master: Option<Ipv4Addr>, now_ms: u64) {
-        self.settle(server, now_ms);
+    pub(super) fn set_master(&mut self, server: usize, master: Option<Ipv4Addr>, now_ms: u64) {
+        self.store_offset(server, now_ms);
         let id = self.fresh_id();
-        let Some(changed) = self.servers.get_mut(server).filter(|s| s.follows != master) else {
+        let Some(changed) = self.servers.get_mut(server).filter(|s| s.replica_of != master) else {
             return;
         };
-        changed.follows = master;
+        changed.replica_of = master;
         changed.unlinked_ms = master.map(|_| now_ms);
         if master.is_none() {
-            let former = std::mem::replace(&mut changed.id, id);
-            changed.former = Some((former, changed.offset + 1));
+            let former = std::mem::replace(&mut changed.replid, id);
+            changed.replid2 = Some((former, changed.offset + 1));
         }
-        let followed = master.and_then(|address| self.at(address));
+        let followed = master.and_then(|address| self.index_of(address));
         self.relink(followed.unwrap_or(server), now_ms);
     }
 
@@ -208,7 +208,7 @@ impl Fleet {
     #[must_use]
     pub(super) fn masters(&self) -> Vec<usize> {
         let servers = self.servers.iter().enumerate();
-        let masters = servers.filter(|(_, s)| s.alive && s.follows.is_none());
+        let masters = servers.filter(|(_, s)| s.alive && s.replica_of.is_none());
         masters.map(|(server, _)| server).collect()
     }
 
@@ -219,7 +219,7 @@ impl Fleet {
             return Role::Master(0, Vec::new());
         };
         let offset = self.offset(this, now_ms);
-        match this.follows {
+        match this.replica_of {
             None => Role::Master(
                 offset,
                 self.replicas(server).filter_map(|r| self.address_of(r)).collect(),
@@ -257,7 +257,7 @@ impl Fleet {
     ) -> std::fmt::Result {
         let offset = self.offset(this, now_ms);
         text.push_str("# Replication\r\n");
-        match this.follows {
+        match this.replica_of {
             None => write!(text, "role:master\r\n")?,
             Some(master) => {
                 let up = this.unlinked_ms.is_none();
@@ -290,14 +290,14 @@ impl Fleet {
                 "slave{number}:ip={ip},port={PORT},state=online,offset={offset},lag=0\r\n"
             )?;
         }
-        let (former, second) = match &this.former {
+        let (former, second) = match &this.replid2 {
             Some((id, offset)) => (id.as_str(), offset.to_string()),
             None => (NO_ID, "-1".to_owned()),
         };
         write!(
             text,
             "master_failover_state:no-failover\r\nmaster_replid:{}\r\n",
-            this.id
+            this.replid
         )?;
         write!(text, "master_replid2:{former}\r\nmaster_repl_offset:{offset}\r\n")?;
         write!(text, "second_repl_offset:{second}\r\nrepl_backlog_active:1\r\n")?;
@@ -322,7 +322,7 @@ fn write_head(text: &mut String, this: &Server, now_ms: u64) -> std::fmt::Result
         now_ms * 1_000
     )?;
     text.push_str("executable:/usr/bin/redis-server\r\nconfig_file:/etc/redis/redis.conf\r\n\r\n");
-    for line in UNREAD.lines() {
+    for line in INFO_PADDING.lines() {
         text.push_str(line);
         text.push_str("\r\n");
     }
@@ -353,13 +353,13 @@ mod tests {
         assert_eq!(fleet.masters(), [0, 3]);
         fleet.kill(0, 1_000);
         assert_eq!(fleet.role(1, 2_000), Role::Replica(at(0), false, 101_000));
-        fleet.follow(1, None, 2_000);
-        fleet.follow(2, Some(at(1)), 2_000);
+        fleet.set_master(1, None, 2_000);
+        fleet.set_master(2, Some(at(1)), 2_000);
         assert_eq!(fleet.role(1, 3_000), Role::Master(102_000, vec![at(2)]));
         assert_eq!(fleet.role(2, 3_000), Role::Replica(at(1), true, 102_000));
         fleet.revive(0, 3_000);
         assert_eq!(fleet.masters(), [0, 1, 3]);
-        fleet.follow(0, Some(at(1)), 3_000);
+        fleet.set_master(0, Some(at(1)), 3_000);
         assert_eq!(fleet.role(0, 3_000), Role::Replica(at(1), true, 102_000));
         let info = sentinel_proto::info::InstanceReport::parse(fleet.info(1, true, 3_000));
         assert_eq!((info.keys, info.replicas.len()), (Some(1_000), 2));

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::models::Models;
-use super::run::Seen;
-use super::sentinels::{Sentinels, Watched, name};
+use super::models::SimulatedServers;
+use super::run::EventTimes;
+use super::sentinels::{SentinelConfig, Sentinels, name};
 use crate::harness::sentinel::Program;
 use crate::harness::time::{ms_between, ms_since, now, pause_ms};
 
@@ -28,7 +28,7 @@ pub struct CpuContention {
     /// How long all masters stay healthy before one is killed.
     pub length: Duration,
     /// The timeout for startup and for the final failover.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// Threads that spin until this is dropped.
@@ -36,19 +36,19 @@ struct Hogs(Arc<AtomicBool>, Vec<JoinHandle<()>>);
 
 impl Hogs {
     fn start(count: usize) -> Self {
-        let goes_on = Arc::new(AtomicBool::new(true));
-        let hog = |goes_on: Arc<AtomicBool>| {
+        let is_running = Arc::new(AtomicBool::new(true));
+        let hog = |is_running: Arc<AtomicBool>| {
             let mut sum = 0u64;
-            while goes_on.load(Ordering::Relaxed) {
+            while is_running.load(Ordering::Relaxed) {
                 sum = black_box(sum.wrapping_add(1));
             }
         };
         let start = |_| {
-            let goes_on = Arc::clone(&goes_on);
-            spawn(move || hog(goes_on))
+            let is_running = Arc::clone(&is_running);
+            spawn(move || hog(is_running))
         };
         let hogs = (0..count).map(start).collect();
-        Self(goes_on, hogs)
+        Self(is_running, hogs)
     }
 }
 
@@ -67,49 +67,51 @@ impl Drop for Hogs {
 ///
 /// # Errors
 /// Fails if a healthy master reaches ODOWN or is replaced, or if the killed master is not replaced.
-pub fn crowd(bench_scale: &Path, net: u8, plan: &CpuContention) -> Result<f64> {
-    let mut models = Models::start(bench_scale, net, plan.masters)?;
+pub fn fail_over_under_load(bench_scale: &Path, net: u8, plan: &CpuContention) -> Result<f64> {
+    let mut models = SimulatedServers::start(bench_scale, net, plan.masters)?;
     let program = Program::built_here()?;
-    let watched = Watched {
+    let config = SentinelConfig {
         groups: plan.masters,
         down_after_ms: plan.down_after_ms,
-        patience: plan.patience,
-        is_known: false,
+        timeout: plan.timeout,
+        skips_discovery: false,
         is_alone: false,
     };
-    let house = Sentinels::start(&program, &mut models, &watched)?;
-    house.wait_ready(plan.patience).with_context(|| house.tails())?;
-    let (mut events, mut seen) = (house.events()?, Seen::default());
+    let sentinels = Sentinels::start(&program, &mut models, &config)?;
+    sentinels
+        .wait_ready(plan.timeout)
+        .with_context(|| sentinels.tails())?;
+    let (mut events, mut times) = (sentinels.events()?, EventTimes::default());
     let hogs = Hogs::start(plan.hogs);
     let since = now();
     while ms_since(since) < plan.length.as_secs_f64() * 1e3 {
         pause_ms(100);
-        seen.read(&mut events);
+        times.read(&mut events);
         ensure!(
-            seen.odown.is_empty() && seen.switches.is_empty(),
+            times.odown.is_empty() && times.switches.is_empty(),
             "after {:.0} ms healthy masters were called down: {:?}",
             ms_since(since),
-            seen.odown.keys()
+            times.odown.keys()
         );
     }
     let doomed = BTreeSet::from([name(0)]);
     let died = now();
     models.kill_masters(&[0])?;
-    while seen.switched(&doomed).next().is_none() {
+    while times.switched(&doomed).next().is_none() {
         ensure!(
-            ms_since(died) < plan.patience.as_secs_f64() * 1e3,
+            ms_since(died) < plan.timeout.as_secs_f64() * 1e3,
             "it was not replaced"
         );
         pause_ms(10);
-        seen.read(&mut events);
+        times.read(&mut events);
     }
-    let replaced = seen.switched(&doomed).next().map(|(_, at)| ms_between(died, at));
+    let replaced = times.switched(&doomed).next().map(|(_, at)| ms_between(died, at));
     drop(hogs);
-    let others = seen.odown.keys().filter(|name| !doomed.contains(*name));
+    let others = times.odown.keys().filter(|name| !doomed.contains(*name));
     ensure!(
         others.count() == 0,
         "others were called down: {:?}",
-        seen.odown.keys()
+        times.odown.keys()
     );
     replaced.context("it was replaced")
 }

@@ -9,6 +9,6 @@ mod run;
 mod sentinels;
 mod serve;
 
-pub use hogs::{CpuContention, crowd};
+pub use hogs::{CpuContention, fail_over_under_load};
 pub use run::{Deaths, Figures, IdleCost, Plan, measure};
 pub use serve::serve;

@@ -15,41 +15,41 @@ use tokio::task::spawn_local;
 /// A simulated Redis Sentinel.
 pub(super) struct SimulatedSentinel {
     /// The prefix of its hellos: `ip,port,id`.
-    head: String,
+    hello_prefix: String,
     /// Sends hellos to the real sentinel. Opened when the first hello from that sentinel arrives.
-    line: Option<mpsc::UnboundedSender<String>>,
+    connection: Option<mpsc::UnboundedSender<String>>,
 }
 
 impl SimulatedSentinel {
     pub(super) fn new(head: &str) -> Self {
         Self {
-            head: head.to_owned(),
-            line: None,
+            hello_prefix: head.to_owned(),
+            connection: None,
         }
     }
 
     /// The address of the simulated server that replies on its behalf.
     pub(super) fn address(&self) -> Option<Ipv4Addr> {
-        self.head.split(',').next()?.parse().ok()
+        self.hello_prefix.split(',').next()?.parse().ok()
     }
 
     /// Builds this sentinel's hello for the same master as `hello`.
     pub(super) fn hello_like(&self, hello: &str) -> String {
         let about = hello.splitn(4, ',').nth(3).unwrap_or_default();
-        format!("{},{about}", self.head)
+        format!("{},{about}", self.hello_prefix)
     }
 
     /// Sends a matching hello directly to the sender of `hello`.
-    pub(super) fn greet_back(&mut self, hello: &str) {
+    pub(super) fn answer_hello(&mut self, hello: &str) {
         let own = self.hello_like(hello);
-        let line = self.line.get_or_insert_with(|| {
-            let (line, hellos) = mpsc::unbounded_channel();
+        let connection = self.connection.get_or_insert_with(|| {
+            let (connection, hellos) = mpsc::unbounded_channel();
             let address = hello.split(',').take(2).collect::<Vec<_>>().join(":");
             spawn_local(publish_to(address, hellos));
-            line
+            connection
         });
         // The channel closes when the real sentinel exits.
-        let _ = line.send(own);
+        let _ = connection.send(own);
     }
 }
 

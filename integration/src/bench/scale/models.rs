@@ -10,11 +10,11 @@ use anyhow::{Context, Result, ensure};
 use super::fleet::{SERVERS, address};
 
 /// Groups per process, limited by file descriptors: each server has up to nine connections.
-const GROUPS: usize = 500;
+const GROUPS_PER_SHARD: usize = 500;
 
 /// A handle to all simulated servers.
 #[derive(Debug)]
-pub(super) struct Models {
+pub(super) struct SimulatedServers {
     net: u8,
     shards: Vec<Shard>,
 }
@@ -23,7 +23,7 @@ pub(super) struct Models {
 struct Shard {
     first: usize,
     child: Child,
-    orders: ChildStdin,
+    commands: ChildStdin,
     answers: BufReader<ChildStdout>,
 }
 
@@ -36,12 +36,12 @@ pub(super) struct Counts {
     pub(super) all: u64,
 }
 
-impl Models {
+impl SimulatedServers {
     /// Starts `groups` groups with the `bench-scale` binary at `program`. `net` selects the subnet, which separates runs.
     pub(super) fn start(program: &Path, net: u8, groups: usize) -> Result<Self> {
         let mut shards = Vec::new();
-        for first in (0..groups).step_by(GROUPS) {
-            let count = GROUPS.min(groups - first);
+        for first in (0..groups).step_by(GROUPS_PER_SHARD) {
+            let count = GROUPS_PER_SHARD.min(groups - first);
             let mut child = Command::new(program)
                 .arg("serve")
                 .args([usize::from(net), first, count].map(|n| n.to_string()))
@@ -49,12 +49,12 @@ impl Models {
                 .stdout(Stdio::piped())
                 .spawn()
                 .context("cannot start the model servers")?;
-            let orders = child.stdin.take().context("no standard input")?;
+            let commands = child.stdin.take().context("no standard input")?;
             let answers = BufReader::new(child.stdout.take().context("no standard output")?);
             let mut shard = Shard {
                 first,
                 child,
-                orders,
+                commands,
                 answers,
             };
             ensure!(shard.answer()? == "ok", "the model servers did not start");
@@ -105,11 +105,11 @@ impl Models {
     }
 
     /// Makes the servers simulate one sentinel for each hello prefix (`ip,port,id`).
-    pub(super) fn echo(&mut self, heads: &[String]) -> Result<()> {
-        let order = format!("echo {}", heads.join(" "));
+    pub(super) fn simulate_sentinels(&mut self, prefixes: &[String]) -> Result<()> {
+        let command = format!("echo {}", prefixes.join(" "));
         self.shards
             .iter_mut()
-            .try_for_each(|shard| shard.ask(&order).map(drop))
+            .try_for_each(|shard| shard.ask(&command).map(drop))
     }
 
     pub(super) fn counts(&mut self) -> Result<Counts> {
@@ -126,8 +126,8 @@ impl Models {
 }
 
 impl Shard {
-    fn ask(&mut self, order: &str) -> Result<String> {
-        writeln!(self.orders, "{order}").context("the model servers are gone")?;
+    fn ask(&mut self, command: &str) -> Result<String> {
+        writeln!(self.commands, "{command}").context("the model servers are gone")?;
         self.answer()
     }
 

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 
-use super::models::Models;
-use super::query_latency::Asker;
-use super::sentinels::{Sentinels, Watched, name};
+use super::models::SimulatedServers;
+use super::query_latency::LatencyProbe;
+use super::sentinels::{SentinelConfig, Sentinels, name};
 use crate::bench::stats::percentile;
 use crate::harness::Daemon;
 use crate::harness::events::Events;
@@ -24,11 +24,11 @@ pub struct Plan {
     /// `down-after-milliseconds`.
     pub down_after_ms: u64,
     /// How long idle cost is measured.
-    pub rest: Duration,
+    pub idle_time: Duration,
     /// The timeout for startup, and for failing over all killed masters.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Redis Sentinel's files list all replicas and sentinels from the start.
-    pub is_known: bool,
+    pub skips_discovery: bool,
     /// From this many masters on, three Redis Sentinels would overload the machine. One then runs idle, and two are simulated.
     pub alone_from: usize,
     /// How many masters to kill at once: any of `one`, `tenth` and `all`.
@@ -94,20 +94,20 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
         deaths: plan.deaths.iter().filter(|_| !is_alone).cloned().collect(),
         ..plan.clone()
     };
-    let mut models = Models::start(&own, net, plan.masters + usize::from(is_alone))?;
-    let watched = Watched {
+    let mut servers = SimulatedServers::start(&own, net, plan.masters + usize::from(is_alone))?;
+    let config = SentinelConfig {
         groups: plan.masters,
         down_after_ms: plan.down_after_ms,
-        patience: plan.patience,
-        is_known: plan.is_known,
+        timeout: plan.timeout,
+        skips_discovery: plan.skips_discovery,
         is_alone,
     };
     let started = now();
-    let mut house = Sentinels::start(program, &mut models, &watched)?;
-    let outcome = measure_in(&mut house, &mut models, started, plan);
-    let outcome = outcome.with_context(|| house.tails());
+    let mut sentinels = Sentinels::start(program, &mut servers, &config)?;
+    let outcome = measure_in(&mut sentinels, &mut servers, started, plan);
+    let outcome = outcome.with_context(|| sentinels.tails());
     if std::env::var_os("SENTINEL_TEST_KEEP").is_some() {
-        eprintln!("kept: {}", house.keep().display());
+        eprintln!("kept: {}", sentinels.keep().display());
     }
     let (ready_s, rest, deaths) = outcome?;
     Ok(Figures {
@@ -121,15 +121,20 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
 
 type Measured = (f64, IdleCost, BTreeMap<String, Deaths>);
 
-fn measure_in(house: &mut Sentinels, models: &mut Models, started: Instant, plan: &Plan) -> Result<Measured> {
-    house.wait_ready(plan.patience)?;
+fn measure_in(
+    sentinels: &mut Sentinels,
+    servers: &mut SimulatedServers,
+    started: Instant,
+    plan: &Plan,
+) -> Result<Measured> {
+    sentinels.wait_ready(plan.timeout)?;
     let ready_s = ms_since(started) / 1_000.0;
     eprintln!("  ready after {ready_s:.1} s");
     // Leftover startup work must not count as idle cost.
-    house.wait_unhurried(plan.patience)?;
-    pause(plan.rest.min(Duration::from_secs(10)));
+    sentinels.wait_not_overloaded(plan.timeout)?;
+    pause(plan.idle_time.min(Duration::from_secs(10)));
     eprintln!("  at rest after {:.1} s", ms_since(started) / 1_000.0);
-    let rest = rest(house, models, plan)?;
+    let rest = measure_idle(sentinels, servers, plan)?;
     let mut deaths = BTreeMap::new();
     let tenth = (plan.masters / 10).max(1);
     let doomed = [
@@ -137,22 +142,22 @@ fn measure_in(house: &mut Sentinels, models: &mut Models, started: Instant, plan
         ("tenth", (plan.masters - tenth..plan.masters).collect()),
         ("all", (0..plan.masters).collect()),
     ];
-    for (who, doomed) in doomed {
-        if plan.deaths.contains(who) {
+    for (share, doomed) in doomed {
+        if plan.deaths.contains(share) {
             if !deaths.is_empty() {
-                match recover(house, models, plan) {
+                match recover(sentinels, servers, plan) {
                     // If Redis Sentinel does not recover, keep its results so far.
-                    Err(why) if !house.is_ours => {
+                    Err(why) if !sentinels.is_ours => {
                         eprintln!("  no more deaths: {why:#}");
                         break;
                     }
                     outcome => outcome?,
                 }
             }
-            let figures = strike(house, models, &doomed, plan)?;
-            eprintln!("  {who}: {figures:?}");
+            let figures = measure_failovers(sentinels, servers, &doomed, plan)?;
+            eprintln!("  {share}: {figures:?}");
             let is_stuck = figures.left > 0;
-            deaths.insert(who.to_owned(), figures);
+            deaths.insert(share.to_owned(), figures);
             if is_stuck {
                 // Unfinished failovers would distort the next round.
                 break;
@@ -162,21 +167,21 @@ fn measure_in(house: &mut Sentinels, models: &mut Models, started: Instant, plan
     Ok((ready_s, rest, deaths))
 }
 
-fn recover(house: &Sentinels, models: &mut Models, plan: &Plan) -> Result<()> {
-    models.revive()?;
+fn recover(sentinels: &Sentinels, servers: &mut SimulatedServers, plan: &Plan) -> Result<()> {
+    servers.revive()?;
     // Until the old master is demoted, a group has two masters, which would change its next failover.
-    wait_for("the old masters follow", plan.patience, || {
-        let masters = models.count_masters()?;
+    wait_for("the old masters follow", plan.timeout, || {
+        let masters = servers.count_masters()?;
         ensure!(masters == plan.masters, "{masters} masters");
         Ok(())
     })?;
-    house.wait_ready(plan.patience).context("after a failover")
+    sentinels.wait_ready(plan.timeout).context("after a failover")
 }
 
-fn rest(house: &mut Sentinels, models: &mut Models, plan: &Plan) -> Result<IdleCost> {
-    let (since, before, counted) = (now(), house.uses()?, models.counts()?);
-    pause(plan.rest);
-    let (after, counts) = (house.uses()?, models.counts()?);
+fn measure_idle(sentinels: &mut Sentinels, servers: &mut SimulatedServers, plan: &Plan) -> Result<IdleCost> {
+    let (since, before, counted) = (now(), sentinels.usage()?, servers.counts()?);
+    pause(plan.idle_time);
+    let (after, counts) = (sentinels.usage()?, servers.counts()?);
     let seconds = ms_since(since) / 1_000.0;
     let nodes = after.len() as f64;
     let spent: u64 = after
@@ -197,28 +202,34 @@ fn rest(house: &mut Sentinels, models: &mut Models, plan: &Plan) -> Result<IdleC
     Ok(rest)
 }
 
-fn strike(house: &Sentinels, models: &mut Models, doomed: &[usize], plan: &Plan) -> Result<Deaths> {
-    let mut events = house.events()?;
+fn measure_failovers(
+    sentinels: &Sentinels,
+    servers: &mut SimulatedServers,
+    doomed: &[usize],
+    plan: &Plan,
+) -> Result<Deaths> {
+    let mut events = sentinels.events()?;
     let names: BTreeSet<String> = doomed.iter().map(|group| name(*group)).collect();
-    let ports: Vec<u16> = house.nodes.iter().map(Daemon::port).collect();
-    let asker = Asker::start(&ports, &(0..plan.masters).map(name).collect::<Vec<_>>());
+    let ports: Vec<u16> = sentinels.nodes.iter().map(Daemon::port).collect();
+    let probe = LatencyProbe::start(&ports, &(0..plan.masters).map(name).collect::<Vec<_>>());
     let died = now();
-    models.kill_masters(doomed)?;
-    let mut seen = Seen::default();
-    while seen.switched(&names).count() < names.len() && ms_since(died) < plan.patience.as_secs_f64() * 1e3 {
+    servers.kill_masters(doomed)?;
+    let mut observed = EventTimes::default();
+    while observed.switched(&names).count() < names.len() && ms_since(died) < plan.timeout.as_secs_f64() * 1e3
+    {
         pause_ms(20);
-        seen.read(&mut events);
+        observed.read(&mut events);
     }
-    let query_ms = asker.worst_ms();
-    let times: Vec<(f64, f64)> = seen
+    let query_ms = probe.worst_ms();
+    let times: Vec<(f64, f64)> = observed
         .switched(&names)
         .map(|(name, at)| {
-            let odown = seen.odown.get(name).copied().unwrap_or(at);
+            let odown = observed.odown.get(name).copied().unwrap_or(at);
             (ms_between(died, at), ms_between(odown, at))
         })
         .collect();
     let (from_death, from_odown): (Vec<f64>, Vec<f64>) = times.iter().copied().unzip();
-    let needless = seen
+    let needless = observed
         .switches
         .iter()
         .filter(|((_, name), count)| !names.contains(name) || count.len() > 1);
@@ -235,14 +246,14 @@ fn strike(house: &Sentinels, models: &mut Models, doomed: &[usize], plan: &Plan)
 
 /// The times of the sentinels' ODOWN and switch events.
 #[derive(Default)]
-pub(super) struct Seen {
+pub(super) struct EventTimes {
     /// First ODOWN by group.
     pub(super) odown: BTreeMap<String, Instant>,
     /// Switches by sentinel and group.
     pub(super) switches: BTreeMap<(usize, String), Vec<Instant>>,
 }
 
-impl Seen {
+impl EventTimes {
     pub(super) fn read(&mut self, events: &mut Events) {
         for event in events.all() {
             let mut words = event.payload.split(' ');
@@ -271,9 +282,9 @@ impl Seen {
     ) -> impl Iterator<Item = (&'a String, Instant)> {
         names.iter().filter_map(|name| {
             let at = |node: usize| self.switches.get(&(node, name.clone()))?.first().copied();
-            let mut said: Vec<Instant> = (0..3).filter_map(at).collect();
-            said.sort();
-            Some((name, *said.get(1)?))
+            let mut announced: Vec<Instant> = (0..3).filter_map(at).collect();
+            announced.sort();
+            Some((name, *announced.get(1)?))
         })
     }
 }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 use super::fleet::PORT;
-use super::models::Models;
+use super::models::SimulatedServers;
 use crate::bench::queries::cpu_ns;
 use crate::harness::Daemon;
 use crate::harness::events::Events;
@@ -18,7 +18,7 @@ use crate::harness::sentinel::Program;
 use crate::harness::wait::wait_for_every;
 
 /// The polling interval. One query about all groups costs a sentinel as much as several idle seconds.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL: Duration = Duration::from_millis(250);
 
 /// The sentinels, and their files.
 #[derive(Debug)]
@@ -31,23 +31,23 @@ pub(super) struct Sentinels {
 
 /// The sentinels' configuration.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Watched {
+pub(super) struct SentinelConfig {
     /// Masters, with two replicas each.
     pub(super) groups: usize,
     /// `down-after-milliseconds`.
     pub(super) down_after_ms: u64,
     /// The startup timeout.
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
     /// Redis Sentinel's files list all replicas and sentinels, as after an earlier run. Otherwise it rewrites and syncs its
     /// whole file for each of the hundreds that it discovers.
-    pub(super) is_known: bool,
+    pub(super) skips_discovery: bool,
     /// Only one Redis Sentinel runs. Two extra simulated servers act as its peers: they answer its PINGs and echo its hellos.
     pub(super) is_alone: bool,
 }
 
 /// The resource use of one process.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Use {
+pub(super) struct Usage {
     /// CPU time so far, nanoseconds.
     pub(super) cpu_ns: u64,
     /// Resident memory, bytes.
@@ -68,41 +68,48 @@ fn run_id(node: &Daemon) -> String {
 }
 
 /// The addresses and IDs of the simulated sentinels, which are the replicas of an extra, unmonitored group.
-fn stand_ins(models: &Models, watched: &Watched) -> impl Iterator<Item = (Ipv4Addr, String)> {
-    let addresses = models.replicas(watched.groups).filter(|_| watched.is_alone);
+fn simulated_peers(
+    servers: &SimulatedServers,
+    config: &SentinelConfig,
+) -> impl Iterator<Item = (Ipv4Addr, String)> {
+    let addresses = servers.replicas(config.groups).filter(|_| config.is_alone);
     addresses.map(|ip| (ip, format!("{:040x}", ip.to_bits())))
 }
 
 impl Sentinels {
-    pub(super) fn start(program: &Program, models: &mut Models, watched: &Watched) -> Result<Self> {
+    pub(super) fn start(
+        program: &Program,
+        servers: &mut SimulatedServers,
+        config: &SentinelConfig,
+    ) -> Result<Self> {
         let folder = tempfile::Builder::new()
             .prefix("sentinel-scale-")
             .tempdir()
             .context("no folder")?;
         let prepare = |index| Daemon::sentinel(index, program, folder.path());
-        let count = if watched.is_alone { 1 } else { 3 };
+        let count = if config.is_alone { 1 } else { 3 };
         let nodes = (0..count).map(prepare).collect::<Result<Vec<_>>>()?;
-        if watched.is_alone {
-            let heads = stand_ins(models, watched).map(|(ip, id)| format!("{ip},{PORT},{id}"));
-            models.echo(&heads.collect::<Vec<_>>())?;
+        if config.is_alone {
+            let heads = simulated_peers(servers, config).map(|(ip, id)| format!("{ip},{PORT},{id}"));
+            servers.simulate_sentinels(&heads.collect::<Vec<_>>())?;
         }
-        let mut house = Self {
+        let mut sentinels = Self {
             nodes,
-            groups: watched.groups,
+            groups: config.groups,
             is_ours: program.is_ours(),
             folder,
         };
-        house.write_files(models, watched)?;
-        for node in &mut house.nodes {
+        sentinels.write_files(servers, config)?;
+        for node in &mut sentinels.nodes {
             node.launch()?;
         }
-        for node in &mut house.nodes {
-            node.wait_ping_for(watched.patience)?;
+        for node in &mut sentinels.nodes {
+            node.wait_ping_for(config.timeout)?;
         }
-        Ok(house)
+        Ok(sentinels)
     }
 
-    fn write_files(&self, models: &Models, watched: &Watched) -> Result<()> {
+    fn write_files(&self, servers: &SimulatedServers, config: &SentinelConfig) -> Result<()> {
         for node in &self.nodes {
             let (port, dir) = (node.port(), node.dir().display());
             let mut text = format!("port {port}\ndir {dir}\nlogfile sentinel.log\n");
@@ -116,25 +123,25 @@ impl Sentinels {
                 // Redis Sentinel does not read descriptors above `maxclients`, and reports those servers as down.
                 writeln!(text, "maxclients {}", (self.groups * 7).max(10_000))?;
             }
-            let is_known = watched.is_known && !self.is_ours;
-            if is_known {
+            let skips_discovery = config.skips_discovery && !self.is_ours;
+            if skips_discovery {
                 writeln!(text, "sentinel myid {}", run_id(node))?;
             }
-            let down_after_ms = watched.down_after_ms;
+            let down_after_ms = config.down_after_ms;
             for group in 0..self.groups {
-                let (name, master) = (name(group), models.master(group));
+                let (name, master) = (name(group), servers.master(group));
                 writeln!(text, "sentinel monitor {name} {master} {PORT} 2")?;
                 writeln!(text, "sentinel down-after-milliseconds {name} {down_after_ms}")?;
                 writeln!(text, "sentinel failover-timeout {name} 10000")?;
-                if is_known {
-                    for replica in models.replicas(group) {
+                if skips_discovery {
+                    for replica in servers.replicas(group) {
                         writeln!(text, "sentinel known-replica {name} {replica} {PORT}")?;
                     }
                     for other in self.nodes.iter().filter(|other| other.port() != port) {
                         let (port, id) = (other.port(), run_id(other));
                         writeln!(text, "sentinel known-sentinel {name} 127.0.0.1 {port} {id}")?;
                     }
-                    for (ip, id) in stand_ins(models, watched) {
+                    for (ip, id) in simulated_peers(servers, config) {
                         writeln!(text, "sentinel known-sentinel {name} {ip} {PORT} {id}")?;
                     }
                 }
@@ -145,16 +152,18 @@ impl Sentinels {
     }
 
     /// Waits until every sentinel knows all servers and peers, reports all masters as healthy, and is able to fail over.
-    pub(super) fn wait_ready(&self, patience: Duration) -> Result<()> {
-        wait_for_every(LOOK, "all groups are whole", patience, || {
-            self.nodes.iter().try_for_each(|node| self.is_whole(node))
+    pub(super) fn wait_ready(&self, timeout: Duration) -> Result<()> {
+        wait_for_every(POLL, "all groups are whole", timeout, || {
+            self.nodes.iter().try_for_each(|node| self.check_discovered(node))
         })?;
-        wait_for_every(LOOK, "all groups may be acted on", patience, || self.may_act())
+        wait_for_every(POLL, "all groups may be acted on", timeout, || {
+            self.check_failover_enabled()
+        })
     }
 
     /// Waits until no `sentinel-node` is overloaded. An overloaded node probes less, which would understate its cost.
-    pub(super) fn wait_unhurried(&self, patience: Duration) -> Result<()> {
-        let is_unhurried = |node: &Daemon| {
+    pub(super) fn wait_not_overloaded(&self, timeout: Duration) -> Result<()> {
+        let check_load = |node: &Daemon| {
             let (_, metrics) = get(node.admin_port(), "/metrics")?;
             ensure!(
                 metrics.contains("\nsentinel_overloaded 0"),
@@ -163,15 +172,15 @@ impl Sentinels {
             );
             Ok(())
         };
-        wait_for_every(8 * LOOK, "no sentinel is overloaded", patience, || {
+        wait_for_every(8 * POLL, "no sentinel is overloaded", timeout, || {
             self.nodes
                 .iter()
                 .filter(|_| self.is_ours)
-                .try_for_each(is_unhurried)
+                .try_for_each(check_load)
         })
     }
 
-    fn is_whole(&self, node: &Daemon) -> Result<()> {
+    fn check_discovered(&self, node: &Daemon) -> Result<()> {
         let info = node.command(&["INFO", "sentinel"])?.text()?;
         let whole = |line: &&str| line.contains("status=ok") && line.contains("slaves=2,sentinels=3");
         let count = info.lines().filter(whole).count();
@@ -184,7 +193,7 @@ impl Sentinels {
         Ok(())
     }
 
-    fn may_act(&self) -> Result<()> {
+    fn check_failover_enabled(&self) -> Result<()> {
         for node in &self.nodes {
             let mut client = node.client()?;
             for group in [0, self.groups / 2, self.groups - 1] {
@@ -193,19 +202,22 @@ impl Sentinels {
             }
             if self.is_ours {
                 let members = node.members()?;
-                members.names.keys().try_for_each(|name| members.acts_on(name))?;
+                members
+                    .masters
+                    .keys()
+                    .try_for_each(|name| members.check_enabled(name))?;
                 ensure!(members.count("learner") == 0, "some do not vote yet");
             }
         }
         Ok(())
     }
 
-    pub(super) fn uses(&mut self) -> Result<Vec<Use>> {
+    pub(super) fn usage(&mut self) -> Result<Vec<Usage>> {
         let of = |node: &mut Daemon| {
             let process = node.process()?;
             let pid = process.id();
             let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd")).context("descriptors")?;
-            Ok(Use {
+            Ok(Usage {
                 cpu_ns: cpu_ns(pid)?,
                 memory: process.resident_bytes().unwrap_or(0),
                 descriptors: descriptors.count(),

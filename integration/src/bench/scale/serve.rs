@@ -38,25 +38,25 @@ struct Counts {
 }
 
 /// The part of a connection's state that other connections need, for PUBLISH and CLIENT.
-struct Caller {
+struct ClientState {
     task: Option<AbortHandle>,
     name: String,
-    hears: Option<mpsc::UnboundedSender<Bytes>>,
+    subscription: Option<mpsc::UnboundedSender<Bytes>>,
     protocol: Protocol,
 }
 
 #[derive(Default)]
 struct ServerSockets {
     accepting: Option<AbortHandle>,
-    callers: BTreeMap<u64, Caller>,
+    clients: BTreeMap<u64, ClientState>,
 }
 
 struct World {
     fleet: RefCell<Fleet>,
-    doors: RefCell<Vec<ServerSockets>>,
+    sockets: RefCell<Vec<ServerSockets>>,
     counts: RefCell<Counts>,
-    ids: RefCell<u64>,
-    played: RefCell<Vec<SimulatedSentinel>>,
+    last_client_id: RefCell<u64>,
+    sentinels: RefCell<Vec<SimulatedSentinel>>,
     start: Instant,
 }
 
@@ -67,13 +67,13 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
         .build()
         .context("runtime")?;
     let fleet = Fleet::new(net, first, groups);
-    let doors = (0..fleet.count()).map(|_| ServerSockets::default()).collect();
+    let all_sockets = (0..fleet.count()).map(|_| ServerSockets::default()).collect();
     let world = Rc::new(World {
         fleet: RefCell::new(fleet),
-        doors: RefCell::new(doors),
+        sockets: RefCell::new(all_sockets),
         counts: RefCell::default(),
-        ids: RefCell::default(),
-        played: RefCell::default(),
+        last_client_id: RefCell::default(),
+        sentinels: RefCell::default(),
         start: now(),
     });
     LocalSet::new().block_on(&runtime, async {
@@ -82,7 +82,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
             world.open(server).await?;
         }
         println!("ok");
-        let mut lines = orders();
+        let mut lines = stdin_lines();
         while let Some(line) = lines.recv().await {
             println!("{}", world.control(&line).await?);
         }
@@ -91,7 +91,7 @@ pub fn serve(net: u8, first: usize, groups: usize) -> Result<()> {
 }
 
 /// Forwards the lines of stdin. The channel closes at EOF.
-fn orders() -> mpsc::UnboundedReceiver<String> {
+fn stdin_lines() -> mpsc::UnboundedReceiver<String> {
     let (sender, receiver) = mpsc::unbounded_channel();
     std::thread::spawn(move || {
         for line in std::io::stdin().lines().map_while(Result::ok) {
@@ -110,9 +110,9 @@ impl World {
 
     async fn control(self: &Rc<Self>, line: &str) -> Result<String> {
         let mut words = line.split(' ');
-        let order = words.next().unwrap_or_default();
+        let command = words.next().unwrap_or_default();
         let servers: Vec<usize> = words.filter_map(|word| word.parse().ok()).collect();
-        Ok(match order {
+        Ok(match command {
             "kill" => {
                 for server in servers {
                     self.fleet.borrow_mut().kill(server, self.now_ms());
@@ -136,7 +136,7 @@ impl World {
                     .join(" ")
             }
             "echo" => {
-                self.played
+                self.sentinels
                     .replace(line.split(' ').skip(1).map(SimulatedSentinel::new).collect());
                 "ok".to_owned()
             }
@@ -156,21 +156,22 @@ impl World {
     }
 
     fn closed(&self) -> Vec<usize> {
-        let doors = self.doors.borrow();
-        let closed = doors
+        let all_sockets = self.sockets.borrow();
+        let closed = all_sockets
             .iter()
             .enumerate()
-            .filter(|(_, door)| door.accepting.is_none());
+            .filter(|(_, sockets)| sockets.accepting.is_none());
         closed.map(|(server, _)| server).collect()
     }
 
     fn close(&self, server: usize) {
-        let door = self.doors.borrow_mut().get_mut(server).map(std::mem::take);
-        if let Some(door) = door {
-            let callers = door.callers.into_values().filter_map(|caller| caller.task);
-            door.accepting
+        let sockets = self.sockets.borrow_mut().get_mut(server).map(std::mem::take);
+        if let Some(sockets) = sockets {
+            let clients = sockets.clients.into_values().filter_map(|client| client.task);
+            sockets
+                .accepting
                 .into_iter()
-                .chain(callers)
+                .chain(clients)
                 .for_each(|task| task.abort());
         }
     }
@@ -186,70 +187,78 @@ impl World {
                 world.admit(server, stream);
             }
         });
-        if let Some(door) = self.doors.borrow_mut().get_mut(server) {
-            door.accepting = Some(task.abort_handle());
+        if let Some(sockets) = self.sockets.borrow_mut().get_mut(server) {
+            sockets.accepting = Some(task.abort_handle());
         }
         Ok(())
     }
 
     fn admit(self: &Rc<Self>, server: usize, stream: TcpStream) {
         let id = {
-            let mut ids = self.ids.borrow_mut();
+            let mut ids = self.last_client_id.borrow_mut();
             *ids += 1;
             *ids
         };
-        let caller = Caller {
+        let client = ClientState {
             task: None,
             name: String::new(),
-            hears: None,
+            subscription: None,
             protocol: Protocol::Resp2,
         };
-        self.with_door(server, |door| door.callers.insert(id, caller));
+        self.with_sockets(server, |sockets| sockets.clients.insert(id, client));
         let world = Rc::clone(self);
         let task = spawn_local(async move {
             // Either side may close the connection, so an error is harmless.
             let _ = Session::new(Rc::clone(&world), server, id).run(stream).await;
-            world.with_door(server, |door| door.callers.remove(&id));
+            world.with_sockets(server, |sockets| sockets.clients.remove(&id));
         });
-        self.with_caller(server, id, |caller| caller.task = Some(task.abort_handle()));
+        self.with_client(server, id, |client| client.task = Some(task.abort_handle()));
     }
 
-    fn with_door<T>(&self, server: usize, what: impl FnOnce(&mut ServerSockets) -> T) -> Option<T> {
-        self.doors.borrow_mut().get_mut(server).map(what)
+    fn with_sockets<T>(&self, server: usize, action: impl FnOnce(&mut ServerSockets) -> T) -> Option<T> {
+        self.sockets.borrow_mut().get_mut(server).map(action)
     }
 
-    fn with_caller<T>(&self, server: usize, id: u64, what: impl FnOnce(&mut Caller) -> T) -> Option<T> {
-        self.with_door(server, |door| door.callers.get_mut(&id).map(what))?
+    fn with_client<T>(
+        &self,
+        server: usize,
+        id: u64,
+        action: impl FnOnce(&mut ClientState) -> T,
+    ) -> Option<T> {
+        self.with_sockets(server, |sockets| sockets.clients.get_mut(&id).map(action))?
     }
 
     /// Delivers a message to the subscribers of a server and its replicas. Returns the count for the server alone.
     fn publish(&self, server: usize, channel: &Bytes, text: &Bytes) -> i64 {
         let replicas: Vec<usize> = self.fleet.borrow().replicas(server).collect();
-        let mut heard = 0;
-        for (place, at) in std::iter::once(server).chain(replicas).enumerate() {
-            let doors = self.doors.borrow();
-            let Some(door) = doors.get(at) else { continue };
-            for (hears, protocol) in door
-                .callers
+        let mut receivers = 0;
+        for (position, at) in std::iter::once(server).chain(replicas).enumerate() {
+            let all_sockets = self.sockets.borrow();
+            let Some(sockets) = all_sockets.get(at) else {
+                continue;
+            };
+            for (subscription, protocol) in sockets
+                .clients
                 .values()
-                .filter_map(|c| Some((c.hears.as_ref()?, c.protocol)))
+                .filter_map(|c| Some((c.subscription.as_ref()?, c.protocol)))
             {
                 let message = Frame::Push(vec![
                     Frame::bulk_static("message"),
                     Frame::Bulk(channel.clone()),
                     Frame::Bulk(text.clone()),
                 ]);
-                heard += i64::from(place == 0 && hears.send(message.to_bytes(protocol)).is_ok());
+                receivers +=
+                    i64::from(position == 0 && subscription.send(message.to_bytes(protocol)).is_ok());
             }
         }
-        heard
+        receivers
     }
 
     /// Republishes a hello as each simulated sentinel. Like real hellos, these are spread over the two-second period.
     fn echo(self: &Rc<Self>, server: usize, channel: &Bytes, text: &Bytes) {
         let text = String::from_utf8_lossy(text);
-        for (turn, played) in (1..).zip(self.played.borrow().iter()) {
-            let (world, channel, text) = (Rc::clone(self), channel.clone(), played.hello_like(&text));
+        for (turn, simulated) in (1..).zip(self.sentinels.borrow().iter()) {
+            let (world, channel, text) = (Rc::clone(self), channel.clone(), simulated.hello_like(&text));
             spawn_local(async move {
                 tokio::time::sleep(Duration::from_millis(666) * turn).await;
                 world.publish(server, &channel, &text.into());
@@ -258,21 +267,24 @@ impl World {
     }
 
     /// If this server acts as a simulated sentinel, answers the hello with its own.
-    fn greet_back(&self, server: usize, text: &Bytes) {
+    fn answer_hello(&self, server: usize, text: &Bytes) {
         let address = self.fleet.borrow().address_of(server);
-        let mut played = self.played.borrow_mut();
-        if let Some(played) = played.iter_mut().find(|played| played.address() == address) {
-            played.greet_back(&String::from_utf8_lossy(text));
+        let mut simulated = self.sentinels.borrow_mut();
+        if let Some(simulated) = simulated
+            .iter_mut()
+            .find(|simulated| simulated.address() == address)
+        {
+            simulated.answer_hello(&String::from_utf8_lossy(text));
         }
     }
 
     /// Implements CLIENT KILL TYPE for subscribers or normal clients, sparing the connection `own_id`.
-    fn send_away(&self, server: usize, asker: u64, listeners: bool) -> i64 {
+    fn kill_clients(&self, server: usize, own_id: u64, is_pubsub: bool) -> i64 {
         let mut killed = 0;
-        self.with_door(server, |door| {
-            door.callers.retain(|id, caller| {
-                let stays = *id == asker || caller.hears.is_some() != listeners;
-                if let Some(task) = caller.task.as_ref().filter(|_| !stays) {
+        self.with_sockets(server, |sockets| {
+            sockets.clients.retain(|id, client| {
+                let stays = *id == own_id || client.subscription.is_some() != is_pubsub;
+                if let Some(task) = client.task.as_ref().filter(|_| !stays) {
                     task.abort();
                     killed += 1;
                 }
@@ -289,7 +301,7 @@ struct Session {
     id: u64,
     protocol: Protocol,
     queued: Option<Vec<Vec<Bytes>>>,
-    heard: Option<mpsc::UnboundedReceiver<Bytes>>,
+    messages: Option<mpsc::UnboundedReceiver<Bytes>>,
 }
 
 impl Session {
@@ -300,7 +312,7 @@ impl Session {
             id,
             protocol: Protocol::Resp2,
             queued: None,
-            heard: None,
+            messages: None,
         }
     }
 
@@ -309,9 +321,9 @@ impl Session {
         let mut decoder = RequestDecoder::new(Limits::CLIENT, true);
         let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
         loop {
-            let heard = async {
-                match &mut self.heard {
-                    Some(heard) => heard.recv().await,
+            let next_message = async {
+                match &mut self.messages {
+                    Some(messages) => messages.recv().await,
                     None => std::future::pending().await,
                 }
             };
@@ -321,18 +333,18 @@ impl Session {
                         return Ok(());
                     }
                     while let Some(words) = decoder.decode(&mut input)? {
-                        let answer = self.take(words);
+                        let answer = self.handle_request(words);
                         encode(&answer, self.protocol, &mut output);
                     }
                 }
-                message = heard => output.extend_from_slice(&message.unwrap_or_default()),
+                message = next_message => output.extend_from_slice(&message.unwrap_or_default()),
             }
             stream.write_all(&output).await?;
             output.clear();
         }
     }
 
-    fn take(&mut self, words: Vec<Bytes>) -> Frame {
+    fn handle_request(&mut self, words: Vec<Bytes>) -> Frame {
         let name = words
             .first()
             .map(|word| word.to_ascii_uppercase())
@@ -382,13 +394,13 @@ impl Session {
             }
             "PUBLISH" => match words {
                 [_, channel, text] => {
-                    let heard = world.publish(server, channel, text);
+                    let receivers = world.publish(server, channel, text);
                     // A server that acts as a simulated sentinel has no subscribers.
-                    match heard {
-                        0 => world.greet_back(server, text),
+                    match receivers {
+                        0 => world.answer_hello(server, text),
                         _ => world.echo(server, channel, text),
                     }
-                    Frame::Integer(heard)
+                    Frame::Integer(receivers)
                 }
                 _ => Frame::error("ERR wrong number of arguments for 'publish' command"),
             },
@@ -396,27 +408,30 @@ impl Session {
             "HELLO" => self.hello(&word(1)),
             "SLAVEOF" | "REPLICAOF" => {
                 let master: Option<Ipv4Addr> = word(1).parse().ok();
-                world.fleet.borrow_mut().follow(server, master, world.now_ms());
+                world
+                    .fleet
+                    .borrow_mut()
+                    .set_master(server, master, world.now_ms());
                 Frame::OK
             }
             "CLIENT" => match (word(1).as_str(), word(3).as_str()) {
-                ("KILL", "NORMAL") => Frame::Integer(world.send_away(server, self.id, false)),
-                ("KILL", "PUBSUB") => Frame::Integer(world.send_away(server, self.id, true)),
+                ("KILL", "NORMAL") => Frame::Integer(world.kill_clients(server, self.id, false)),
+                ("KILL", "PUBSUB") => Frame::Integer(world.kill_clients(server, self.id, true)),
                 ("KILL", _) => Frame::Integer(0),
                 ("ID", _) => Frame::Integer(i64::try_from(self.id).unwrap_or(0)),
                 ("LIST", _) => {
-                    let list = |door: &mut ServerSockets| {
-                        let lines = door
-                            .callers
+                    let list = |sockets: &mut ServerSockets| {
+                        let lines = sockets
+                            .clients
                             .iter()
                             .map(|(id, c)| format!("id={id} name={}\n", c.name));
                         lines.collect::<String>()
                     };
-                    Frame::bulk(world.with_door(server, list).unwrap_or_default())
+                    Frame::bulk(world.with_sockets(server, list).unwrap_or_default())
                 }
                 ("SETNAME", _) => {
                     let name = words.get(2).map(|w| String::from_utf8_lossy(w).into_owned());
-                    world.with_caller(server, self.id, |c| c.name = name.unwrap_or_default());
+                    world.with_client(server, self.id, |c| c.name = name.unwrap_or_default());
                     Frame::OK
                 }
                 _ => Frame::OK,
@@ -429,10 +444,10 @@ impl Session {
     fn subscribe(&mut self) -> Frame {
         let (sender, receiver) = mpsc::unbounded_channel();
         let protocol = self.protocol;
-        self.world.with_caller(self.server, self.id, |caller| {
-            (caller.hears, caller.protocol) = (Some(sender), protocol);
+        self.world.with_client(self.server, self.id, |client| {
+            (client.subscription, client.protocol) = (Some(sender), protocol);
         });
-        self.heard = Some(receiver);
+        self.messages = Some(receiver);
         Frame::Push(vec![
             Frame::bulk_static("subscribe"),
             Frame::bulk_static(HELLO_CHANNEL),

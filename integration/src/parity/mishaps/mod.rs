@@ -19,9 +19,9 @@ use crate::harness::wait::wait_for_every;
 pub use plan::Plan;
 use plan::{Stage, Timed};
 use site::Site;
-use steps::Aftermath;
+use steps::StepState;
 pub use verdict::{Comparison, Verdict, compare};
-use verdict::{Ending, Forecast};
+use verdict::{Forecast, RunResult};
 
 /// Long enough for the sentinels of either implementation to discover each other and the replicas.
 const FORMING: Duration = Duration::from_secs(12);
@@ -33,14 +33,14 @@ const WORKING: Duration = Duration::from_secs(8);
 const GAP: Duration = Duration::from_millis(1_500);
 
 /// Applies a plan, kills the master, and waits up to `timeout` for a new one. Fails only if the steps cannot be carried out.
-fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
+fn run(plan: &Plan, program: &Program, timeout: Duration) -> Result<RunResult> {
     let mut site = Site::new(plan.setup, program)?;
-    let mut after = Aftermath::default();
-    let apply = |site: &mut Site, after: &mut Aftermath, timed: &Timed| {
+    let mut state = StepState::default();
+    let apply = |site: &mut Site, state: &mut StepState, timed: &Timed| {
         pause(Duration::from_secs(timed.after_s));
         timed
             .step
-            .apply(site, after)
+            .apply(site, state)
             .with_context(|| format!("{:?}", timed.step))
     };
     let (early, late): (Vec<_>, Vec<_>) = plan
@@ -48,30 +48,30 @@ fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
         .partition(|timed| timed.step.needs_no_process());
     early
         .into_iter()
-        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     site.start()?;
     late.into_iter()
-        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(FORMING);
     plan.during(Stage::Running)
-        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(CALM);
     let forecasts = |site: &Site| -> Vec<Forecast> {
-        let asked = site.team.sentinels.iter().filter(|_| program.is_ours());
+        let asked = site.roster.sentinels.iter().filter(|_| program.is_ours());
         asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
     };
     let (before, master) = (forecasts(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
-    after.killed = site.team.servers.iter().position(|server| *server == master);
+    state.killed = site.roster.servers.iter().position(|server| *server == master);
     plan.during(Stage::Outage)
-        .try_for_each(|timed| apply(&mut site, &mut after, timed))?;
+        .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     let last_step_at = now();
     let working = || working_since(&site, last_step_at);
     let since = wait_for_every(
         Duration::from_millis(200),
         "a master works",
-        patience + WORKING,
+        timeout + WORKING,
         working,
     )
     .ok();
@@ -82,7 +82,7 @@ fn run(plan: &Plan, program: &Program, patience: Duration) -> Result<Ending> {
             .len(),
         None => 0,
     };
-    Ok(Ending {
+    Ok(RunResult {
         outage: since.map(|since| since.saturating_duration_since(killed_at)),
         lost,
         before,

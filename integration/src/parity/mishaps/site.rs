@@ -27,14 +27,14 @@ const DISKS: usize = 20;
 
 /// The host and name of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
-pub(super) struct Host {
+pub(super) struct Placement {
     pub(super) host: usize,
     pub(super) name: String,
 }
 
 /// The servers and sentinels that an operator considers one deployment, by index.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Team {
+pub(super) struct Roster {
     pub(super) servers: Vec<usize>,
     pub(super) sentinels: Vec<usize>,
 }
@@ -55,9 +55,9 @@ pub(super) struct Site {
     pub(super) client: Writer,
     pub(super) deployment: Deployment,
     pub(super) setup: Setup,
-    pub(super) team: Team,
-    pub(super) servers: Vec<Host>,
-    pub(super) sentinels: Vec<Host>,
+    pub(super) roster: Roster,
+    pub(super) servers: Vec<Placement>,
+    pub(super) sentinels: Vec<Placement>,
     /// The hosts on which no name resolves.
     pub(super) without_dns: Vec<usize>,
     /// The sentinels whose disk is read-only.
@@ -76,7 +76,7 @@ impl Site {
         let mut site = Self {
             client: Writer::default(),
             setup,
-            team: Team::default(),
+            roster: Roster::default(),
             servers: Vec::new(),
             sentinels: Vec::new(),
             without_dns: Vec::new(),
@@ -87,39 +87,39 @@ impl Site {
             program: program.clone(),
             directory: Arc::default(),
         };
-        site.team = site.add_team(3, setup.sentinels, setup.is_apart)?;
+        site.roster = site.add_roster(3, setup.sentinels, setup.is_apart)?;
         Ok(site)
     }
 
     /// Starts a master with its replicas, and writes the files of their sentinels.
-    pub(super) fn add_team(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Team> {
-        let mut team = Team::default();
+    pub(super) fn add_roster(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Roster> {
+        let mut roster = Roster::default();
         for _ in 0..servers {
             let host = self.hosts.add()?;
             let server = self.add_server(host)?;
-            self.write_server_file(server, team.servers.first().copied())?;
+            self.write_server_file(server, roster.servers.first().copied())?;
             self.start_server(server)?;
-            team.servers.push(server);
+            roster.servers.push(server);
         }
-        self.deployment.wait_attached(team.servers[0], servers - 1)?;
+        self.deployment.wait_attached(roster.servers[0], servers - 1)?;
         for slot in 0..sentinels {
-            let host = match team.servers.get(slot).filter(|_| !is_apart) {
+            let host = match roster.servers.get(slot).filter(|_| !is_apart) {
                 Some(server) => self.servers[*server].host,
                 None => self.hosts.add()?,
             };
-            team.sentinels.push(self.add_sentinel(host)?);
+            roster.sentinels.push(self.add_sentinel(host)?);
         }
-        for sentinel in &team.sentinels {
-            self.write_sentinel_file(*sentinel, &team, team.servers[0], None)?;
+        for sentinel in &roster.sentinels {
+            self.write_sentinel_file(*sentinel, &roster, roster.servers[0], None)?;
         }
-        Ok(team)
+        Ok(roster)
     }
 
     pub(super) fn add_server(&mut self, host: usize) -> Result<usize> {
         let name = format!("redis-{}", self.servers.len());
         let daemon = self.daemon(&name, &redis::program()?, host, SERVER_PORT)?;
         self.deployment.servers.push(daemon);
-        self.servers.push(Host { host, name });
+        self.servers.push(Placement { host, name });
         self.publish_names()?;
         Ok(self.servers.len() - 1)
     }
@@ -129,7 +129,7 @@ impl Site {
         let name = format!("sentinel-{}", self.sentinels.len());
         let daemon = self.daemon(&name, &self.program.path()?, host, SENTINEL_PORT)?;
         self.deployment.nodes.push(daemon);
-        self.sentinels.push(Host { host, name });
+        self.sentinels.push(Placement { host, name });
         self.publish_names()?;
         Ok(self.sentinels.len() - 1)
     }
@@ -148,7 +148,7 @@ impl Site {
 
     /// Updates every `/etc/hosts` and the client's address list with the current servers and sentinels.
     pub(super) fn publish_names(&self) -> Result<()> {
-        let entry = |place: &Host| (format!("{}.test", place.name), Hosts::ip(place.host));
+        let entry = |process: &Placement| (format!("{}.test", process.name), Hosts::ip(process.host));
         let all = self.servers.iter().chain(&self.sentinels).map(entry);
         let text: String = all.map(|(name, ip)| format!("{ip} {name}\n")).collect();
         for host in 0..self.hosts.count() {
@@ -157,17 +157,17 @@ impl Site {
         }
         self.directory.send_modify(|directory| {
             directory.servers = self.servers.iter().map(entry).collect();
-            let sentinels = self.team.sentinels.iter();
+            let sentinels = self.roster.sentinels.iter();
             directory.sentinels = sentinels.map(|at| Hosts::ip(self.sentinels[*at].host)).collect();
         });
         Ok(())
     }
 
     /// The host name or IP that configuration files use for a process.
-    pub(super) fn spelling(&self, place: &Host) -> String {
+    pub(super) fn address_of(&self, process: &Placement) -> String {
         match self.setup.has_names {
-            true => format!("{}.test", place.name),
-            false => Hosts::ip(place.host),
+            true => format!("{}.test", process.name),
+            false => Hosts::ip(process.host),
         }
     }
 
@@ -186,12 +186,12 @@ impl Site {
             text += &format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\n");
         }
         if self.setup.has_names {
-            text += &format!("replica-announce-ip {}\n", self.spelling(&self.servers[server]));
+            text += &format!("replica-announce-ip {}\n", self.address_of(&self.servers[server]));
         }
         if let Some(master) = master {
             text += &format!(
                 "replicaof {} {SERVER_PORT}\n",
-                self.spelling(&self.servers[master])
+                self.address_of(&self.servers[master])
             );
         }
         daemon.write(&text)
@@ -215,7 +215,7 @@ impl Site {
     pub(super) fn write_sentinel_file(
         &self,
         sentinel: usize,
-        team: &Team,
+        roster: &Roster,
         master: usize,
         mistake: Option<Mistake>,
     ) -> Result<()> {
@@ -228,10 +228,10 @@ impl Site {
             Some(Mistake::Loopback) => "127.0.0.1".to_owned(),
             Some(Mistake::UnusedAddress) => Hosts::ip(99),
             Some(Mistake::ReplicaAddress) => {
-                let replica = team.servers.iter().rfind(|server| **server != master);
-                self.spelling(&self.servers[*replica.context("no replica")?])
+                let replica = roster.servers.iter().rfind(|server| **server != master);
+                self.address_of(&self.servers[*replica.context("no replica")?])
             }
-            _ => self.spelling(&self.servers[master]),
+            _ => self.address_of(&self.servers[master]),
         };
         let odown_quorum = match mistake {
             Some(Mistake::Quorum(odown_quorum)) => odown_quorum,
@@ -241,7 +241,7 @@ impl Site {
         if self.setup.has_names {
             text += &format!(
                 "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\nsentinel announce-ip {}\n",
-                self.spelling(&self.sentinels[sentinel])
+                self.address_of(&self.sentinels[sentinel])
             );
         }
         text += &format!(
@@ -252,15 +252,15 @@ impl Site {
             true => Some("mistyped"),
             false => self.setup.has_passwords.then_some(PASSWORD),
         };
-        text.extend(password(Mistake::SentinelPassword).map(|word| format!("requirepass {word}\n")));
+        text.extend(password(Mistake::SentinelPassword).map(|secret| format!("requirepass {secret}\n")));
         text.extend(
-            password(Mistake::ServerPassword).map(|word| format!("sentinel auth-pass {name} {word}\n")),
+            password(Mistake::ServerPassword).map(|secret| format!("sentinel auth-pass {name} {secret}\n")),
         );
         if self.setup.has_peer_lines && self.program.is_ours() {
-            let peers = team
+            let peers = roster
                 .sentinels
                 .iter()
-                .map(|peer| self.spelling(&self.sentinels[*peer]));
+                .map(|peer| self.address_of(&self.sentinels[*peer]));
             text.extend(peers.map(|peer| format!("sentinel peer {peer} {SENTINEL_PORT}\n")));
         }
         Ok(std::fs::write(self.sentinel_file(sentinel), text)?)
@@ -295,7 +295,7 @@ impl Site {
 
     /// Starts the sentinels and the client. Like a client library, the client uses the first address that replies as a master.
     pub(super) fn start(&mut self) -> Result<()> {
-        self.start_sentinels(&self.team.sentinels.clone())?;
+        self.start_sentinels(&self.roster.sentinels.clone())?;
         self.publish_names()?;
         let (directory, credentials, mut turn) = (Arc::clone(&self.directory), self.credentials(), 0);
         let connect = move || {
@@ -336,7 +336,7 @@ impl Site {
 
     /// The master, then the replicas.
     pub(super) fn roles(&self) -> Vec<usize> {
-        let (mut servers, master) = (self.team.servers.clone(), self.master());
+        let (mut servers, master) = (self.roster.servers.clone(), self.master());
         servers.sort_by_key(|server| *server != master);
         servers
     }
@@ -344,7 +344,8 @@ impl Site {
     /// The server that a sentinel names.
     pub(super) fn named_by(&self, sentinel: usize) -> Result<usize> {
         let named = named_by(&mut self.deployment.nodes[sentinel].client()?)?;
-        let is_named = |place: &Host| self.spelling(place) == named || Hosts::ip(place.host) == named;
+        let is_named =
+            |process: &Placement| self.address_of(process) == named || Hosts::ip(process.host) == named;
         self.servers.iter().rposition(is_named).context(named)
     }
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use super::plan::{Mistake, Shortage, Step, Target};
-use super::site::{PASSWORD, SENTINEL_PORT, SERVER_PORT, Site, Team};
+use super::site::{PASSWORD, Roster, SENTINEL_PORT, SERVER_PORT, Site};
 use crate::harness::hosts::{Block, Hosts};
 use crate::harness::resp::Client;
 use crate::harness::sentinel::GROUP;
@@ -17,15 +17,15 @@ use crate::harness::wait::wait_for;
 /// The interval at which an `on_timer` command is repeated.
 const TIMER: Duration = Duration::from_secs(2);
 /// A start script waits this long for the sentinels to name a running master.
-const SCRIPT_PATIENCE: Duration = Duration::from_secs(15);
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// State that later steps need from earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct Aftermath {
+pub(super) struct StepState {
     /// The servers and sentinels that were replaced.
-    retired: Team,
+    retired: Roster,
     /// The second deployment on the same network, once it has started.
-    pub(super) second: Option<Team>,
+    pub(super) second: Option<Roster>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
     /// The slot of the killed master, which later steps still treat as the master. Otherwise a step could hit the new master
@@ -35,13 +35,13 @@ pub(super) struct Aftermath {
     timers: Vec<Sender<()>>,
 }
 
-impl Aftermath {
+impl StepState {
     /// The master, then the replicas.
     fn roles(&self, site: &Site) -> Vec<usize> {
         let Some(slot) = self.killed else {
             return site.roles();
         };
-        let mut servers = site.team.servers.clone();
+        let mut servers = site.roster.servers.clone();
         servers[..=slot].rotate_right(1);
         servers
     }
@@ -57,40 +57,40 @@ impl Step {
         }
     }
 
-    pub(super) fn apply(&self, site: &mut Site, after: &mut Aftermath) -> Result<()> {
-        let (team, roles) = (site.team.clone(), after.roles(site));
+    pub(super) fn apply(&self, site: &mut Site, state: &mut StepState) -> Result<()> {
+        let (roster, roles) = (site.roster.clone(), state.roles(site));
         let sentinels =
-            |slots: &[usize]| -> Vec<usize> { slots.iter().map(|slot| team.sentinels[*slot]).collect() };
+            |slots: &[usize]| -> Vec<usize> { slots.iter().map(|slot| roster.sentinels[*slot]).collect() };
         match self {
-            Self::Differ(slot, mistake) => differ(site, after, *slot, *mistake),
+            Self::Differ(slot, mistake) => misconfigure(site, state, *slot, *mistake),
             Self::ClosePort(slots, target, block) => {
                 close_port(site, &roles, &sentinels(slots), *target, *block)
             }
             Self::OpenPorts => site.hosts.open_all(),
-            Self::SecondDeployment => second_deployment(site, after).map(drop),
-            Self::ReuseAddress(role) => reuse_address(site, after, roles[*role]),
+            Self::SecondDeployment => second_deployment(site, state).map(drop),
+            Self::ReuseAddress(role) => reuse_address(site, state, roles[*role]),
             Self::Shortage(slots, shortage) | Self::EndShortage(slots, shortage) => {
                 let is_on = matches!(self, Self::Shortage(..));
                 (sentinels(slots).into_iter())
-                    .try_for_each(|sentinel| set_shortage(site, after, sentinel, *shortage, is_on))
+                    .try_for_each(|sentinel| set_shortage(site, state, sentinel, *shortage, is_on))
             }
             Self::Command {
                 sentinels: slots,
                 line,
                 on_timer,
             } => {
-                command(site, after, &sentinels(slots), line, *on_timer);
+                command(site, state, &sentinels(slots), line, *on_timer);
                 Ok(())
             }
-            Self::RestartSentinels(slots) => restart_sentinels(site, after, &sentinels(slots)),
+            Self::RestartSentinels(slots) => restart_sentinels(site, state, &sentinels(slots)),
             Self::RestartServer(role) => restart_server(site, roles[*role]),
-            Self::ReplaceSentinels(slots) => replace(site, after, &[], &sentinels(slots)),
-            Self::ReplaceServer(role) => replace(site, after, &[roles[*role]], &[]),
+            Self::ReplaceSentinels(slots) => replace(site, state, &[], &sentinels(slots)),
+            Self::ReplaceServer(role) => replace(site, state, &[roles[*role]], &[]),
             Self::ReplaceHosts(lost) => {
                 let servers: Vec<usize> = lost.iter().map(|role| roles[*role]).collect();
-                replace_hosts(site, after, &servers)
+                replace_hosts(site, state, &servers)
             }
-            Self::Return => bring_back(site, after),
+            Self::Return => bring_back(site, state),
         }
     }
 }
@@ -98,14 +98,14 @@ impl Step {
 /// An operator or a start script can write a file only on a working disk, so its fault is suspended meanwhile.
 fn with_disk(
     site: &mut Site,
-    after: &Aftermath,
+    state: &StepState,
     sentinel: usize,
     work: impl FnOnce(&Site) -> Result<()>,
 ) -> Result<()> {
     site.hosts.set_read_only(sentinel, false)?;
     site.hosts.set_full(sentinel, false)?;
     work(site)?;
-    site.hosts.set_full(sentinel, after.full.contains(&sentinel))
+    site.hosts.set_full(sentinel, state.full.contains(&sentinel))
 }
 
 fn wipe(folder: PathBuf) -> Result<()> {
@@ -120,24 +120,24 @@ fn wipe(folder: PathBuf) -> Result<()> {
     Ok(())
 }
 
-fn differ(site: &mut Site, after: &Aftermath, slot: usize, mistake: Mistake) -> Result<()> {
-    let (team, master) = (site.team.clone(), site.master());
+fn misconfigure(site: &mut Site, state: &StepState, slot: usize, mistake: Mistake) -> Result<()> {
+    let (roster, master) = (site.roster.clone(), site.master());
     let (sentinel, next) = (
-        team.sentinels[slot],
-        team.sentinels[(slot + 1) % team.sentinels.len()],
+        roster.sentinels[slot],
+        roster.sentinels[(slot + 1) % roster.sentinels.len()],
     );
     let was_started = site.deployment.nodes[sentinel].is_started();
     let myid = (site.deployment.nodes[next].myid()).unwrap_or_else(|_| "c".repeat(40));
     let line = format!("sentinel myid {myid}");
     if mistake == Mistake::CopiedId && !was_started {
-        with_disk(site, after, next, |site| site.add_line(next, &line))?;
+        with_disk(site, state, next, |site| site.add_line(next, &line))?;
     }
     site.deployment.nodes[sentinel].discard();
-    with_disk(site, after, sentinel, |site| {
+    with_disk(site, state, sentinel, |site| {
         if !site.setup.has_volumes {
             wipe(site.hosts.disk_from_outside(sentinel))?;
         }
-        site.write_sentinel_file(sentinel, &team, master, Some(mistake))?;
+        site.write_sentinel_file(sentinel, &roster, master, Some(mistake))?;
         match mistake {
             Mistake::CopiedId => site.add_line(sentinel, &line),
             _ => Ok(()),
@@ -158,8 +158,8 @@ fn close_port(
     target: Target,
     block: Block,
 ) -> Result<()> {
-    let all = site.team.sentinels.clone();
-    let (places, indices, port) = match target {
+    let all = site.roster.sentinels.clone();
+    let (processes, indices, port) = match target {
         Target::Sentinel(slot) => (&site.sentinels, &all[slot..=slot], SENTINEL_PORT),
         Target::AllSentinels => (&site.sentinels, &all[..], SENTINEL_PORT),
         Target::Master => (&site.servers, &roles[..1], SERVER_PORT),
@@ -168,7 +168,7 @@ fn close_port(
     for from in sentinels.iter().map(|sentinel| site.sentinels[*sentinel].host) {
         for to in indices
             .iter()
-            .map(|index| places[*index].host)
+            .map(|index| processes[*index].host)
             .filter(|to| *to != from)
         {
             site.hosts.close_port(from, to, port, block)?;
@@ -178,24 +178,24 @@ fn close_port(
 }
 
 /// Starts the second deployment one pod short, which still leaves a majority. `reuse_address` adds the last pod.
-fn second_deployment(site: &mut Site, after: &mut Aftermath) -> Result<Team> {
-    if after.second.is_none() {
-        let team = site.add_team(2, site.setup.sentinels - 1, false)?;
-        site.deployment.servers[team.servers[0]].expect_ok(&["SET", "second", "deployment"])?;
-        site.start_sentinels(&team.sentinels)?;
-        after.second = Some(team);
+fn second_deployment(site: &mut Site, state: &mut StepState) -> Result<Roster> {
+    if state.second.is_none() {
+        let roster = site.add_roster(2, site.setup.sentinels - 1, false)?;
+        site.deployment.servers[roster.servers[0]].expect_ok(&["SET", "second", "deployment"])?;
+        site.start_sentinels(&roster.sentinels)?;
+        state.second = Some(roster);
     }
-    after.second.clone().context("no second deployment")
+    state.second.clone().context("no second deployment")
 }
 
-fn reuse_address(site: &mut Site, after: &mut Aftermath, server: usize) -> Result<()> {
-    let (mut second, host) = (second_deployment(site, after)?, site.servers[server].host);
-    replace_hosts(site, after, &[server])?;
-    after
+fn reuse_address(site: &mut Site, state: &mut StepState, server: usize) -> Result<()> {
+    let (mut second, host) = (second_deployment(site, state)?, site.servers[server].host);
+    replace_hosts(site, state, &[server])?;
+    state
         .retired
         .servers
         .retain(|other| site.servers[*other].host != host);
-    after
+    state
         .retired
         .sentinels
         .retain(|other| site.sentinels[*other].host != host);
@@ -206,13 +206,13 @@ fn reuse_address(site: &mut Site, after: &mut Aftermath, server: usize) -> Resul
     site.write_sentinel_file(sentinel, &second, second.servers[0], None)?;
     site.start_server(server)?;
     second.servers.push(server);
-    after.second = Some(second);
+    state.second = Some(second);
     site.start_sentinel(sentinel)
 }
 
 fn set_shortage(
     site: &mut Site,
-    after: &mut Aftermath,
+    state: &mut StepState,
     sentinel: usize,
     shortage: Shortage,
     is_on: bool,
@@ -224,8 +224,8 @@ fn set_shortage(
     let was_started = site.deployment.nodes[sentinel].is_started();
     match shortage {
         Shortage::FullDisk => {
-            note(&mut after.full, sentinel);
-            with_disk(site, after, sentinel, |_| Ok(()))?;
+            note(&mut state.full, sentinel);
+            with_disk(site, state, sentinel, |_| Ok(()))?;
         }
         Shortage::ReadOnlyDisk => {
             note(&mut site.read_only, sentinel);
@@ -254,14 +254,14 @@ fn set_shortage(
 }
 
 /// Sends the `SENTINEL` subcommands in `line` to these sentinels. Errors are ignored, as in many scripts.
-fn command(site: &Site, after: &mut Aftermath, sentinels: &[usize], line: &str, on_timer: bool) {
+fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &str, on_timer: bool) {
     let has_password = site.setup.has_passwords;
     let login = if has_password {
         format!("SET $m auth-pass {PASSWORD}")
     } else {
         "MYID".to_owned()
     };
-    let address = format!("{} {SERVER_PORT}", site.spelling(&site.servers[site.master()]));
+    let address = format!("{} {SERVER_PORT}", site.address_of(&site.servers[site.master()]));
     let line = line
         .replace("$login", &login)
         .replace("$m", GROUP)
@@ -285,7 +285,7 @@ fn command(site: &Site, after: &mut Aftermath, sentinels: &[usize], line: &str, 
     send_all();
     if on_timer {
         let (stop, stopped) = channel();
-        after.timers.push(stop);
+        state.timers.push(stop);
         std::thread::spawn(move || {
             while stopped.recv_timeout(TIMER) == Err(RecvTimeoutError::Timeout) {
                 send_all();
@@ -296,9 +296,9 @@ fn command(site: &Site, after: &mut Aftermath, sentinels: &[usize], line: &str, 
 
 /// The master that a start script would find: one that a sentinel names and that answers, or else the last one.
 fn discover_master(site: &Site) -> usize {
-    let found = wait_for("a sentinel names a running master", SCRIPT_PATIENCE, || {
+    let found = wait_for("a sentinel names a running master", SCRIPT_TIMEOUT, || {
         let running = site
-            .team
+            .roster
             .sentinels
             .iter()
             .filter(|at| site.deployment.nodes[**at].is_started());
@@ -313,14 +313,14 @@ fn discover_master(site: &Site) -> usize {
     found.unwrap_or_else(|_| site.master())
 }
 
-fn restart_sentinels(site: &mut Site, after: &Aftermath, sentinels: &[usize]) -> Result<()> {
-    let (team, master) = (site.team.clone(), site.master());
+fn restart_sentinels(site: &mut Site, state: &StepState, sentinels: &[usize]) -> Result<()> {
+    let (roster, master) = (site.roster.clone(), site.master());
     for sentinel in sentinels {
         site.deployment.nodes[*sentinel].discard();
         if !site.setup.has_volumes {
-            with_disk(site, after, *sentinel, |site| {
+            with_disk(site, state, *sentinel, |site| {
                 wipe(site.hosts.disk_from_outside(*sentinel))?;
-                site.write_sentinel_file(*sentinel, &team, master, None)
+                site.write_sentinel_file(*sentinel, &roster, master, None)
             })?;
         }
     }
@@ -341,26 +341,26 @@ fn start_again(site: &mut Site, server: usize) -> Result<()> {
     site.start_server(server)
 }
 
-fn replace_hosts(site: &mut Site, after: &mut Aftermath, servers: &[usize]) -> Result<()> {
+fn replace_hosts(site: &mut Site, state: &mut StepState, servers: &[usize]) -> Result<()> {
     let hosts: Vec<usize> = servers.iter().map(|server| site.servers[*server].host).collect();
     hosts
         .iter()
         .try_for_each(|host| site.hosts.set_plugged(*host, false))?;
-    let mut sentinels = site.team.sentinels.clone();
+    let mut sentinels = site.roster.sentinels.clone();
     sentinels.retain(|sentinel| hosts.contains(&site.sentinels[*sentinel].host));
-    replace(site, after, servers, &sentinels)
+    replace(site, state, servers, &sentinels)
 }
 
 /// A new server and a new sentinel share a host if the old ones did.
-fn replace(site: &mut Site, after: &mut Aftermath, servers: &[usize], sentinels: &[usize]) -> Result<()> {
+fn replace(site: &mut Site, state: &mut StepState, servers: &[usize], sentinels: &[usize]) -> Result<()> {
     servers
         .iter()
         .for_each(|old| site.deployment.servers[*old].discard());
     sentinels
         .iter()
         .for_each(|old| site.deployment.nodes[*old].discard());
-    after.retired.servers.extend(servers);
-    after.retired.sentinels.extend(sentinels);
+    state.retired.servers.extend(servers);
+    state.retired.sentinels.extend(sentinels);
     let master = if servers.is_empty() {
         site.master()
     } else {
@@ -371,7 +371,7 @@ fn replace(site: &mut Site, after: &mut Aftermath, servers: &[usize], sentinels:
         let host = site.hosts.add()?;
         moved.push((site.servers[*old].host, host));
         let new = site.add_server(host)?;
-        exchange(&mut site.team.servers, *old, new)?;
+        exchange(&mut site.roster.servers, *old, new)?;
         site.write_server_file(new, Some(master))?;
         site.start_server(new)?;
     }
@@ -382,11 +382,11 @@ fn replace(site: &mut Site, after: &mut Aftermath, servers: &[usize], sentinels:
             None => site.hosts.add()?,
         };
         let new = site.add_sentinel(host)?;
-        exchange(&mut site.team.sentinels, *old, new)?;
+        exchange(&mut site.roster.sentinels, *old, new)?;
         started.push(new);
     }
     for new in &started {
-        site.write_sentinel_file(*new, &site.team, master, None)?;
+        site.write_sentinel_file(*new, &site.roster, master, None)?;
     }
     site.publish_names()?;
     site.start_sentinels(&started)
@@ -402,8 +402,8 @@ fn exchange(list: &mut [usize], old: usize, new: usize) -> Result<()> {
 }
 
 /// Sentinels come back with their files, and servers with their data if they have volumes.
-fn bring_back(site: &mut Site, after: &mut Aftermath) -> Result<()> {
-    let retired = std::mem::take(&mut after.retired);
+fn bring_back(site: &mut Site, state: &mut StepState) -> Result<()> {
+    let retired = std::mem::take(&mut state.retired);
     let servers = retired.servers.iter().map(|server| site.servers[*server].host);
     let sentinels = retired
         .sentinels

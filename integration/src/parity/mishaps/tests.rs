@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::plan::{Mistake, Setup, Shortage, Step, Target};
 use super::site::{SERVER_PORT, Site};
-use super::steps::Aftermath;
+use super::steps::StepState;
 use super::{Plan, compare};
 use crate::harness::hosts::{Block, Hosts};
 use crate::harness::runs;
@@ -15,7 +15,7 @@ use crate::harness::time::now;
 use crate::harness::wait::{holds_for, wait_for_every};
 use crate::parity::IN_FLIGHT;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PLAIN: Setup = Setup {
     sentinels: 3,
     is_apart: false,
@@ -31,11 +31,11 @@ const APART: Setup = Setup {
 
 struct Case {
     site: Site,
-    after: Aftermath,
+    state: StepState,
 }
 
-fn wait<T>(what: &str, look: impl FnMut() -> Result<T>) -> Result<T> {
-    wait_for_every(Duration::from_millis(200), what, PATIENCE, look)
+fn wait<T>(what: &str, check: impl FnMut() -> Result<T>) -> Result<T> {
+    wait_for_every(Duration::from_millis(200), what, TIMEOUT, check)
 }
 
 fn contains(text: impl ToString, wanted: &str) -> Result<()> {
@@ -48,7 +48,7 @@ fn contains(text: impl ToString, wanted: &str) -> Result<()> {
 fn prepared(setup: Setup, test: impl FnOnce(&mut Case) -> Result<()>) -> Result<()> {
     let mut case = Case {
         site: Site::new(setup, &Program::from_environment()?)?,
-        after: Aftermath::default(),
+        state: StepState::default(),
     };
     test(&mut case).with_context(|| case.site.deployment.tails(30))
 }
@@ -63,7 +63,7 @@ fn running(setup: Setup, test: impl FnOnce(&mut Case) -> Result<()>) -> Result<(
 
 impl Case {
     fn apply(&mut self, step: &Step) -> Result<()> {
-        step.apply(&mut self.site, &mut self.after)
+        step.apply(&mut self.site, &mut self.state)
     }
 
     fn sentinel_command(&self, sentinel: usize, line: &str) -> Result<()> {
@@ -73,7 +73,7 @@ impl Case {
 
     /// Checks that these sentinels form one cluster, and that each reports that it could fail over.
     fn can_fail_over(&self, sentinels: &[usize]) -> Result<()> {
-        self.site.deployment.acting(sentinels, GROUP)?;
+        self.site.deployment.check_enabled_on(sentinels, GROUP)?;
         sentinels.iter().try_for_each(|sentinel| {
             let why = self.site.why(*sentinel)?;
             ensure!(why["can_fail_over"] == true && why["state"] == "healthy", "{why}");
@@ -82,7 +82,7 @@ impl Case {
     }
 
     fn await_ready(&self) -> Result<()> {
-        let sentinels = &self.site.team.sentinels;
+        let sentinels = &self.site.roster.sentinels;
         wait("all sentinels are ready", || {
             self.can_fail_over(sentinels)?;
             sentinels.iter().try_for_each(|sentinel| {
@@ -94,19 +94,19 @@ impl Case {
                 Ok(())
             })
         })?;
-        self.site.client.wait_more(20, PATIENCE)
+        self.site.client.wait_more(20, TIMEOUT)
     }
 
     /// Kills the master, waits until the client writes to another, and returns the old one.
     fn fail_over(&mut self) -> Result<usize> {
-        self.site.client.wait_more(20, PATIENCE)?;
+        self.site.client.wait_more(20, TIMEOUT)?;
         let old = self.site.master();
         self.site.deployment.servers[old].discard();
         wait("the client writes to another master", || {
             ensure!(self.site.master() != old, "not yet");
             Ok(())
         })?;
-        self.site.client.wait_more(20, PATIENCE)?;
+        self.site.client.wait_more(20, TIMEOUT)?;
         Ok(old)
     }
 
@@ -164,7 +164,7 @@ fn failovers_go_on_while_all_disks_are_full() -> Result<()> {
         let rest = Duration::from_secs(runs(0, 600) as u64).saturating_sub(began.elapsed());
         holds_for("the client writes", rest, || {
             case.apply(&full)?;
-            case.site.client.wait_more(250, PATIENCE)
+            case.site.client.wait_more(250, TIMEOUT)
         })?;
         case.apply(&Step::EndShortage(vec![0, 1, 2], Shortage::FullDisk))?;
         let freed = now();
@@ -244,10 +244,13 @@ fn a_mistaken_edit_of_one_file_is_not_applied() -> Result<()> {
 fn a_reused_address_suspends_neither_deployment() -> Result<()> {
     running(PLAIN, |case| {
         case.apply(&Step::SecondDeployment)?;
-        let second = case.after.second.clone().context("no second deployment")?;
+        let second = case.state.second.clone().context("no second deployment")?;
         wait("it is ready", || case.can_fail_over(&second.sentinels))?;
         case.apply(&Step::ReuseAddress(0))?;
-        let (first, second) = (case.site.team.clone(), case.after.second.clone().context("none")?);
+        let (first, second) = (
+            case.site.roster.clone(),
+            case.state.second.clone().context("none")?,
+        );
         let both = || {
             case.can_fail_over(&first.sentinels)?;
             case.can_fail_over(&second.sentinels)
@@ -269,13 +272,16 @@ fn deployments_that_form_at_a_reused_address_stay_apart() -> Result<()> {
     prepared(APART, |case| {
         case.site.start()?;
         case.apply(&Step::ReuseAddress(1))?;
-        let (first, second) = (case.site.team.clone(), case.after.second.clone().context("none")?);
+        let (first, second) = (
+            case.site.roster.clone(),
+            case.state.second.clone().context("none")?,
+        );
         wait("each cluster names its own master", || {
-            [&first, &second].into_iter().try_for_each(|team| {
-                case.site.deployment.acting(&team.sentinels, GROUP)?;
-                team.sentinels.iter().try_for_each(|sentinel| {
+            [&first, &second].into_iter().try_for_each(|roster| {
+                case.site.deployment.check_enabled_on(&roster.sentinels, GROUP)?;
+                roster.sentinels.iter().try_for_each(|sentinel| {
                     ensure!(
-                        case.site.named_by(*sentinel)? == team.servers[0],
+                        case.site.named_by(*sentinel)? == roster.servers[0],
                         "{sentinel} does not"
                     );
                     Ok(())
@@ -298,7 +304,7 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
         case.apply(&Step::SecondDeployment)?;
         case.site.add_line(2, &format!("sentinel myid {:040}", 1))?;
         case.site.start()?;
-        wait_for_every(Duration::from_millis(5), "a sentinel joins", PATIENCE, || {
+        wait_for_every(Duration::from_millis(5), "a sentinel joins", TIMEOUT, || {
             let members = case.site.deployment.nodes[2].members()?.members;
             let joined = members
                 .iter()
@@ -309,18 +315,18 @@ fn the_loss_of_the_bootstrapping_sentinel_delays_failover_once() -> Result<()> {
         case.site.deployment.nodes[2].discard();
         case.apply(&Step::ReuseAddress(2))?;
         case.fail_over()?;
-        let second = case.after.second.clone().context("no second deployment")?;
-        let visitor = &case.site.deployment.servers[second.servers[2]];
+        let second = case.state.second.clone().context("no second deployment")?;
+        let foreign_replica = &case.site.deployment.servers[second.servers[2]];
         holds_for(
             "the other deployment keeps its replica",
             Duration::from_secs(10),
             || {
-                let commands = visitor.ask(&["INFO", "commandstats"])?;
+                let commands = foreign_replica.ask(&["INFO", "commandstats"])?;
                 ensure!(
                     !commands.contains("replicaof") && !commands.contains("slaveof"),
                     "{commands}"
                 );
-                contains(visitor.ask(&["GET", "second"])?, "deployment")
+                contains(foreign_replica.ask(&["GET", "second"])?, "deployment")
             },
         )
     })
@@ -373,7 +379,7 @@ fn retired_sentinels_do_not_undo_a_failover() -> Result<()> {
         }
         case.apply(&Step::Return)?;
         wait("they have a Raft leader", || {
-            case.site.deployment.acting(&[1, 2], GROUP)
+            case.site.deployment.check_enabled_on(&[1, 2], GROUP)
         })?;
         holds_for("it stays a replica", Duration::from_secs(20), || {
             contains(case.site.deployment.servers[old].role()?, "slave")
@@ -392,7 +398,7 @@ fn retired_sentinels_adopt_the_changes_that_they_missed() -> Result<()> {
     running(APART, |case| {
         case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;
         case.await_ready()?;
-        let other = case.site.add_team(1, 0, true)?.servers[0];
+        let other = case.site.add_roster(1, 0, true)?.servers[0];
         let address = Hosts::ip(case.site.servers[other].host);
         case.sentinel_command(0, &format!("MONITOR other {address} {SERVER_PORT} 2"))?;
         case.sentinel_command(0, &format!("SET {GROUP} parallel-syncs 7"))?;
@@ -402,7 +408,7 @@ fn retired_sentinels_adopt_the_changes_that_they_missed() -> Result<()> {
         wait("all are one cluster with all changes", || {
             let nodes = &case.site.deployment.nodes;
             // The three current sentinels must never report an older config epoch during the merge.
-            for sentinel in &case.site.team.sentinels {
+            for sentinel in &case.site.roster.sentinels {
                 let shown = nodes[*sentinel].master_number(GROUP, "config-epoch");
                 assert!(
                     shown.as_ref().ok().is_none_or(|shown| *shown >= config_epoch),
@@ -410,7 +416,7 @@ fn retired_sentinels_adopt_the_changes_that_they_missed() -> Result<()> {
                 );
             }
             case.can_fail_over(&[0, 1, 2, 3, 4])?;
-            case.site.deployment.acting(&[0, 1, 2, 3, 4], "other")?;
+            case.site.deployment.check_enabled_on(&[0, 1, 2, 3, 4], "other")?;
             nodes.iter().try_for_each(|node| {
                 ensure!(node.master_number(GROUP, "parallel-syncs")? == 7);
                 ensure!(node.master_number(GROUP, "config-epoch")? >= config_epoch);

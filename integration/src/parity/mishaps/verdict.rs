@@ -10,10 +10,10 @@ use anyhow::{Result, anyhow};
 use super::plan::{Mistake, Plan, Shortage, Stage, Step, Timed};
 use super::run;
 use crate::harness::sentinel::Program;
-use crate::parity::{IN_FLIGHT, LATER};
+use crate::parity::{IN_FLIGHT, MAX_EXTRA_OUTAGE};
 
 /// How long Redis Sentinel gets to find a master.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 /// A difference in loss or time counts if this many runs in a row show it.
 const REPEATS: usize = 3;
 
@@ -45,7 +45,7 @@ impl Forecast {
 
 /// How one run ended.
 #[derive(Debug, Clone)]
-pub(super) struct Ending {
+pub(super) struct RunResult {
     /// From the kill until a master worked; `None` if none did.
     pub(super) outage: Option<Duration>,
     /// Acknowledged writes that this master lacks.
@@ -56,14 +56,17 @@ pub(super) struct Ending {
     pub(super) folder: PathBuf,
 }
 
-impl Ending {
+impl RunResult {
     /// Whether `why` predicted the outcome. At least half of the replies must predict a failover that happens, since an excluded
     /// sentinel reports only its own obstacle. None may predict a failover that does not happen.
-    fn was_foreseen(&self) -> bool {
-        let answers = self.before.iter().filter(|said| **said != Forecast::NoAnswer);
+    fn was_predicted(&self) -> bool {
+        let answers = self
+            .before
+            .iter()
+            .filter(|forecast| **forecast != Forecast::NoAnswer);
         let promises = answers
             .clone()
-            .filter(|said| **said == Forecast::FailsOver)
+            .filter(|forecast| **forecast == Forecast::FailsOver)
             .count();
         match self.outage {
             Some(_) => promises * 2 >= answers.count(),
@@ -72,7 +75,7 @@ impl Ending {
     }
 }
 
-impl fmt::Display for Ending {
+impl fmt::Display for RunResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.outage {
             Some(outage) => write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost),
@@ -109,8 +112,8 @@ impl Verdict {
 /// The last pair of runs of a plan, and its verdict. It prints as table cells.
 #[derive(Debug)]
 pub struct Comparison {
-    ours: Ending,
-    stock: Ending,
+    ours: RunResult,
+    stock: RunResult,
     /// The judgement.
     pub verdict: Verdict,
 }
@@ -149,8 +152,8 @@ pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
 
 fn compare_once(plan: &Plan, program: &Program) -> Result<Comparison> {
     let (ours, stock) = std::thread::scope(|scope| {
-        let stock = scope.spawn(|| run(plan, &Program::Stock, PATIENCE));
-        let ours = scope.spawn(|| run(plan, program, PATIENCE + LATER));
+        let stock = scope.spawn(|| run(plan, &Program::Stock, TIMEOUT));
+        let ours = scope.spawn(|| run(plan, program, TIMEOUT + MAX_EXTRA_OUTAGE));
         (ours.join(), stock.join())
     });
     let panicked = |_| anyhow!("a run panicked");
@@ -159,10 +162,10 @@ fn compare_once(plan: &Plan, program: &Program) -> Result<Comparison> {
     Ok(Comparison { ours, stock, verdict })
 }
 
-fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
+fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     let verdict = match (ours.outage, stock.outage) {
         (None, Some(_)) => exception(plan, ours).map_or(Verdict::NoMaster, Verdict::Exception),
-        (Some(own), Some(other)) if own > other + LATER => Verdict::Late,
+        (Some(own), Some(other)) if own > other + MAX_EXTRA_OUTAGE => Verdict::Late,
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
         _ => Verdict::Ok,
     };
@@ -170,23 +173,23 @@ fn judge(plan: &Plan, ours: &Ending, stock: &Ending) -> Verdict {
     let keeps_removing = |timed: &Timed| matches!(timed.step, Step::Command { line, on_timer: true, .. } if line.starts_with("REMOVE"));
     let is_predictable =
         plan.during(Stage::Outage).next().is_none() && !plan.steps.iter().any(keeps_removing);
-    match verdict.is_acceptable() && is_predictable && !ours.was_foreseen() {
+    match verdict.is_acceptable() && is_predictable && !ours.was_predicted() {
         true => Verdict::WrongForecast,
         false => verdict,
     }
 }
 
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
-fn exception(plan: &Plan, ours: &Ending) -> Option<&'static str> {
-    let says = |wanted: &str| {
+fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
+    let is_blocked_by = |wanted: &str| {
         let mut answers = ours.afterwards.iter();
-        answers.any(|said| matches!(said, Forecast::Blocked(reason, _) if reason == wanted))
+        answers.any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
     };
-    let has = |is_it: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| is_it(&timed.step));
+    let has = |predicate: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| predicate(&timed.step));
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),
         Step::Differ(_, Mistake::Quorum(odown_quorum)) => {
-            *odown_quorum == plan.setup.sentinels && says("too-few-sentinels")
+            *odown_quorum == plan.setup.sentinels && is_blocked_by("too-few-sentinels")
         }
         _ => false,
     };
@@ -201,10 +204,12 @@ fn exception(plan: &Plan, ours: &Ending) -> Option<&'static str> {
     let loses_majority = !plan.setup.has_passwords && plan.during(Stage::Outage).any(|timed| matches!(&timed.step, Step::ReplaceSentinels(lost) if lost.len() * 2 > plan.setup.sentinels));
     [
         (
-            loses_majority && says("no-majority") && has(&|step| matches!(step, Step::ReuseAddress(_))),
+            loses_majority
+                && is_blocked_by("no-majority")
+                && has(&|step| matches!(step, Step::ReuseAddress(_))),
             "another deployment's sentinels do not vote",
         ),
-        (says("replica-witness"), "a replica still receives data"),
+        (is_blocked_by("replica-witness"), "a replica still receives data"),
         (has(&is_harmful), "an order to one sentinel applies to all"),
         (plan.lasts(Shortage::ReadOnlyDisk), "disks are read-only"),
         (

@@ -5,12 +5,12 @@ use integration::harness::redis::Access;
 use super::*;
 
 /// Waits until any of `nodes` reports `reason`.
-fn glimpse(cluster: &Cluster, nodes: &[usize], reason: &str, within: Duration) -> Result<()> {
+fn wait_any_reports(cluster: &Cluster, nodes: &[usize], reason: &str, within: Duration) -> Result<()> {
     wait_for(&format!("somebody says {reason}"), within, || {
-        let told = nodes.iter().map(|node| why(cluster, *node));
-        let told = told.collect::<Result<Vec<_>>>()?;
-        let found = told.iter().find(|why| why["obstacle"]["reason"] == reason);
-        println!("{}", found.with_context(|| format!("{told:?}"))?["obstacle"]);
+        let reported = nodes.iter().map(|node| why(cluster, *node));
+        let reported = reported.collect::<Result<Vec<_>>>()?;
+        let found = reported.iter().find(|why| why["obstacle"]["reason"] == reason);
+        println!("{}", found.with_context(|| format!("{reported:?}"))?["obstacle"]);
         Ok(())
     })
 }
@@ -20,14 +20,14 @@ fn an_election_is_not_called_a_lost_majority() {
     let name = "passing::an_election_is_not_called_a_lost_majority";
     scenario(name, options(), |cluster| {
         // The election may finish between two polls, so retry.
-        wait_for("an election is seen", PATIENCE, || {
+        wait_for("an election is seen", TIMEOUT, || {
             let raft_leader = cluster.raft_leader()?;
             kill_nodes(cluster, &[raft_leader])?;
             let others = cluster.running();
-            let seen = glimpse(cluster, &others, "no-raft-leader", Duration::from_secs(3));
+            let outcome = wait_any_reports(cluster, &others, "no-raft-leader", Duration::from_secs(3));
             cluster.node_mut(raft_leader)?.start()?;
             expect_reason(cluster, None)?;
-            seen
+            outcome
         })
     });
 }
@@ -37,15 +37,15 @@ fn a_replica_that_wakes_up_is_given_time_to_report() {
     let name = "passing::a_replica_that_wakes_up_is_given_time_to_report";
     scenario(name, options(), |cluster| {
         let master = cluster.master_port()?;
-        let replica = cluster.ports_but(master)[0];
-        order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
+        let replica = cluster.ports_except(master)[0];
+        replicas_ok(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
         expect_reason(cluster, Some("no-good-replica"))?;
         cluster.server_at_mut(master)?.process()?.freeze()?;
-        expect_held(cluster, master, "no-good-replica")?;
+        expect_blocked(cluster, master, "no-good-replica")?;
         cluster.server_at_mut(replica)?.process()?.freeze()?;
         expect_refused(cluster, replica, "down")?;
         cluster.server_at_mut(replica)?.process()?.thaw()?;
-        glimpse(cluster, &[0, 1, 2], "reports", PATIENCE)?;
+        wait_any_reports(cluster, &[0, 1, 2], "reports", TIMEOUT)?;
         expect_reason(cluster, Some("no-good-replica")).map(drop)
     });
 }
@@ -66,10 +66,10 @@ fn a_dissolved_cluster_is_reported_until_its_members_rejoin() -> Result<()> {
     expect_reason(&mut cluster, None)?;
     kill_nodes(&mut cluster, &[1])?;
     cluster.node_mut(0)?.start()?;
-    sentinel(&cluster, &["RAFT", "FOUND"])?;
+    sentinel_ok(&cluster, &["RAFT", "FOUND"])?;
     expect_reason(&mut cluster, Some("not-settled"))?;
     cluster.node_mut(1)?.launch()?;
-    glimpse(&cluster, &[0], "dissolved", PATIENCE)?;
+    wait_any_reports(&cluster, &[0], "dissolved", TIMEOUT)?;
     expect_reason(&mut cluster, None).map(drop)
 }
 
@@ -78,34 +78,37 @@ fn a_running_failover_reports_its_target_and_failed_replica() {
     let name = "passing::a_running_failover_reports_its_target_and_failed_replica";
     scenario(name, options(), |cluster| {
         let master = cluster.master_port()?;
-        let replicas = cluster.ports_but(master);
-        order(cluster, replicas[0], &["CONFIG", "SET", "replica-priority", "1"])?;
-        order(
+        let replicas = cluster.ports_except(master);
+        server_ok(cluster, replicas[0], &["CONFIG", "SET", "replica-priority", "1"])?;
+        server_ok(
             cluster,
             replicas[0],
             &["ACL", "SETUSER", "default", "-slaveof", "-replicaof"],
         )?;
         // The failover leader's crash also costs the majority, which stalls the failover.
         let failover_leader = cluster.raft_leader()?;
-        let (away, left) = ((failover_leader + 1) % 3, (failover_leader + 2) % 3);
-        kill_nodes(cluster, &[away])?;
+        let (killed, survivor) = ((failover_leader + 1) % 3, (failover_leader + 2) % 3);
+        kill_nodes(cluster, &[killed])?;
         let arm = ["SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion"];
         cluster.node(failover_leader)?.command(&arm)?;
         cluster.server_at_mut(master)?.process()?.kill9()?;
-        wait_for("the second choice is named", PATIENCE, || {
-            let told = why(cluster, left)?;
-            let forecast = &told["forecast"];
-            ensure!(forecast["refused"][0]["reason"] == "promotion-failed", "{told}");
+        wait_for("the second choice is named", TIMEOUT, || {
+            let reported = why(cluster, survivor)?;
+            let forecast = &reported["forecast"];
+            ensure!(
+                forecast["refused"][0]["reason"] == "promotion-failed",
+                "{reported}"
+            );
             ensure!(
                 forecast["target"] == format!("127.0.0.1:{}", replicas[1]),
-                "{told}"
+                "{reported}"
             );
-            ensure!(told["obstacle"]["reason"] == "no-majority", "{told}");
-            println!("{told}");
+            ensure!(reported["obstacle"]["reason"] == "no-majority", "{reported}");
+            println!("{reported}");
             Ok(())
         })?;
-        cluster.node_mut(away)?.start()?;
-        ensure!(cluster.wait_new_master(master, PATIENCE)? == replicas[1]);
+        cluster.node_mut(killed)?.start()?;
+        ensure!(cluster.wait_new_master(master, TIMEOUT)? == replicas[1]);
         Ok(())
     });
 }

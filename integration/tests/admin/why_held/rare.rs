@@ -6,14 +6,14 @@ use integration::harness::redis::Access;
 
 use super::*;
 
-fn follow(cluster: &Cluster, server: u16, master: u16) -> Result<()> {
-    order(cluster, server, &["REPLICAOF", "127.0.0.1", &master.to_string()])
+fn replicaof(cluster: &Cluster, server: u16, master: u16) -> Result<()> {
+    server_ok(cluster, server, &["REPLICAOF", "127.0.0.1", &master.to_string()])
 }
 
 /// Waits until the remark appears in every sentinel's metrics and in `why`, and returns its remedy.
 fn expect_remark(cluster: &Cluster, server: u16, reason: &str) -> Result<String> {
     let server = format!("127.0.0.1:{server}");
-    wait_for(&format!("{server}: {reason}"), PATIENCE, || {
+    wait_for(&format!("{server}: {reason}"), TIMEOUT, || {
         for node in &cluster.nodes {
             let (_, page) = integration::harness::http::get(node.admin_port(), "/metrics")?;
             let sample = format!("server=\"{server}\",reason=\"{reason}\"}} 1");
@@ -36,21 +36,21 @@ fn protected_and_unrelated_servers_are_reported_with_a_remedy() {
         options(),
         |cluster| {
             let master = cluster.master_port()?;
-            let replica = cluster.ports_but(master)[0];
+            let replica = cluster.ports_except(master)[0];
             write(cluster, master, "group", 100)?;
-            holds(cluster, replica, 100)?;
-            cluster.recorded()?;
-            order(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+            wait_keys(cluster, replica, 100)?;
+            cluster.wait_recorded()?;
+            server_ok(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
             write(cluster, replica, "own", 100)?;
             let remedy = expect_remark(cluster, replica, "data-held")?;
             ensure!(cli(cluster, 0, &["why"], "")?.text.contains(&remedy));
             let (_, command) = remedy.rsplit_once("SENTINEL ").context("no command")?;
-            sentinel(cluster, &command.split(' ').collect::<Vec<_>>())?;
-            holds(cluster, replica, 100)?;
+            sentinel_ok(cluster, &command.split(' ').collect::<Vec<_>>())?;
+            wait_keys(cluster, replica, 100)?;
 
             let dir = UnrelatedServer::prepare(cluster, "stranger", 50)?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
-            let _stranger = UnrelatedServer::start(&dir, replica, None)?;
+            let _unrelated = UnrelatedServer::start(&dir, replica, None)?;
             expect_remark(cluster, replica, "foreign-instance")?;
             expect_refused(cluster, replica, "foreign-lineage")
         },
@@ -67,14 +67,14 @@ fn a_replica_that_fails_and_recovers_has_a_reason_at_each_step() {
         options,
         |cluster| {
             let master = cluster.master_port()?;
-            let replica = cluster.ports_but(master)[0];
+            let replica = cluster.ports_except(master)[0];
             write(cluster, master, "group", 100)?;
             cluster.server_at_mut(replica)?.process()?.freeze()?;
             expect_refused(cluster, replica, "stale-ping")?;
             cluster.server_at_mut(replica)?.process()?.kill9()?;
             expect_refused(cluster, replica, "disconnected")?;
             // Make the full sync outlast the test.
-            order(
+            server_ok(
                 cluster,
                 master,
                 &["CONFIG", "SET", "rdb-key-save-delay", "900000"],
@@ -84,8 +84,8 @@ fn a_replica_that_fails_and_recovers_has_a_reason_at_each_step() {
             expect_refused(cluster, replica, "blank")?;
             set(cluster, "data-grace", "0")?;
             expect_refused(cluster, replica, "syncing")?;
-            sentinel(cluster, &["PAUSE", GROUP])?;
-            order(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
+            sentinel_ok(cluster, &["PAUSE", GROUP])?;
+            server_ok(cluster, replica, &["REPLICAOF", "NO", "ONE"])?;
             expect_refused(cluster, replica, "not-a-replica")?;
             // SIGTERM also ends the child process that writes the RDB.
             cluster.server_at_mut(master)?.process()?.terminate().map(drop)
@@ -99,13 +99,13 @@ fn a_second_master_causes_a_wait_for_the_unreachable_sentinel() {
         "rare::a_second_master_causes_a_wait_for_the_unreachable_sentinel",
         options(),
         |cluster| {
-            let replicas = cluster.ports_but(cluster.master_port()?);
+            let replicas = cluster.ports_except(cluster.master_port()?);
             kill_nodes(cluster, &[2])?;
-            order(cluster, replicas[0], &["REPLICAOF", "NO", "ONE"])?;
+            server_ok(cluster, replicas[0], &["REPLICAOF", "NO", "ONE"])?;
             write(cluster, replicas[0], "own", 100)?;
-            follow(cluster, replicas[1], replicas[0])?;
-            let told = expect_reason(cluster, Some("another-master"))?;
-            ensure!(told["obstacle"]["until_ms"].is_u64(), "no end: {told}");
+            replicaof(cluster, replicas[1], replicas[0])?;
+            let reported = expect_reason(cluster, Some("another-master"))?;
+            ensure!(reported["obstacle"]["until_ms"].is_u64(), "no end: {reported}");
             cluster.node_mut(2)?.start()?;
             expect_reason(cluster, None).map(drop)
         },
@@ -119,15 +119,15 @@ fn a_master_that_became_a_replica_is_reported_and_restored() {
         options(),
         |cluster| {
             let master = cluster.master_port()?;
-            order_replicas(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
+            replicas_ok(cluster, master, &["CONFIG", "SET", "replica-priority", "0"])?;
             expect_reason(cluster, Some("no-good-replica"))?;
             // Otherwise the sentinels would restore the master before the test could ask.
-            order(cluster, master, &["ACL", "SETUSER", "default", "-slaveof"])?;
-            follow(cluster, master, cluster.ports_but(master)[0])?;
+            server_ok(cluster, master, &["ACL", "SETUSER", "default", "-slaveof"])?;
+            replicaof(cluster, master, cluster.ports_except(master)[0])?;
             expect_reason(cluster, Some("serves-again"))?;
-            order(cluster, master, &["ACL", "SETUSER", "default", "+slaveof"])?;
-            wait_for("it serves", PATIENCE, || {
-                order(cluster, master, &["SET", "a", "b"])
+            server_ok(cluster, master, &["ACL", "SETUSER", "default", "+slaveof"])?;
+            wait_for("it serves", TIMEOUT, || {
+                server_ok(cluster, master, &["SET", "a", "b"])
             })
         },
     );
@@ -149,11 +149,11 @@ fn one_of_two_clusters_on_the_same_master_reports_suspended() -> Result<()> {
     }
     cluster.node_mut(0)?.start()?;
     cluster.node_mut(1)?.start()?;
-    wait_for("one yields", PATIENCE, || {
-        let told = [why(&cluster, 0)?, why(&cluster, 1)?];
-        let mut reasons = told.each_ref().map(|why| why["obstacle"]["reason"].as_str());
+    wait_for("one yields", TIMEOUT, || {
+        let reported = [why(&cluster, 0)?, why(&cluster, 1)?];
+        let mut reasons = reported.each_ref().map(|why| why["obstacle"]["reason"].as_str());
         reasons.sort_unstable();
-        ensure!(reasons == [None, Some("suspended")], "{told:?}");
+        ensure!(reasons == [None, Some("suspended")], "{reported:?}");
         Ok(())
     })
 }
@@ -165,28 +165,28 @@ fn stale_links_and_reports_are_explained() {
         options(),
         |cluster| {
             let master = cluster.master_port()?;
-            let replicas = cluster.ports_but(master);
+            let replicas = cluster.ports_except(master);
             write(cluster, master, "group", 100)?;
-            holds(cluster, replicas[0], 100)?;
+            wait_keys(cluster, replicas[0], 100)?;
             set(cluster, "data-grace", "0")?;
-            order(
+            server_ok(
                 cluster,
                 replicas[1],
                 &["ACL", "SETUSER", "default", "-info", "-role"],
             )?;
-            order(cluster, master, &["ACL", "SETUSER", "default", "-psync", "-sync"])?;
-            order(cluster, master, &["CLIENT", "KILL", "TYPE", "replica"])?;
+            server_ok(cluster, master, &["ACL", "SETUSER", "default", "-psync", "-sync"])?;
+            server_ok(cluster, master, &["CLIENT", "KILL", "TYPE", "replica"])?;
             expect_refused(cluster, replicas[0], "link-down-too-long")?;
             expect_refused(cluster, replicas[1], "stale-report")?;
             cluster.server_at_mut(master)?.process()?.kill9()?;
-            expect_held(cluster, master, "no-good-replica")?;
-            order(
+            expect_blocked(cluster, master, "no-good-replica")?;
+            server_ok(
                 cluster,
                 replicas[1],
                 &["ACL", "SETUSER", "default", "+info", "+role"],
             )?;
             set(cluster, "data-grace", "1000")?;
-            cluster.wait_new_master(master, PATIENCE).map(drop)
+            cluster.wait_new_master(master, TIMEOUT).map(drop)
         },
     );
 }

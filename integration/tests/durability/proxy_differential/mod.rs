@@ -65,7 +65,7 @@ fn compare(program: &Path, durability: &str, seeds: Range<u64>) {
         group.start_sentinels(durability)?;
         let (mut proxy, mut tally) = (start_proxy(group, "")?, Tally::default());
         for first in seeds.clone().step_by(CONCURRENT as usize) {
-            group.await_calm()?;
+            group.await_ready()?;
             proxy.session()?.command(&["SCRIPT", "FLUSH"])?.text()?;
             let seeds = first..seeds.end.min(first + CONCURRENT);
             round(group, &mut proxy, &control, seeds, &mut tally).with_context(|| proxy.log())?;
@@ -172,18 +172,18 @@ fn round(
 
 /// A switchover, perhaps during a write pause, to a replica that lags, or while the proxy stalls.
 fn disturb(group: &mut Group, proxy: &mut Proxy, rng: &mut Rng, tally: &mut Tally) -> Result<()> {
-    let master = group.await_calm()?;
+    let master = group.await_ready()?;
     let target = (master + rng.pick(&[1, 2])) % 3;
     if rng.chance(3_500) {
-        group.tell(target, "CLIENT PAUSE 3000 WRITE")?;
-        group.tell(master, "INCR scratch")?;
+        group.server_cmd(target, "CLIENT PAUSE 3000 WRITE")?;
+        group.server_cmd(master, "INCR scratch")?;
     }
     if rng.chance(4_000) {
-        group.tell(master, &format!("CLIENT PAUSE {} WRITE", rng.range(300, 1_200)))?;
+        group.server_cmd(master, &format!("CLIENT PAUSE {} WRITE", rng.range(300, 1_200)))?;
         pause_ms(rng.range(0, 400));
     }
     let is_accepted = group
-        .ask("FAILOVER", &format!("TO {}", group.host_port(target)))?
+        .sentinel_cmd("FAILOVER", &format!("TO {}", group.host_port(target)))?
         .is_ok();
     if rng.chance(3_000) {
         pause_ms(rng.range(0, 80));
@@ -191,7 +191,7 @@ fn disturb(group: &mut Group, proxy: &mut Proxy, rng: &mut Rng, tally: &mut Tall
         pause_ms(rng.range(50, 900));
         proxy.process.thaw()?;
     }
-    match group.await_calm()? == master {
+    match group.await_ready()? == master {
         true => tally.aborted += u64::from(is_accepted),
         false => tally.switchovers += 1,
     }

@@ -9,7 +9,7 @@ use integration::harness::resp::{Client, Value, encode};
 use integration::harness::time::{pause, pause_ms};
 
 use super::session::{Session, sha1};
-use crate::{PATIENCE, wait, words};
+use crate::{TIMEOUT, wait, words};
 
 /// Pushes two jobs in each database, once however often it is sent.
 const FEED: &str = "for db = 0, 1 do redis.call('SELECT', db)
@@ -45,10 +45,10 @@ impl Side {
     }
 
     fn converse(&self, session: &Session, replies: &mut Vec<String>) -> Result<()> {
-        let mut stream = Client::connect(self.port, PATIENCE)?.handle()?;
+        let mut stream = Client::connect(self.port, TIMEOUT)?.handle()?;
         let mut reader = BufReader::new(stream.try_clone()?);
         // The master can change between loading the script and using it.
-        while let Some(script) = &session.foreign_script {
+        while let Some(script) = &session.preloaded_script {
             self.on_master(|master| master.command(&["SCRIPT", "LOAD", script])?.text())?;
             stream.write_all(&encode(&["EVALSHA", &sha1(script), "1", "scratch"]))?;
             if read(&mut reader)?.starts_with(':') {
@@ -62,7 +62,7 @@ impl Side {
             stream.write_all(first)?;
             pause_ms(if first.is_empty() { 0 } else { 10 });
             stream.write_all(second)?;
-            if let Some(list) = &batch.fed {
+            if let Some(list) = &batch.feed_list {
                 pause(delay * 5);
                 self.on_master(|master| {
                     master
@@ -83,7 +83,7 @@ impl Side {
     fn on_master<T>(&self, work: impl Fn(&mut Client) -> Result<T>) -> Result<T> {
         wait("the master answers", || {
             let attempt = |port: &u16| {
-                let mut server = Client::connect(*port, PATIENCE)?;
+                let mut server = Client::connect(*port, TIMEOUT)?;
                 ensure!(role_of(&mut server)? == "master");
                 work(&mut server)
             };

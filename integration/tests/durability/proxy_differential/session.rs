@@ -14,7 +14,7 @@ pub(super) struct Batch {
     pub(super) pause: Duration,
     pub(super) cut: usize,
     /// A list that gets two jobs from another client while the batch waits.
-    pub(super) fed: Option<String>,
+    pub(super) feed_list: Option<String>,
 }
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(super) struct Session {
     pub(super) seed: u64,
     pub(super) batches: Vec<Batch>,
     /// A script that is loaded without the proxy.
-    pub(super) foreign_script: Option<String>,
+    pub(super) preloaded_script: Option<String>,
 }
 
 // In these tables, `; ` separates requests, `@` is the session's key prefix, and `_` a space within a word.
@@ -87,7 +87,7 @@ impl Session {
         let mut session = Self {
             seed,
             batches: Vec::new(),
-            foreign_script: rng.chance(1_000).then(|| script(seed, 0)),
+            preloaded_script: rng.chance(1_000).then(|| script(seed, 0)),
         };
         for _ in 0..rng.range(10, 30) {
             if rng.chance(1_000) {
@@ -139,7 +139,7 @@ impl Session {
         // Redis 8 itself does not answer a failed login that is pipelined behind another request.
         let may_follow = !is_fed && !String::from_utf8_lossy(&request).contains("wrong");
         match self.batches.last_mut() {
-            Some(last) if may_follow && last.fed.is_none() && rng.chance(4_000) => {
+            Some(last) if may_follow && last.feed_list.is_none() && rng.chance(4_000) => {
                 last.requests.push(request)
             }
             _ => self.batches.push(Batch {
@@ -150,7 +150,7 @@ impl Session {
                 },
                 requests: vec![request],
                 pause: Duration::from_millis(rng.range(0, 400)),
-                fed: is_fed.then(|| format!("{}:jobs", self.seed)),
+                feed_list: is_fed.then(|| format!("{}:jobs", self.seed)),
             }),
         }
     }

@@ -30,7 +30,7 @@ pub const CATEGORIES: [&str; 21] = [
 ];
 
 /// Commands that only this server has.
-const OURS: [&str; 2] = ["sentinel|peer", "sentinel|raft"];
+const EXTENSIONS: [&str; 2] = ["sentinel|peer", "sentinel|raft"];
 
 /// A command or subcommand: what one bit of a [`CommandSet`] stands for.
 #[derive(Debug)]
@@ -64,7 +64,7 @@ fn unit(spec: &'static CommandSpec, end: usize, is_subcommand: bool) -> Unit {
         spec,
         end,
         is_subcommand,
-        is_standard: !OURS.contains(&spec.name) && is_of_redis_7_0(spec.since),
+        is_standard: !EXTENSIONS.contains(&spec.name) && is_of_redis_7_0(spec.since),
     }
 }
 
@@ -86,24 +86,24 @@ pub(super) fn number_of(spec: &CommandSpec) -> Option<usize> {
 
 /// Finds a name such as `ping` or `client|id`, ignoring case.
 pub(super) fn find(name: &[u8]) -> Option<usize> {
-    let is = |unit: &Unit| unit.spec.name.as_bytes().eq_ignore_ascii_case(name);
-    units().iter().position(is)
+    let matches_name = |unit: &Unit| unit.spec.name.as_bytes().eq_ignore_ascii_case(name);
+    units().iter().position(matches_name)
 }
 
 /// The canonical spelling of a category name that is given in any case.
 pub(super) fn category(name: &[u8]) -> Option<&'static str> {
-    let is = |known: &&&str| known.as_bytes().eq_ignore_ascii_case(name);
-    CATEGORIES.iter().find(is).copied()
+    let matches_name = |known: &&&str| known.as_bytes().eq_ignore_ascii_case(name);
+    CATEGORIES.iter().find(matches_name).copied()
 }
 
 /// The commands of a category, as ACL CAT lists them, or `None` for an unknown category.
 #[must_use]
 pub fn commands_in(name: &[u8]) -> Option<Vec<&'static str>> {
     let category = category(name)?;
-    let of = units()
+    let members = units()
         .iter()
         .filter(|unit| unit.spec.categories.contains(&category));
-    Some(of.map(|unit| unit.spec.name).collect())
+    Some(members.map(|unit| unit.spec.name).collect())
 }
 
 const WORDS: usize = 4;

@@ -55,7 +55,7 @@ impl User {
         for selector in &self.selectors {
             line.extend_from_slice(b" (");
             let rules = selector.rules();
-            let words = rules.split(|byte| *byte == b' ').map(protected);
+            let words = rules.split(|byte| *byte == b' ').map(quote_in_selector);
             line.extend_from_slice(&words.collect::<Vec<_>>().join(&b' '));
             line.push(b')');
         }
@@ -65,7 +65,7 @@ impl User {
 
 /// Quotes a rule for use inside parentheses, where quotes are special and `)` ends the selector. Redis does not escape
 /// these characters, and cannot reload such users.
-fn protected(rule: &[u8]) -> Vec<u8> {
+fn quote_in_selector(rule: &[u8]) -> Vec<u8> {
     if !rule.iter().any(|byte| b"()\"'".contains(byte)) {
         return rule.to_vec();
     }
@@ -118,32 +118,32 @@ impl Selector {
     #[must_use]
     pub fn command_rules(&self) -> Vec<u8> {
         let adds = !self.starts_from_all;
-        let mut shown = Self::new(false);
+        let mut described = Self::new(false);
         // Cannot fail: these rules always exist.
         let start = if adds { "-@all" } else { "+@all" };
-        let _ = shown.apply(start.as_bytes());
+        let _ = described.apply(start.as_bytes());
         let mut rules = start.as_bytes().to_vec();
-        let mut left = self.clone();
+        let mut remaining = self.clone();
         let mut applied = Vec::new();
-        while let Some(best) = best_category(&left, adds, &applied) {
-            let _ = shown.set_category(best.as_bytes(), adds);
-            let _ = left.set_category(best.as_bytes(), !adds);
+        while let Some(best) = best_category(&remaining, adds, &applied) {
+            let _ = described.set_category(best.as_bytes(), adds);
+            let _ = remaining.set_category(best.as_bytes(), !adds);
             rules.extend_from_slice(if adds { b" +@" } else { b" -@" });
             rules.extend_from_slice(best.as_bytes());
             applied.push(best);
         }
-        self.describe_differences(&mut shown, &mut rules);
+        self.describe_differences(&mut described, &mut rules);
         rules
     }
 
-    fn describe_differences(&self, shown: &mut Self, rules: &mut Vec<u8>) {
+    fn describe_differences(&self, described: &mut Self, rules: &mut Vec<u8>) {
         for (number, unit) in units().iter().enumerate() {
             let name = unit.spec.name.as_bytes();
             let allowed = self.commands.contains(number);
-            if allowed != shown.commands.contains(number) {
+            if allowed != described.commands.contains(number) {
                 rules.extend_from_slice(if allowed { b" +" } else { b" -" });
                 rules.extend_from_slice(name);
-                shown.set_command(number, allowed);
+                described.set_command(number, allowed);
             }
             for word in self.first_args.get(&number).into_iter().flatten() {
                 if !allowed {
@@ -169,13 +169,13 @@ impl Selector {
 }
 
 /// The category that best matches the remaining commands: the fewest mismatches first, then the most matches.
-fn best_category(left: &Selector, adds: bool, applied: &[&str]) -> Option<&'static str> {
+fn best_category(remaining: &Selector, adds: bool, applied: &[&str]) -> Option<&'static str> {
     let mut best: Option<(&'static str, usize, usize)> = None;
     for category in CATEGORIES.iter().copied().filter(|name| !applied.contains(name)) {
         let is_in = |unit: &Unit| unit.is_standard && unit.spec.categories.contains(&category);
         let (mut same, mut different) = (0usize, 0usize);
         for (number, _) in units().iter().enumerate().filter(|(_, unit)| is_in(unit)) {
-            if left.commands.contains(number) == adds {
+            if remaining.commands.contains(number) == adds {
                 same = same.saturating_add(1);
             } else {
                 different = different.saturating_add(1);

@@ -62,7 +62,7 @@ fn read_line(line: &[u8], policy: &Policy) -> Result<User, Vec<String>> {
         merge(rules).map_err(|_| vec![": Unmatched parenthesis in selector definition".to_owned()])?;
     let mut user = User::new(name, policy);
     let mut reasons = Vec::new();
-    let mut said = false;
+    let mut is_reported = false;
     for rule in rules {
         let rule = rule.trim_ascii();
         match user.apply(rule, policy) {
@@ -72,9 +72,9 @@ fn read_line(line: &[u8], policy: &Policy) -> Result<User, Vec<String>> {
                 let rule = String::from_utf8_lossy(rule).into_owned();
                 reasons.push(format!(": Error in applying operation '{rule}': {error}"));
             }
-            Err(error) if !said => {
+            Err(error) if !is_reported => {
                 reasons.push(format!(": {error}"));
-                said = true;
+                is_reported = true;
             }
             Err(_) => {}
         }

@@ -7,7 +7,7 @@ use crate::time::MonoTime;
 /// Similar denials within this time share an entry.
 const GROUPING_MS: u64 = 60_000;
 /// How many of the newest entries are searched for a similar one.
-const LOOKED_AT: usize = 10;
+const GROUPING_DEPTH: usize = 10;
 /// Names are truncated to this length, because the client chooses them.
 const MAX_NAME_BYTES: usize = 1024;
 
@@ -95,7 +95,7 @@ impl AclLog {
     /// Records a denial.
     pub fn add(&mut self, denial: Denial, client: String, at: MonoTime) {
         let similar = |entry: &LogEntry| entry.denial == denial && at.ms_since(entry.at) <= GROUPING_MS;
-        let known = self.entries.iter().take(LOOKED_AT).position(similar);
+        let known = self.entries.iter().take(GROUPING_DEPTH).position(similar);
         let count = known
             .and_then(|index| self.entries.remove(index))
             .map_or(0, |entry| entry.count);

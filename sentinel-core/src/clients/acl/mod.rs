@@ -32,7 +32,7 @@ pub use log::{AclLog, Denial, LogEntry, Reason};
 pub use rules::{RuleError, Unmatched, merge, parse_rules};
 pub use selector::{Denied, KeyPattern, Selector};
 pub use user::{Digest, Hash, Policy, User};
-pub use users::{SetError, Users, is_name};
+pub use users::{SetError, Users, is_valid_name};
 
 /// The maximum number of patterns, passwords, first arguments or selectors in one user or selector.
 pub const MAX_ENTRIES: usize = 1024;

@@ -28,7 +28,7 @@ pub enum SetError {
 
 /// Whether this is a valid user name.
 #[must_use]
-pub fn is_name(name: &[u8]) -> bool {
+pub fn is_valid_name(name: &[u8]) -> bool {
     !has_spaces(name)
 }
 
@@ -114,7 +114,7 @@ impl Users {
     /// # Errors
     /// The name or a rule is invalid. The table is unchanged.
     pub fn set<W: AsRef<[u8]>>(&mut self, name: &[u8], words: &[W], policy: &Policy) -> Result<(), SetError> {
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(SetError::Name);
         }
         let rules = merge(words)?;

@@ -2,22 +2,22 @@
 
 use sentinel_proto::event::{Event, EventName};
 
-use super::{Seen, about_monitored, master_of, replica_of};
+use super::{NodeState, about_monitored, master_of, replica_of};
 use crate::commit::Change;
 
-pub(super) fn of_servers(change: &Change, seen: Seen<'_>) -> Vec<Event> {
+pub(super) fn of_servers(change: &Change, view: NodeState<'_>) -> Vec<Event> {
     match change {
-        Change::LossAccepted(master) => about_monitored(seen, master, |group| {
+        Change::LossAccepted(master) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::LossAccepted, &master_of(group))]
         }),
-        Change::Parked(master) => about_monitored(seen, master, |group| {
+        Change::Parked(master) => about_monitored(view, master, |group| {
             let grace_ms = group.options.data_grace_ms;
             vec![Event::data_parked(&master_of(group), grace_ms)]
         }),
-        Change::Released(master) => about_monitored(seen, master, |group| {
+        Change::Released(master) => about_monitored(view, master, |group| {
             vec![Event::about(EventName::DataParkedEnd, &master_of(group))]
         }),
-        Change::Downtime(master, server, seconds) => about_monitored(seen, master, |group| {
+        Change::Downtime(master, server, seconds) => about_monitored(view, master, |group| {
             let about = match *server == group.address {
                 true => master_of(group),
                 false => replica_of(group, server),

@@ -2,9 +2,9 @@
 
 use super::*;
 
-fn watching(n: u8, port: u16, names: &[&str]) -> Command {
+fn admit_monitoring(n: u8, port: u16, names: &[&str]) -> Command {
     let myid = SentinelId::from_bytes([n; 20]);
-    let mut member = Member::unproven(myid, at(port));
+    let mut member = Member::without_key(myid, at(port));
     member.monitors_all = false;
     let names = names.iter().map(|name| MasterName::new(*name).unwrap());
     member.monitors = Arc::new(names.collect());
@@ -15,10 +15,10 @@ fn watching(n: u8, port: u16, names: &[&str]) -> Command {
 }
 
 /// Both nodes monitor `redis-master-node`. Only the observer monitors `second`.
-fn two_names() -> Transcript {
+fn two_masters() -> Transcript {
     let mut t = Transcript::new();
-    t.apply(&watching(1, 16379, &["redis-master-node"]))
-        .apply(&watching(2, 16380, &["redis-master-node", "second"]))
+    t.apply(&admit_monitoring(1, 16379, &["redis-master-node"]))
+        .apply(&admit_monitoring(2, 16380, &["redis-master-node", "second"]))
         .apply(&monitor(name()))
         .apply(&monitor(second()));
     t
@@ -30,18 +30,18 @@ fn second() -> MasterName {
 
 #[test]
 fn only_switches_are_published_for_unmonitored_masters() {
-    let mut t = two_names();
+    let mut t = two_masters();
     assert_lines(
         &t.failover_leader,
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
     );
     assert_lines(
-        &lines_of(&startup_events(seen(&t.state, FAILOVER_LEADER))),
+        &lines_of(&startup_events(view(&t.state, FAILOVER_LEADER))),
         "# +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
     assert_eq!(t.observer.len(), 3, "{:?}", t.observer);
-    t.fresh().apply(&Command::SetOptions {
+    t.clear().apply(&Command::SetOptions {
         master: second(),
         changes: vec![OptionChange::DownAfterMs(500)],
     });
@@ -59,8 +59,8 @@ fn only_switches_are_published_for_unmonitored_masters() {
 
 #[test]
 fn starting_and_stopping_monitoring_publishes_events() {
-    let mut t = two_names();
-    t.fresh().apply(&Command::MonitorByAll { master: second() });
+    let mut t = two_masters();
+    t.clear().apply(&Command::MonitorByAll { master: second() });
     assert_lines(
         &t.failover_leader,
         "# +monitor master second 127.0.0.1 6379 quorum 2
@@ -70,7 +70,7 @@ fn starting_and_stopping_monitoring_publishes_events() {
         &t.observer,
         "* +sentinel sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ second 127.0.0.1 6379",
     );
-    t.fresh().apply(&watching(1, 16379, &[]));
+    t.clear().apply(&admit_monitoring(1, 16379, &[]));
     assert_lines(
         &t.failover_leader,
         "# -monitor master redis-master-node 127.0.0.1 6379",
@@ -80,16 +80,16 @@ fn starting_and_stopping_monitoring_publishes_events() {
         "* -sentinel sentinel 0101010101010101010101010101010101010101 127.0.0.1 16379 @ redis-master-node 127.0.0.1 6379",
     );
     // `-monitor` is also published when the entry has other changes.
-    t.fresh().apply(&Command::Remove { master: second() });
+    t.clear().apply(&Command::Remove { master: second() });
     assert_lines(&t.failover_leader, "# -monitor master second 127.0.0.1 6379");
 }
 
 #[test]
 fn a_removed_sentinel_is_reported_for_each_shared_master() {
-    let mut t = two_names();
+    let mut t = two_masters();
     let before = t.state.clone();
-    let changes = configured(&mut t.state, &[FAILOVER_LEADER].into(), &Default::default());
-    let lines = |me| lines_of(&of_entry(&changes, seen(&before, me), seen(&t.state, me)));
+    let changes = apply_raft_config(&mut t.state, &[FAILOVER_LEADER].into(), &Default::default());
+    let lines = |me| lines_of(&of_entry(&changes, view(&before, me), view(&t.state, me)));
     assert_lines(
         &lines(FAILOVER_LEADER),
         "* -sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379",
@@ -101,8 +101,8 @@ fn a_removed_sentinel_is_reported_for_each_shared_master() {
 
 #[test]
 fn enabling_and_suspending_failover_publishes_events() {
-    let mut t = two_names();
-    t.apply(&watching(1, 16379, &["second"])).fresh();
+    let mut t = two_masters();
+    t.apply(&admit_monitoring(1, 16379, &["second"])).clear();
     t.apply(&Command::EnableFailover { master: second() })
         .apply(&Command::Suspend {
             master: second(),
@@ -129,30 +129,30 @@ fn changing_cluster_publishes_only_the_difference() {
         assert_eq!(apply(&mut unjoined, index, &command).0, Outcome::Done);
     }
     assert_lines(
-        &lines_of(&startup_events(seen(&unjoined, unjoined_me))),
+        &lines_of(&startup_events(view(&unjoined, unjoined_me))),
         "# +monitor master mine 127.0.0.1 6379 quorum 2
          # +monitor master redis-master-node 127.0.0.1 6379 quorum 2",
     );
-    let group = reference().state;
-    let going_over = jumped(seen(&unjoined, unjoined_me), seen(&group, FAILOVER_LEADER));
+    let cluster = reference().state;
+    let on_join = between_states(view(&unjoined, unjoined_me), view(&cluster, FAILOVER_LEADER));
     let golden = "# -monitor master mine 127.0.0.1 6379
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6379
          * +sentinel sentinel 0202020202020202020202020202020202020202 127.0.0.1 16380 @ redis-master-node 127.0.0.1 6379";
-    assert_lines(&lines_of(&going_over), golden);
+    assert_lines(&lines_of(&on_join), golden);
     // The first state that the node sees in the cluster may come with any entry.
     let changes = [Change::FailoverEnabled(name())];
     let entry = of_entry(
         &changes,
-        seen(&unjoined, unjoined_me),
-        seen(&group, FAILOVER_LEADER),
+        view(&unjoined, unjoined_me),
+        view(&cluster, FAILOVER_LEADER),
     );
-    assert_eq!(entry, going_over);
+    assert_eq!(entry, on_join);
     // The same sentinels in a rebuilt cluster with new Raft IDs, first with the same master and then with a moved one.
-    let mut rebuilt = State::clone(&group);
+    let mut rebuilt = State::clone(&cluster);
     let members = std::mem::take(&mut rebuilt.members).into_values();
     rebuilt.members = (5..).map(NodeId).zip(members).collect();
     Arc::make_mut(&mut rebuilt.membership).cluster_id = 5;
-    let again = jumped(seen(&group, FAILOVER_LEADER), seen(&rebuilt, NodeId(5)));
+    let again = between_states(view(&cluster, FAILOVER_LEADER), view(&rebuilt, NodeId(5)));
     assert_eq!(again, Vec::new());
     let moved = Command::SetAddress {
         master: name(),
@@ -161,12 +161,15 @@ fn changing_cluster_publishes_only_the_difference() {
     };
     apply(&mut rebuilt, 100, &moved);
     assert_lines(
-        &lines_of(&jumped(seen(&group, FAILOVER_LEADER), seen(&rebuilt, NodeId(5)))),
+        &lines_of(&between_states(
+            view(&cluster, FAILOVER_LEADER),
+            view(&rebuilt, NodeId(5)),
+        )),
         "# +switch-master redis-master-node 127.0.0.1 6379 127.0.0.1 6380
          * +slave slave 127.0.0.1:6381 127.0.0.1 6381 @ redis-master-node 127.0.0.1 6380",
     );
     // The node leaves the cluster.
-    let left = jumped(seen(&group, FAILOVER_LEADER), seen(&unjoined, NodeId(78)));
+    let left = between_states(view(&cluster, FAILOVER_LEADER), view(&unjoined, NodeId(78)));
     assert_lines(
         &lines_of(&left),
         "# +monitor master mine 127.0.0.1 6379 quorum 2

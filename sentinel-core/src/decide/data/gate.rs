@@ -37,14 +37,14 @@ pub(crate) enum RoleChange<'a> {
 }
 
 /// The operation for a role change; `None` if the rules forbid it now. A parked server replicates from `parking`.
-pub(crate) fn pass(
+pub(crate) fn build_operation(
     view: &GroupView<'_>,
     server: &HostPort,
     change: RoleChange<'_>,
     parking: HostPort,
 ) -> Option<Operation> {
     if let Some(ledger) = &view.group.ledger {
-        return pass_strictly(view, ledger, server, change, parking);
+        return build_sync_operation(view, ledger, server, change, parking);
     }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
@@ -56,7 +56,7 @@ pub(crate) fn pass(
         Box::new(Recheck { run_id, condition })
     };
     let same_process = || recheck(snapshot, Condition::None);
-    let unchanged = || recheck(snapshot, before_overwriting(view, server));
+    let unchanged = || recheck(snapshot, overwrite_condition(view, server));
     let master = view.group.address.clone();
     is_allowed(view, server, change, accepts_loss).then(|| match change {
         RoleChange::Promote {
@@ -66,14 +66,16 @@ pub(crate) fn pass(
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
             // An operator names an address, not a process, so its run ID and replication ID are not rechecked.
-            let bound = chosen.filter(|_| !is_named);
+            let rechecked = chosen.filter(|_| !is_named);
             let condition = Condition::Promotable {
-                id: bound.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
+                id: rechecked
+                    .map(|chosen| chosen.id.clone())
+                    .filter(|id| !id.is_empty()),
                 had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
                 is_named,
             };
             Operation::Promote {
-                recheck: recheck(bound, condition),
+                recheck: recheck(rechecked, condition),
                 is_disk_tested,
             }
         }
@@ -120,7 +122,7 @@ fn is_allowed(view: &GroupView<'_>, server: &HostPort, change: RoleChange<'_>, a
 }
 
 /// Under `durability sync`: only the committed choice is promoted, and only processes in the ledger become replicas.
-fn pass_strictly(
+fn build_sync_operation(
     view: &GroupView<'_>,
     ledger: &Ledger,
     server: &HostPort,
@@ -128,7 +130,7 @@ fn pass_strictly(
     parking: HostPort,
 ) -> Option<Operation> {
     let group = view.group;
-    let of = |run_id: &str| {
+    let recheck_of = |run_id: &str| {
         Box::new(Recheck {
             run_id: Some(run_id.into()),
             condition: Condition::Strict,
@@ -138,7 +140,7 @@ fn pass_strictly(
         RoleChange::PromoteParked(receipt)
             if ledger.may_promote(group.plan.as_ref()?.failover_epoch, server, receipt) =>
         {
-            let recheck = of(&receipt.run_id);
+            let recheck = recheck_of(&receipt.run_id);
             Some(if *server == group.address {
                 Operation::Unpark { recheck }
             } else {
@@ -151,7 +153,7 @@ fn pass_strictly(
         RoleChange::Follow { .. } if !group.is_replacing_master() => Some(Operation::Follow {
             master: group.address.clone(),
             resume_writes: false,
-            recheck: of(ledger.replicas.get(server)?.run_id.as_ref()?),
+            recheck: recheck_of(ledger.replicas.get(server)?.run_id.as_ref()?),
         }),
         RoleChange::Park => {
             let snapshot = view.last_snapshot(server)?;
@@ -159,7 +161,7 @@ fn pass_strictly(
             let is_alias = snapshot.run_id == ledger.master && *server != group.address && !is_chosen;
             (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
                 parking,
-                recheck: of(&snapshot.run_id),
+                recheck: recheck_of(&snapshot.run_id),
             })
         }
         _ => None,
@@ -167,7 +169,7 @@ fn pass_strictly(
 }
 
 /// What must still hold for the server to need no protection (rule 4).
-fn before_overwriting(view: &GroupView<'_>, server: &HostPort) -> Condition {
+fn overwrite_condition(view: &GroupView<'_>, server: &HostPort) -> Condition {
     match view.last_snapshot(server).filter(|_| !view.are_rules_off()) {
         Some(snapshot) if snapshot.role == ReportedRole::Replica => Condition::Replica,
         Some(snapshot) if is_manually_promoted(view, server) && !snapshot.is_written() => {

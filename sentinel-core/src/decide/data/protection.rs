@@ -4,16 +4,16 @@
 use sentinel_proto::HostPort;
 
 use super::restart::{has_lost_part, verdict};
-use super::unrelated::{is_unrelated, visitor};
+use super::unrelated::{is_unrelated, outside_replica};
 use super::{GroupView, Loss};
 use crate::commit::{Plan, RefusalReason};
 use crate::model::history::{Protection, Record};
 use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
-use crate::observe::repair_delay::{is_decided, is_followed};
+use crate::observe::repair_delay::{has_linked_replica, is_decided};
 use crate::time::MonoTime;
 
 /// Sentinel leaves a manually promoted replica alone for four hello periods.
-const MANUAL_PATIENCE_MS: u64 = 8_000;
+const MANUAL_GRACE_MS: u64 = 8_000;
 
 /// Whether a server may be made a replica of the master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) enum Overwrite {
 
 impl Overwrite {
     /// The text of `+data-held`, if the server waits for `ACCEPT-LOSS`.
-    pub(crate) fn held(self) -> Option<&'static str> {
+    pub(crate) fn protection_text(self) -> Option<&'static str> {
         match self {
             Self::Protect(protection) => Some(protection.text()),
             Self::Disputed => Some(Protection::ManualWrites.text()),
@@ -50,7 +50,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     if is_unrelated(view, server) {
         return Overwrite::Unrelated;
     }
-    if report.link == ReplicationLink::Syncing && visitor(view, server).is_some() {
+    if report.link == ReplicationLink::Syncing && outside_replica(view, server).is_some() {
         return Overwrite::Wait;
     }
     if view.are_rules_off() {
@@ -70,8 +70,9 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
             Overwrite::Protect(*protection)
         };
     }
-    let is_current =
-        |snapshot: &&ServerSnapshot| snapshot.role == report.role && snapshot.all_at >= report.role_since;
+    let is_current = |snapshot: &&ServerSnapshot| {
+        snapshot.role == report.role && snapshot.full_info_at >= report.role_since
+    };
     let is_master_sound = view.is_master(master) && verdict(view).is_none();
     let Some(snapshot) = view
         .snapshot(server)
@@ -80,7 +81,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
         return Overwrite::Wait;
     };
     if snapshot.is_empty
-        || view.streams(server)
+        || view.is_streaming(server)
         || is_given_up(view, server, snapshot)
         || view.loss(master, server) == Loss::None
     {
@@ -89,7 +90,8 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
         Overwrite::Protect(Protection::ManualWrites)
     } else if !view.has_data(server) {
         Overwrite::Allowed
-    } else if is_parked_newcomer(view, server) || view.line.ends().any(|end| has_lost_part(view, server, end))
+    } else if is_parked_newcomer(view, server)
+        || view.chain.ends().any(|end| has_lost_part(view, server, end))
     {
         Overwrite::Protect(if view.has_data(master) {
             Protection::MasterOlder
@@ -111,7 +113,7 @@ fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
         .snapshot(&view.group.address)
         .filter(|master| master.role == ReportedRole::Master);
     let is_copy = |snapshot: &ServerSnapshot| master.is_some_and(|master| master.id == snapshot.id);
-    view.streams(server)
+    view.is_streaming(server)
         || view
             .snapshot(server)
             .is_some_and(|snapshot| snapshot.is_empty || is_copy(snapshot))
@@ -141,12 +143,13 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
     };
     let is_committed = || {
         view.tip()
-            .is_some_and(|tip| view.line.reach(&tip, &snapshot.id).is_some())
+            .is_some_and(|tip| view.chain.reach(&tip, &snapshot.id).is_some())
     };
     let closed = view.group.history.iter().map(|closed| &closed.plan);
     let mut plans = view.group.plan.as_deref().into_iter().chain(closed);
-    let was_ordered = record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_sent(server));
-    was_replica && *server != view.group.address && !was_ordered && !is_committed()
+    let was_commanded =
+        record.is_none_or(|r| r.was_master) && plans.any(|plan| plan.may_have_promoted(server));
+    was_replica && *server != view.group.address && !was_commanded && !is_committed()
 }
 
 /// The replica that a Redis Sentinel has failed over to. A stop script may end that sentinel before it announces the result,
@@ -155,7 +158,7 @@ pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a
     let (sentinel, master) = (view.redis_sentinel?, &view.group.address);
     let has_stopped =
         view.instances.get(master).is_some_and(|facts| !facts.connected) || view.has_restarted(master);
-    let is_implied = has_stopped && view.now.ms_since(sentinel.heard_at) < MANUAL_PATIENCE_MS;
+    let is_implied = has_stopped && view.now.ms_since(sentinel.heard_at) < MANUAL_GRACE_MS;
     view.replicas().find(|server| {
         (is_implied || sentinel.announced.as_ref() == Some(*server))
             && !view.group.lineage.protected.contains_key(*server)
@@ -167,8 +170,8 @@ pub(crate) fn promoted_by_redis_sentinel<'a>(view: &GroupView<'a>) -> Option<&'a
 /// Until when a manually promoted server and its replicas are left alone, so that an operator can finish a switchover.
 /// Another deployment's new replica gets as long to begin its sync.
 pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Option<MonoTime> {
-    if let Some(snapshot) = visitor(view, server) {
-        return Some(snapshot.memory.ready_at.plus(MANUAL_PATIENCE_MS)).filter(|until| *until > view.now);
+    if let Some(snapshot) = outside_replica(view, server) {
+        return Some(snapshot.memory.ready_at.plus(MANUAL_GRACE_MS)).filter(|until| *until > view.now);
     }
     let source = view.snapshot(server)?.follows.as_ref().unwrap_or(server);
     let until = view
@@ -177,7 +180,7 @@ pub(crate) fn left_alone_until(view: &GroupView<'_>, server: &HostPort) -> Optio
         .report
         .as_ref()?
         .role_since
-        .plus(MANUAL_PATIENCE_MS);
+        .plus(MANUAL_GRACE_MS);
     let is_protected = view.group.lineage.protected.contains_key(server);
     (until > view.now && !is_protected && is_manually_promoted(view, source)).then_some(until)
 }
@@ -197,16 +200,16 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
         })
     };
     // Log version 6 held such servers by marking their IDs.
-    let held = view
+    let former_master = view
         .record(server)
         .filter(|record| record.was_master && !record.in_sync);
-    let mut ids = held
+    let mut ids = former_master
         .and_then(|record| record.position.as_ref())
         .map(|at| &at.id)
         .into_iter()
         .chain([&own.id]);
     let is_open = |id: &str| {
-        let is_committed = view.tip().is_some_and(|tip| view.line.reach(&tip, id).is_some());
+        let is_committed = view.tip().is_some_and(|tip| view.chain.reach(&tip, id).is_some());
         !is_committed
             && !view
                 .group
@@ -215,7 +218,7 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
                 .as_ref()
                 .is_some_and(|given_up| given_up.ids.contains(id))
     };
-    view.replicas().any(is_source) || ids.any(|id| view.line.is_manual(id) && is_open(id))
+    view.replicas().any(is_source) || ids.any(|id| view.chain.is_manual(id) && is_open(id))
 }
 
 /// Whether `ACCEPT-LOSS` covered a server's data.
@@ -254,5 +257,5 @@ fn is_disputed(view: &GroupView<'_>, rival: &HostPort) -> bool {
     *rival != view.group.address
         && !is_decided(view.group)
         && view.record(rival).is_none()
-        && is_followed(rival, view.instances.values())
+        && has_linked_replica(rival, view.instances.values())
 }

@@ -4,7 +4,7 @@ use sentinel_proto::{HostPort, WallTime};
 
 use super::GroupView;
 use super::restart::{Verdict, may_have_lost_data, verdict};
-use super::unrelated::{CLOCKS_APART_MS, has_foreign_data, is_unrelated};
+use super::unrelated::{MAX_CLOCK_SKEW_MS, has_foreign_data, is_unrelated};
 use crate::model::history::{Branch, Record};
 use crate::model::instance::{ServerSnapshot, Start};
 
@@ -22,7 +22,7 @@ pub(crate) struct Unrecorded {
 
 /// Forks that servers show. After a second restart, nothing else would link such a server to the group.
 pub(crate) fn forks(view: &GroupView<'_>) -> Vec<Branch> {
-    view.line.beyond(&view.group.lineage.line)
+    view.chain.beyond(&view.group.lineage.chain)
 }
 
 /// The unrecorded changes of the master and its streaming replicas; `None` unless the master is fit to keep its role.
@@ -34,7 +34,7 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
         .filter(|snapshot| may_stay && !snapshot.id.is_empty())?;
     let is_refresh_due = view.record(master).is_some_and(|record| {
         let age_ms = view.wall.ms_since(record.seen);
-        let is_clock_set_back = record.seen.ms_since(timestamp(view)) > CLOCKS_APART_MS;
+        let is_clock_set_back = record.seen.ms_since(timestamp(view)) > MAX_CLOCK_SKEW_MS;
         let grown = snapshot
             .offset
             .unwrap_or(0)
@@ -44,7 +44,7 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
     let in_sync = view
         .group
         .servers()
-        .filter(|server| *server == master || view.streams(server));
+        .filter(|server| *server == master || view.is_streaming(server));
     let records = in_sync.filter_map(|server| {
         let record = record(view, view.snapshot(server)?, server == master);
         let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
@@ -58,18 +58,18 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
 
 /// The branches that add the history of a new or restarted master to the group's.
 pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> Vec<Branch> {
-    let mut line = view.line.clone();
+    let mut chain = view.chain.clone();
     let master = &view.group.address;
     let recorded = view.record(master).and_then(|record| record.position.as_ref());
     let has_restarted = view
         .record(server)
         .is_some_and(|record| record.run_id != snapshot.run_id);
-    let began_anew = has_restarted && snapshot.memory.start == Some(Start::Empty);
-    let has_lost = began_anew || has_restarted && server == master && may_have_lost_data(snapshot);
+    let started_empty = has_restarted && snapshot.memory.start == Some(Start::Empty);
+    let has_lost = started_empty || has_restarted && server == master && may_have_lost_data(snapshot);
     if let Some(recorded) = recorded.filter(|_| has_lost && !view.are_rules_off()) {
-        line.to_mut().enter(Branch::end_of(&recorded.id));
+        chain.to_mut().insert(Branch::end_of(&recorded.id));
     }
-    if !line.knows(&snapshot.id) && snapshot.branch(&line).is_none() {
+    if !chain.knows(&snapshot.id) && snapshot.branch(&chain).is_none() {
         // The server may have copied an unrelated one, whose ID must not enter the group's history.
         let is_foreign = |id: &str| {
             view.group.servers().any(|other| {
@@ -80,16 +80,16 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
         };
         let former = snapshot.former.as_ref().filter(|former| !is_foreign(&former.id));
         let is_replaced = server == master && has_foreign_data(view, server);
-        let parent = recorded.filter(|_| !began_anew && !is_replaced);
-        line.to_mut().enter(Branch::assumed(
+        let parent = recorded.filter(|_| !started_empty && !is_replaced);
+        chain.to_mut().insert(Branch::assumed(
             former.map_or(&snapshot.id, |former| &former.id),
             parent,
         ));
     }
-    if let Some(branch) = snapshot.branch(&line) {
-        line.to_mut().enter(branch);
+    if let Some(branch) = snapshot.branch(&chain) {
+        chain.to_mut().insert(branch);
     }
-    line.beyond(&view.group.lineage.line)
+    chain.beyond(&view.group.lineage.chain)
 }
 
 /// The record of the master, or of a replica that is in sync.
@@ -99,7 +99,7 @@ pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, was_master
     Record {
         in_sync: true,
         run_id: snapshot.run_id.clone(),
-        position: snapshot.place(),
+        position: snapshot.position(),
         keys: snapshot.keys.unwrap_or(0),
         persists: snapshot.has_aof
             || snapshot.memory.has_saved

@@ -31,7 +31,7 @@ pub(crate) enum Verdict {
 
 impl Verdict {
     /// Whether the master counts as down at once.
-    pub(crate) fn replaces(self) -> bool {
+    pub(crate) fn needs_failover(self) -> bool {
         matches!(self, Self::Stale | Self::WrongRole | Self::Usurper)
     }
 }
@@ -51,9 +51,9 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         return is_stale().then_some(Verdict::Stale);
     }
     let has_history = |replica: &HostPort| {
-        is_candidate(view, replica) && view.position(replica).is_some_and(|at| view.line.knows(&at.id))
+        is_candidate(view, replica) && view.position(replica).is_some_and(|at| view.chain.knows(&at.id))
     };
-    let is_unheard = |replica: &HostPort| {
+    let lacks_report = |replica: &HostPort| {
         let is_connected = view.instances.get(replica).is_none_or(|facts| facts.connected);
         is_connected
             && view
@@ -75,10 +75,10 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         Verdict::WrongRole
     } else if is_stale() {
         Verdict::Stale
-    } else if is_to_park(view, snapshot) {
+    } else if should_park(view, snapshot) {
         Verdict::Park
     } else if view.now.ms_since(snapshot.memory.ready_at) < REPORTS_WITHIN_MS
-        && view.replicas().any(is_unheard)
+        && view.replicas().any(lacks_report)
     {
         Verdict::Wait
     } else {
@@ -114,7 +114,7 @@ pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
             .is_some_and(|plan| plan.age_ms(view.wall) < snapshot.uptime_ms(view.now).saturating_add(1_000))
     };
     let applies = is_recent && may_have_lost_data(snapshot) && !was_promoted();
-    view.line.ends().next_back().filter(|_| applies).cloned()
+    view.chain.ends().next_back().filter(|_| applies).cloned()
 }
 
 /// Whether a process started empty or from a snapshot with a fork offset.
@@ -140,7 +140,7 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     let given_up = view.group.lineage.given_up.as_ref();
     let is_given_up =
         given_up.is_some_and(|given_up| given_up.ids.contains(&end.id)) && record.is_none_or(|r| !r.in_sync);
-    let has_synced_since = recorded.is_some_and(|at| view.line.is_later(&at.id, &end.id));
+    let has_synced_since = recorded.is_some_and(|at| view.chain.is_later(&at.id, &end.id));
     if is_given_up || has_synced_since || own.id == snapshot.id && view.is_master(master) {
         return false;
     }
@@ -154,14 +154,14 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     let position = view
         .position(server)
         .or_else(|| recorded.filter(|_| own.has_aof).cloned());
-    let part = position.and_then(|position| view.line.common(&position, end));
+    let part = position.and_then(|position| view.chain.common(&position, end));
     let lacked = part
         .as_ref()
         .zip(view.position(master))
-        .and_then(|(part, at)| view.line.excess(part, &at, false));
+        .and_then(|(part, at)| view.chain.excess(part, &at, false));
     match (lacked, snapshot.memory.start) {
         (Some(lacked), _) => lacked.bytes > 0,
-        (None, _) if !view.has_restarted(master) => part.is_some() && view.line.knows(&snapshot.id),
+        (None, _) if !view.has_restarted(master) => part.is_some() && view.chain.knows(&snapshot.id),
         (None, Some(Start::Empty)) => true,
         // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
         (None, Some(Start::PossiblyEmpty)) => {
@@ -172,7 +172,7 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
 }
 
 /// Whether `data-park` applies to the restarted master: an unreachable server may return with more data within `data-grace`.
-fn is_to_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
+fn should_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
     let master = &view.group.address;
     let has_survivor = || {
         view.replicas()

@@ -64,14 +64,14 @@ impl Selection {
     }
 
     /// Whether to wait for the late report of a replica that was ahead of the chosen one.
-    pub(crate) fn is_early(&self, view: &GroupView<'_>) -> bool {
+    pub(crate) fn awaits_report(&self, view: &GroupView<'_>) -> bool {
         self.chosen
             .as_ref()
-            .is_some_and(|chosen| self.is_early_for(chosen, view))
+            .is_some_and(|chosen| self.awaits_report_for(chosen, view))
     }
 
     /// Like `awaits_report`, for a replica that was chosen earlier.
-    pub(crate) fn is_early_for(&self, chosen: &HostPort, view: &GroupView<'_>) -> bool {
+    pub(crate) fn awaits_report_for(&self, chosen: &HostPort, view: &GroupView<'_>) -> bool {
         use RefusalReason::{Disconnected, StaleReport};
         let mut late = self
             .refused
@@ -102,7 +102,7 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
     }
     let (empty, candidates): (Vec<_>, Vec<_>) = reachable
         .iter()
-        .partition(|x| is_empty_beside(view, x, &reachable));
+        .partition(|x| is_empty_unlike(view, x, &reachable));
     empty.into_iter().for_each(|x| refuse(x, RefusalReason::Blank));
     let mut awaited = awaited(view, &candidates);
     // While an unfenced master serves, waiting would only let the candidates copy it.
@@ -200,9 +200,9 @@ fn follows_newer_decision(view: &GroupView<'_>, server: &HostPort) -> bool {
     });
     let source = receiving.and_then(|report| report.follows.as_ref());
     source.is_some_and(|source| {
-        let seen = view.instances.get(source).filter(|facts| facts.connected);
+        let connected = view.instances.get(source).filter(|facts| facts.connected);
         view.group.replicas.contains_key(source)
-            && seen.and_then(InstanceFacts::role) != Some(ReportedRole::Replica)
+            && connected.and_then(InstanceFacts::role) != Some(ReportedRole::Replica)
     })
 }
 
@@ -212,7 +212,7 @@ pub(crate) fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) ->
 }
 
 /// Rule 3: whether `x` is empty while another server has data. A server that replicated a `FLUSHALL` is rightly empty.
-fn is_empty_beside(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
+fn is_empty_unlike(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
     let mut others = others.iter().copied().chain([&view.group.address]);
     let has_more = |y| view.has_data(y) && !is_unrelated(view, y) && view.loss(x, y) != Loss::None;
     !view.are_rules_off() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
@@ -220,8 +220,8 @@ fn is_empty_beside(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> 
 
 /// Rule 2: the unreachable servers that may return with more than any candidate has.
 fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
-    let saw_the_end = |x: &&HostPort| view.stayed_in_sync(x) || successor(view) == Some(*x);
-    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(saw_the_end) {
+    let is_up_to_date = |x: &&HostPort| view.stayed_in_sync(x) || successor(view) == Some(*x);
+    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_up_to_date) {
         return Vec::new();
     }
     let all_persist = candidates
@@ -240,28 +240,28 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
 }
 
 /// Narrows the candidates by the data rules, then ranks the rest as Redis Sentinel does: by priority, offset and run ID.
-pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Option<&'a HostPort> {
-    narrow(&mut field, |x, _| successor(view) == Some(x));
+pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Option<&'a HostPort> {
+    narrow(&mut pool, |x, _| successor(view) == Some(x));
     if !view.are_rules_off() {
-        narrow(&mut field, |x, _| has_more_than_master(view, x));
-        narrow(&mut field, |x, _| {
-            !is_unrelated(view, &view.group.address) || !view.streams(x)
+        narrow(&mut pool, |x, _| has_more_than_master(view, x));
+        narrow(&mut pool, |x, _| {
+            !is_unrelated(view, &view.group.address) || !view.is_streaming(x)
         });
-        narrow(&mut field, |x, all| {
+        narrow(&mut pool, |x, all| {
             let mut in_sync = all.iter().filter(|y| view.stayed_in_sync(y));
             view.stayed_in_sync(x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
         });
-        narrow(&mut field, |x, all| !all.iter().any(|y| trails(view, x, y)));
-        narrow(&mut field, |x, _| is_manually_promoted(view, x));
+        narrow(&mut pool, |x, all| !all.iter().any(|y| trails(view, x, y)));
+        narrow(&mut pool, |x, _| is_manually_promoted(view, x));
         let defects = |x: &HostPort| {
             view.last_snapshot(x)
                 .map(|snapshot| snapshot.defects)
                 .unwrap_or_default()
         };
-        narrow(&mut field, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
+        narrow(&mut pool, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
         let is_comparable =
-            |x: &&HostPort| view.stayed_in_sync(x) || field.iter().all(|y| view.loss(x, y) != Loss::Unknown);
-        if !field.iter().all(is_comparable) {
+            |x: &&HostPort| view.stayed_in_sync(x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
+        if !pool.iter().all(is_comparable) {
             let rank = |x: &HostPort| {
                 let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
                 (
@@ -270,10 +270,10 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut field: Vec<&'a HostPort>) -> Op
                     view.snapshot(x).and_then(|snapshot| snapshot.keys),
                 )
             };
-            narrow(&mut field, |x, all| all.iter().all(|y| rank(x) >= rank(y)));
+            narrow(&mut pool, |x, all| all.iter().all(|y| rank(x) >= rank(y)));
         }
     }
-    field.into_iter().min_by_key(|x| {
+    pool.into_iter().min_by_key(|x| {
         let facts = view.instances.get(x)?;
         let offset = view
             .position(x)
@@ -300,10 +300,10 @@ pub(crate) fn better_than_master<'a>(view: &GroupView<'a>) -> Option<&'a HostPor
 }
 
 /// Keeps the candidates that pass a test, unless none does.
-fn narrow(field: &mut Vec<&HostPort>, passes: impl Fn(&HostPort, &[&HostPort]) -> bool) {
-    let kept: Vec<&HostPort> = field.iter().copied().filter(|x| passes(x, field)).collect();
+fn narrow(pool: &mut Vec<&HostPort>, passes: impl Fn(&HostPort, &[&HostPort]) -> bool) {
+    let kept: Vec<&HostPort> = pool.iter().copied().filter(|x| passes(x, pool)).collect();
     if !kept.is_empty() {
-        *field = kept;
+        *pool = kept;
     }
 }
 
@@ -317,9 +317,9 @@ pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
         .or_else(|| view.tip());
     let committed = tip
         .filter(|_| own.id != other.id)
-        .and_then(|tip| view.line.common(&other, &tip));
+        .and_then(|tip| view.chain.common(&other, &tip));
     let lacked = view
-        .line
+        .chain
         .excess(&committed.unwrap_or(other), &own, view.is_master(x));
     lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > view.lag_limit())
 }
@@ -355,7 +355,7 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
 }
 
 /// Whether a committed master that replicates from one of its replicas should be promoted again, instead of replaced.
-pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> bool {
+pub(crate) fn should_restore_master(view: &GroupView<'_>, selection: &Selection) -> bool {
     let master = &view.group.address;
     let followed = view
         .snapshot(master)
@@ -365,7 +365,7 @@ pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> 
         return false;
     }
     let Some(chosen) = &selection.chosen else {
-        return selection.awaited.is_empty() && !selection.is_early_for(master, view);
+        return selection.awaited.is_empty() && !selection.awaits_report_for(master, view);
     };
     let has_more = match view.loss(chosen, master) {
         Loss::None => false,
@@ -376,16 +376,16 @@ pub(crate) fn is_to_serve_again(view: &GroupView<'_>, selection: &Selection) -> 
 }
 
 /// Whether promoting a server that an operator named needs `ACCEPT-LOSS`.
-pub(crate) fn needs_consent(view: &GroupView<'_>, named: &HostPort) -> bool {
+pub(crate) fn needs_accept_loss(view: &GroupView<'_>, named: &HostPort) -> bool {
     let master = &view.group.address;
     let has_data = |server| view.has_data(server) && !is_unrelated(view, server);
     let is_empty = view
         .snapshot(named)
         .is_some_and(|snapshot| snapshot.is_empty && !snapshot.is_linked);
-    let is_apart = view.is_master(named) || view.group.lineage.protected.contains_key(named);
+    let is_detached = view.is_master(named) || view.group.lineage.protected.contains_key(named);
     is_unrelated(view, named)
         || is_empty && view.group.servers().any(has_data)
-        || is_apart && has_data(master) && view.loss(named, master) != Loss::None
+        || is_detached && has_data(master) && view.loss(named, master) != Loss::None
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use super::selection::Selection;
 pub(crate) fn reported(view: &GroupView<'_>) -> Receipts {
     let receipt = |server: &HostPort| {
         let (snapshot, facts) = (view.snapshot(server)?, view.instances.get(server)?);
-        let mut position = snapshot.place()?;
+        let mut position = snapshot.position()?;
         if let Some(report) = facts
             .report
             .as_ref()
@@ -233,7 +233,7 @@ pub(crate) fn requested(
         Some(target) if servers[target].has_failed_load => return Err(NoChoice::NoGoodReplica),
         Some(target) if requested.accept_loss => return Ok(target.clone()),
         None if requested.accept_loss => {
-            return fullest(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica);
+            return with_most_data(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica);
         }
         _ => {}
     }
@@ -255,7 +255,7 @@ pub(crate) fn requested(
 
 /// The server that `ACCEPT-LOSS` keeps by default. If the master's offset cannot be compared, as after a restart from an AOF, it is
 /// kept unless it is empty or a sync replica has kept running.
-fn fullest(ledger: &Ledger, servers: &Receipts, master: &HostPort) -> Option<HostPort> {
+fn with_most_data(ledger: &Ledger, servers: &Receipts, master: &HostPort) -> Option<HostPort> {
     let has_survivor = servers.iter().any(|(server, receipt)| {
         ledger.is_enrolled(server, &receipt.run_id)
             && !receipt.defects.is_empty

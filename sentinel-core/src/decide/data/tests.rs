@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::{EvidenceClass, WallTime};
 
-use super::gate::{RoleChange, pass};
+use super::gate::{RoleChange, build_operation};
 use super::protection::{Overwrite, left_alone_until, overwrite};
 use super::restart::{Verdict, verdict};
 use super::selection::{Criteria, Selection, select};
@@ -128,7 +128,7 @@ impl World {
         let unrecorded = recording::unrecorded(&self.view()).unwrap();
         let lineage = Arc::make_mut(&mut self.group.lineage);
         for branch in unrecorded.branches {
-            lineage.line.enter(branch);
+            lineage.chain.insert(branch);
         }
         lineage.servers.extend(unrecorded.servers);
         self
@@ -216,9 +216,9 @@ fn a_restarted_master_is_replaced_only_on_evidence() {
 fn a_protection_that_commits_after_accept_loss_does_not_undo_it() {
     let mut world = World::new();
     world.see(ONE, &[PROMOTED]);
-    let truth = ChosenData::of(&info(MASTER, &[]), [(&at(ONE), &info(ONE, &[PROMOTED]))]).unwrap();
+    let kept = ChosenData::of(&info(MASTER, &[]), [(&at(ONE), &info(ONE, &[PROMOTED]))]).unwrap();
     let lineage = Arc::make_mut(&mut world.group.lineage);
-    lineage.accept_loss(&at(MASTER), &truth, 0);
+    lineage.accept_loss(&at(MASTER), &kept, 0);
     lineage.protected.insert(at(ONE), Protection::ManualWrites);
     assert_eq!(world.overwrite(ONE), Overwrite::Allowed);
     world.see(ONE, &[PROMOTED, RESTARTED]);
@@ -271,8 +271,8 @@ fn lost_data_wins_within_the_grace_and_is_protected_later() {
     world.now = world.now.plus(30_000);
     assert_eq!(verdict(&world.view()), None);
     assert_eq!(world.overwrite(ONE), Overwrite::Protect(Protection::MasterEmpty));
-    let truth = ChosenData::of(&info(MASTER, &[RESTARTED, NO_HISTORY]), []).unwrap();
-    Arc::make_mut(&mut world.group.lineage).accept_loss(&at(MASTER), &truth, 0);
+    let kept = ChosenData::of(&info(MASTER, &[RESTARTED, NO_HISTORY]), []).unwrap();
+    Arc::make_mut(&mut world.group.lineage).accept_loss(&at(MASTER), &kept, 0);
     assert_eq!(world.overwrite(ONE), Overwrite::Allowed);
 }
 
@@ -380,11 +380,11 @@ fn an_unrelated_server_gets_no_role_change_even_after_its_restart() {
             RoleChange::Protect,
         ] {
             assert_eq!(
-                pass(
+                build_operation(
                     &world.view(),
                     &at(ONE),
                     change,
-                    sentinel_proto::HostPort::nowhere()
+                    sentinel_proto::HostPort::parking_address()
                 ),
                 None,
                 "{change:?}"
@@ -427,15 +427,15 @@ fn the_gate_notices_changes_since_the_decision() {
         ),
         (RoleChange::Park, &[RESTARTED], Err(Unfit::OtherProcess)),
     ] {
-        let operation = pass(
+        let operation = build_operation(
             &World::new().view(),
             &at(ONE),
             change,
-            sentinel_proto::HostPort::nowhere(),
+            sentinel_proto::HostPort::parking_address(),
         )
         .unwrap();
         assert_eq!(
-            operation.recheck().unwrap().judge(&info(ONE, fields)),
+            operation.recheck().unwrap().check(&info(ONE, fields)),
             expected,
             "{fields:?}"
         );

@@ -8,7 +8,7 @@ use crate::model::history::Record;
 use crate::model::instance::{ReportedRole, ServerSnapshot};
 
 /// How far the clocks of two sentinels may differ.
-pub(super) const CLOCKS_APART_MS: u64 = 120_000;
+pub(super) const MAX_CLOCK_SKEW_MS: u64 = 120_000;
 
 /// Whether the last process seen at an address is unrelated to the group.
 pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
@@ -24,12 +24,12 @@ pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
             || *server == view.group.address && is_consistent(view)
     };
     has_foreign_data(view, server) && !is_attached()
-        || visitor(view, server).is_some_and(|snapshot| snapshot.is_linked)
+        || outside_replica(view, server).is_some_and(|snapshot| snapshot.is_linked)
 }
 
 /// A new process at a replica's address that lacks the group's history, and has a master outside the group. If its link comes
 /// up, it is another deployment's new replica. If not, it belongs to the group and has an outdated configuration file.
-pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
+pub(super) fn outside_replica<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a ServerSnapshot> {
     let (group, snapshot) = (view.group, view.last_snapshot(server)?);
     let is_recorded = group
         .lineage
@@ -41,7 +41,7 @@ pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a
         .as_ref()
         .is_some_and(|master| !group.has_server(master));
     // A cluster that has just formed has recorded no history yet.
-    let is_other_history = match view.line.is_empty() {
+    let is_other_history = match view.chain.is_empty() {
         true => view.last_snapshot(&group.address).is_some_and(|master| {
             master.role == ReportedRole::Master
                 && master.id != snapshot.id
@@ -50,7 +50,7 @@ pub(super) fn visitor<'a>(view: &GroupView<'a>, server: &HostPort) -> Option<&'a
                     .as_ref()
                     .is_none_or(|former| former.id != master.id)
         }),
-        false => !view.line.knows(&snapshot.id),
+        false => !view.chain.knows(&snapshot.id),
     };
     let is_new = !is_recorded && is_other_history;
     (follows_outsider && is_new && *server != group.address).then_some(snapshot)
@@ -72,7 +72,7 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
         .servers
         .values()
         .any(|record| record.run_id == snapshot.run_id);
-    if is_recorded || is_first_master || view.line.is_empty() || view.line.knows(&snapshot.id) {
+    if is_recorded || is_first_master || view.chain.is_empty() || view.chain.knows(&snapshot.id) {
         return false;
     }
     // Snapshots carry a replication ID only while there is a backlog, which a master without replicas drops.
@@ -80,7 +80,7 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
         let was_promoted = record
             .position
             .as_ref()
-            .is_some_and(|at| lineage.line.has_seen_fork(&at.id));
+            .is_some_and(|at| lineage.chain.has_seen_fork(&at.id));
         record.was_master
             && record.in_sync
             && !was_promoted
@@ -91,7 +91,7 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
         .predecessor_had_backlog
         .unwrap_or_else(|| !record.is_some_and(was_alone));
     let predates = |record: &Record| {
-        snapshot.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(CLOCKS_APART_MS)
+        snapshot.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(MAX_CLOCK_SKEW_MS)
     };
     snapshot.loaded_snapshot && had_backlog || snapshot.memory.overlapped || record.is_some_and(predates)
 }
@@ -105,5 +105,5 @@ fn is_consistent(view: &GroupView<'_>) -> bool {
     let mut reachable = view.replicas().filter(counts).peekable();
     view.is_master(&view.group.address)
         && (reachable.peek().is_some() || view.group.replicas.is_empty())
-        && reachable.all(|replica| view.streams(replica))
+        && reachable.all(|replica| view.is_streaming(replica))
 }

@@ -11,11 +11,11 @@ use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSna
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.
-const PATIENCE_MS: u64 = 1_000;
+const PROBE_TIMEOUT_MS: u64 = 1_000;
 /// Redis reports the age of a broken link in whole seconds.
 const LINK_DOWN_ERROR_MS: u64 = 1_000;
 /// The smallest lag limit, and the lowest write rate per second that an estimate of loss assumes.
-const LEAST_BYTES: u64 = 1_024;
+const MIN_BYTES: u64 = 1_024;
 /// How old a reply may be when it is read.
 const IN_FLIGHT_MS: u64 = 250;
 
@@ -44,9 +44,9 @@ pub struct GroupView<'a> {
     pub(super) group: &'a Group,
     pub(super) instances: &'a Instances,
     /// The committed history, plus the forks that the servers show.
-    pub(super) line: Cow<'a, IdChain>,
+    pub(super) chain: Cow<'a, IdChain>,
     pub(super) redis_sentinel: Option<&'a RedisSentinel>,
-    held_ms: u64,
+    waited_ms: u64,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
 }
@@ -55,28 +55,28 @@ impl<'a> GroupView<'a> {
     /// Joins the committed state with the monitors' observations.
     #[must_use]
     pub fn new(group: &'a Group, instances: &'a Instances, now: MonoTime, wall: WallTime) -> Self {
-        let mut line = Cow::Borrowed(&group.lineage.line);
+        let mut chain = Cow::Borrowed(&group.lineage.chain);
         // One server may show the ID from which another forked.
         for _ in group.servers() {
             let mut snapshot = instances.values().filter_map(|facts| facts.snapshot.as_deref());
-            let Some(branch) = snapshot.find_map(|snapshot| snapshot.branch(&line)) else {
+            let Some(branch) = snapshot.find_map(|snapshot| snapshot.branch(&chain)) else {
                 break;
             };
-            line.to_mut().enter(branch);
+            chain.to_mut().insert(branch);
         }
         Self {
             group,
             instances,
-            line,
+            chain,
             redis_sentinel: None,
-            held_ms: group.lineage.held_ms,
+            waited_ms: group.lineage.held_ms,
             now,
             wall,
         }
     }
 
     /// Adds what is known of Redis Sentinels that monitor the group.
-    pub(crate) fn beside(self, redis_sentinel: Option<&'a RedisSentinel>) -> Self {
+    pub(crate) fn with_redis_sentinel(self, redis_sentinel: Option<&'a RedisSentinel>) -> Self {
         Self {
             redis_sentinel,
             ..self
@@ -87,7 +87,7 @@ impl<'a> GroupView<'a> {
     #[must_use]
     pub fn loss(&self, keep: &HostPort, discard: &HostPort) -> Loss {
         match (self.snapshot(discard), self.position(discard)) {
-            (Some(snapshot), Some(position)) if !snapshot.is_frozen() => self.lacks(keep, &position),
+            (Some(snapshot), Some(position)) if !snapshot.is_offset_frozen() => self.lacks(keep, &position),
             (Some(snapshot), _) if snapshot.is_empty => Loss::None,
             _ => Loss::Unknown,
         }
@@ -99,7 +99,7 @@ impl<'a> GroupView<'a> {
         let owns = self.is_master(server);
         match self
             .position(server)
-            .and_then(|own| self.line.excess(position, &own, owns))
+            .and_then(|own| self.chain.excess(position, &own, owns))
         {
             Some(excess) if excess.is_exact && excess.bytes == 0 => Loss::None,
             Some(excess) if excess.is_exact => Loss::Bytes(excess.bytes),
@@ -114,7 +114,7 @@ impl<'a> GroupView<'a> {
             .snapshot(server)
             .filter(|snapshot| !(snapshot.is_unsynced && snapshot.is_empty))?;
         let has_history = match self.has_restarted(server) && !snapshot.memory.was_linked {
-            true => !snapshot.has_aof && (snapshot.offset > Some(0) || self.line.knows(&snapshot.id)),
+            true => !snapshot.has_aof && (snapshot.offset > Some(0) || self.chain.knows(&snapshot.id)),
             false => true,
         };
         self.last_position(server).filter(|_| has_history)
@@ -123,7 +123,7 @@ impl<'a> GroupView<'a> {
     /// The last ID and offset that a server reported. Probes report the offset more often than `INFO`.
     pub(super) fn last_position(&self, server: &HostPort) -> Option<Position> {
         let snapshot = self.last_snapshot(server)?;
-        let mut position = snapshot.place()?;
+        let mut position = snapshot.position()?;
         let facts = self.instances.get(server)?;
         let is_same_stream = snapshot.role == ReportedRole::Master
             || snapshot.is_linked && !self.has_restarted(&self.group.address);
@@ -146,8 +146,8 @@ impl<'a> GroupView<'a> {
     /// What a server reports now; `None` if it is unreachable or loading.
     pub(crate) fn snapshot(&self, server: &HostPort) -> Option<&'a ServerSnapshot> {
         let facts = self.instances.get(server)?;
-        let patience_ms = PATIENCE_MS.min(self.group.options.down_after_ms);
-        let answers = facts.answers(self.now, patience_ms) || facts.cannot_persist();
+        let timeout_ms = PROBE_TIMEOUT_MS.min(self.group.options.down_after_ms);
+        let answers = facts.answers(self.now, timeout_ms) || facts.cannot_persist();
         facts
             .snapshot
             .as_deref()
@@ -193,18 +193,18 @@ impl<'a> GroupView<'a> {
         let Some(snapshot) = self.snapshot(server) else {
             return false;
         };
-        let began_anew = |other: &HostPort| {
+        let started_empty = |other: &HostPort| {
             self.last_snapshot(other)
                 .is_some_and(|source| match source.memory.start {
                     Some(Start::Empty) => source.id == snapshot.id && self.has_restarted(other),
                     _ => source.memory.emptied_id.as_ref() == Some(&snapshot.id),
                 })
         };
-        !snapshot.is_empty && (self.line.knows(&snapshot.id) || !self.group.servers().any(began_anew))
+        !snapshot.is_empty && (self.chain.knows(&snapshot.id) || !self.group.servers().any(started_empty))
     }
 
     /// Whether a replica receives the master's present stream, directly or through another replica.
-    pub(super) fn streams(&self, replica: &HostPort) -> bool {
+    pub(super) fn is_streaming(&self, replica: &HostPort) -> bool {
         let both = self.snapshot(replica).zip(self.snapshot(&self.group.address));
         both.is_some_and(|(snapshot, master)| snapshot.is_linked && snapshot.id == master.id)
     }
@@ -262,17 +262,17 @@ impl<'a> GroupView<'a> {
             self.last_snapshot(server)
                 .is_none_or(|snapshot| snapshot.id.is_empty())
         };
-        self.group.options.data_grace_ms == 0 || self.line.is_empty() && self.group.servers().all(has_no_id)
+        self.group.options.data_grace_ms == 0 || self.chain.is_empty() && self.group.servers().all(has_no_id)
     }
 
     /// Adds time spent waiting under `data-grace` that is not committed yet.
-    pub(crate) fn held_also(mut self, ms: u64) -> Self {
-        self.held_ms = self.held_ms.saturating_add(ms);
+    pub(crate) fn with_extra_wait(mut self, ms: u64) -> Self {
+        self.waited_ms = self.waited_ms.saturating_add(ms);
         self
     }
 
     pub(super) fn is_grace_over(&self) -> bool {
-        self.held_ms >= self.group.options.data_grace_ms
+        self.waited_ms >= self.group.options.data_grace_ms
     }
 
     /// How far a candidate may trail the best one and still win by priority: half a second of writes.
@@ -280,7 +280,7 @@ impl<'a> GroupView<'a> {
         let rate = |server| Some(self.last_snapshot(server)?.memory.mean_rate).filter(|rate| *rate > 0);
         // A replica that has just caught up received faster than clients wrote.
         let mean = rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min());
-        (mean.unwrap_or(0) / 2).max(LEAST_BYTES)
+        (mean.unwrap_or(0) / 2).max(MIN_BYTES)
     }
 
     /// Failovers that changed the master, newest first.
@@ -294,21 +294,26 @@ impl<'a> GroupView<'a> {
     /// last offset, plus twice its recent rate for the time that nobody observed.
     pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
         let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
-        let snapshot = self.last_snapshot(old).filter(|snapshot| !snapshot.is_frozen())?;
-        let known = self.line.excess(
+        let snapshot = self
+            .last_snapshot(old)
+            .filter(|snapshot| !snapshot.is_offset_frozen())?;
+        let known = self.chain.excess(
             &self.last_position(old)?,
-            &self.last_snapshot(new)?.place()?,
+            &self.last_snapshot(new)?.position()?,
             false,
         )?;
-        let seen = facts
+        let reported_at = facts
             .report
             .as_ref()
             .map_or(snapshot.at, |report| report.offset_at.max(snapshot.at));
-        let unseen_ms = facts.class_since.ms_since(seen).saturating_add(IN_FLIGHT_MS);
-        let rate = snapshot.memory.rate.max(LEAST_BYTES).saturating_mul(2);
+        let unseen_ms = facts
+            .class_since
+            .ms_since(reported_at)
+            .saturating_add(IN_FLIGHT_MS);
+        let rate = snapshot.memory.rate.max(MIN_BYTES).saturating_mul(2);
         let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
         known
             .is_exact
-            .then(|| known.bytes.saturating_add(unseen).saturating_add(LEAST_BYTES))
+            .then(|| known.bytes.saturating_add(unseen).saturating_add(MIN_BYTES))
     }
 }

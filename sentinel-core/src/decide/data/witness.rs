@@ -24,12 +24,12 @@ pub(crate) fn is_cut_off(
     down_after_ms: u64,
     now: MonoTime,
 ) -> bool {
-    let Some(written) = master.report.as_ref().filter(|_| master.is_well()) else {
+    let Some(written) = master.report.as_ref().filter(|_| master.is_healthy()) else {
         return false;
     };
     let reports = replicas
         .iter()
-        .filter(|replica| replica.is_well())
+        .filter(|replica| replica.is_healthy())
         .filter_map(|replica| replica.report.as_ref());
     let mut linked = reports
         .filter(|report| {
@@ -55,7 +55,7 @@ pub(crate) fn is_own_error(class: EvidenceClass) -> bool {
 ///
 /// A disconnected replica's report still counts unless it is older than `reports_since`, so one timeout does not discard it.
 #[must_use]
-pub(crate) fn witness_against<'a>(
+pub(crate) fn find_witness<'a>(
     replicas: &[&'a InstanceFacts],
     master: &HostPort,
     silent_since: MonoTime,
@@ -73,9 +73,9 @@ pub(crate) fn witness_against<'a>(
                 .0
                 .saturating_sub(s.saturating_add(1).saturating_mul(1_000))
         });
-        let said = earliest.is_some_and(|at| at > silent_since.0);
-        let moved = report.received_after.is_some_and(|at| at > silent_since);
-        follows && (said || moved)
+        let has_recent_io = earliest.is_some_and(|at| at > silent_since.0);
+        let has_advanced = report.received_after.is_some_and(|at| at > silent_since);
+        follows && (has_recent_io || has_advanced)
     };
     replicas.iter().find(received_after).map(|r| &r.address)
 }
@@ -85,7 +85,7 @@ pub(crate) fn witness_against<'a>(
 pub(crate) fn linked_replica<'a>(
     replicas: &[&'a InstanceFacts],
     master: &HostPort,
-    is_heard: bool,
+    master_replies: bool,
     reports_since: MonoTime,
 ) -> Option<&'a HostPort> {
     let is_linked = |replica: &&&InstanceFacts| {
@@ -95,6 +95,6 @@ pub(crate) fn linked_replica<'a>(
             .filter(|r| replica.connected && r.at >= reports_since);
         report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Up)
     };
-    let mut replicas = replicas.iter().filter(|_| is_heard);
+    let mut replicas = replicas.iter().filter(|_| master_replies);
     replicas.find(is_linked).map(|r| &r.address)
 }

@@ -35,7 +35,7 @@ impl FailoverBackoff {
     ///
     /// A master that recovers is not a failure, unless the plan just before ended in the same way. Then the sentinel that opens
     /// plans and the one that closes them disagree, and would fill the log.
-    pub(crate) fn follow(&mut self, group: &Group, now: MonoTime) {
+    pub(crate) fn update(&mut self, group: &Group, now: MonoTime) {
         if std::mem::replace(&mut self.last_closed, last_closed(group)) == self.last_closed {
             return;
         }

@@ -18,14 +18,14 @@ pub(crate) const FRESH_REPORT_MS: u64 = 300;
 
 /// One attempt to select a replica.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Occasion<'a> {
+pub(crate) struct SelectionRound<'a> {
     /// Replicas whose promotion failed.
     pub(crate) failed: &'a [HostPort],
     /// When the selection began. Reports up to [`FRESH_REPORT_MS`] older than this count.
     pub(crate) since: MonoTime,
 }
 
-impl Occasion<'_> {
+impl SelectionRound<'_> {
     /// A selection that begins now.
     pub(crate) fn now(now: MonoTime) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl Candidate {
 impl GroupObservations {
     /// The input of the data rules, from this node's observations of the servers and of any Redis Sentinels.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
-        GroupView::new(group, &self.instances, now, wall).beside(self.redis_sentinel.as_deref())
+        GroupView::new(group, &self.instances, now, wall).with_redis_sentinel(self.redis_sentinel.as_deref())
     }
 
     pub(crate) fn replicas(&self, group: &Group) -> Vec<&InstanceFacts> {
@@ -102,26 +102,26 @@ impl GroupObservations {
 
     /// Whether promotion is delayed for an unreachable server that may have more data.
     pub(crate) fn awaits_others(&self, group: &Group, now: MonoTime, wall: WallTime) -> bool {
-        let selection = self.choose(group, Occasion::now(now), (now, wall));
+        let selection = self.choose(group, SelectionRound::now(now), (now, wall));
         !selection.awaited.is_empty()
     }
 
     /// Converts a selection to its form in the log, which has a reason for every other replica. A replica for which the selection
     /// has no reason counts as ranked lower or, if its monitor has not reported yet, as disconnected.
-    pub(crate) fn for_the_plan(
+    pub(crate) fn plan_choice(
         &self,
         group: &Group,
         selection: Selection,
     ) -> Option<(HostPort, Vec<Refusal>)> {
         let (chosen, mut refused) = (selection.chosen?, selection.refused);
         for replica in group.replicas.keys().filter(|replica| **replica != chosen) {
-            if let Err(place) = refused.binary_search_by(|refusal| refusal.replica.cmp(replica)) {
+            if let Err(index) = refused.binary_search_by(|refusal| refusal.replica.cmp(replica)) {
                 let reason = match self.instances.get(replica) {
                     Some(_) => RefusalReason::RankedLower,
                     None => RefusalReason::Disconnected,
                 };
                 let replica = replica.clone();
-                refused.insert(place, Refusal { replica, reason });
+                refused.insert(index, Refusal { replica, reason });
             }
         }
         Some((chosen, refused))
@@ -131,19 +131,19 @@ impl GroupObservations {
     pub(crate) fn choose(
         &self,
         group: &Group,
-        occasion: Occasion<'_>,
+        round: SelectionRound<'_>,
         (now, wall): (MonoTime, WallTime),
     ) -> Selection {
         // The time that a failover leader has already waited counts towards `data-grace`.
         let view = self
             .view(group, now, wall)
-            .held_also(now.ms_since(occasion.since));
-        let reports_since = MonoTime(occasion.since.0.saturating_sub(FRESH_REPORT_MS));
+            .with_extra_wait(now.ms_since(round.since));
+        let reports_since = MonoTime(round.since.0.saturating_sub(FRESH_REPORT_MS));
         select(
             &view,
             Criteria {
                 reports_since,
-                failed: occasion.failed,
+                failed: round.failed,
             },
         )
     }

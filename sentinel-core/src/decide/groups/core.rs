@@ -32,9 +32,9 @@ pub struct GroupsCore {
     pub(crate) probe_levels: ProbeLevels,
     pub(crate) tilt: Tilt,
     pub(crate) times: Times,
-    pub(crate) armed: BTreeSet<Crash>,
+    pub(crate) armed_crashes: BTreeSet<Crash>,
     /// Groups whose proposals were applied at an index that this core has not seen yet.
-    pub(crate) awaited: BTreeMap<u64, Vec<MasterName>>,
+    pub(crate) awaiting_apply: BTreeMap<u64, Vec<MasterName>>,
     pub(crate) refresh: Refresh,
     pub(crate) position_batch: PositionBatch,
     pub(crate) schedule: Schedule,
@@ -43,7 +43,7 @@ pub struct GroupsCore {
 
 impl GroupsCore {
     /// Whether this node is the Raft leader.
-    pub(crate) fn leads(&self) -> bool {
+    pub(crate) fn is_raft_leader(&self) -> bool {
         self.raft_leader == Some(self.me)
     }
 }

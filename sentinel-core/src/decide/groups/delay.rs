@@ -80,30 +80,30 @@ impl fmt::Display for Delay {
 
 /// Measures the `data-grace` time that is not yet recorded in the log.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct HeldClock {
+pub(crate) struct GraceClock {
     /// When the current wait began, or was last recorded.
     pub(crate) since: Option<MonoTime>,
     /// The unrecorded time of earlier waits.
-    pub(crate) rest_ms: u64,
+    pub(crate) carried_ms: u64,
     /// Since when the master has been healthy.
-    pub(crate) back_since: Option<MonoTime>,
+    pub(crate) healthy_since: Option<MonoTime>,
 }
 
-impl HeldClock {
+impl GraceClock {
     /// Starts or stops the clock, and returns the unrecorded milliseconds.
-    pub(crate) fn tick(&mut self, is_held: bool, now: MonoTime) -> u64 {
+    pub(crate) fn tick(&mut self, is_waiting: bool, now: MonoTime) -> u64 {
         let running = self.since.map_or(0, |since| now.ms_since(since));
-        if !is_held {
-            self.rest_ms = self.rest_ms.saturating_add(running);
+        if !is_waiting {
+            self.carried_ms = self.carried_ms.saturating_add(running);
             self.since = None;
-            return self.rest_ms;
+            return self.carried_ms;
         }
         self.since.get_or_insert(now);
-        self.rest_ms.saturating_add(running)
+        self.carried_ms.saturating_add(running)
     }
 
     pub(crate) fn recorded(&mut self, now: MonoTime) {
-        self.rest_ms = 0;
+        self.carried_ms = 0;
         self.since = self.since.map(|_| now);
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Refresh {
 
 impl Refresh {
     /// Invalidates the hash of `node` if `opinion` differs from `before`.
-    pub(crate) fn replaces(&mut self, node: NodeId, opinion: &Opinion, before: Option<&Opinion>) {
+    pub(crate) fn note_opinion(&mut self, node: NodeId, opinion: &Opinion, before: Option<&Opinion>) {
         if before.is_none_or(|before| hashed(before) != hashed(opinion)) {
             self.hashes.remove(&node);
         }
@@ -35,11 +35,11 @@ impl Refresh {
 }
 
 pub(crate) fn hashed(opinion: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
-    (gist(opinion), opinion.is_calm())
+    (without_ages(opinion), opinion.is_healthy())
 }
 
 /// The content of an opinion, without its ages.
-pub(crate) fn gist(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
-    let candidates = (o.promotable_replicas, o.holds_candidate);
+pub(crate) fn without_ages(o: &Opinion) -> impl PartialEq + std::hash::Hash + '_ {
+    let candidates = (o.promotable_replicas, o.delays_promotion);
     (o.down, o.class, o.config_epoch, candidates, &o.address)
 }

@@ -21,7 +21,7 @@ pub(crate) mod unreachable;
 
 pub use self::core::GroupsCore;
 pub use delay::Delay;
-pub(crate) use delay::HeldClock;
+pub(crate) use delay::GraceClock;
 pub use observations::GroupObservations;
 pub use proposal::Proposer;
 pub use tilt::TiltTimes;

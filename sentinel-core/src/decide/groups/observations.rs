@@ -10,7 +10,7 @@ use super::odown_state::OdownState;
 use super::probe_level::Probing;
 use super::proposal::Proposing;
 use super::published::PublishedEvents;
-use super::{Delay, Executing, HeldClock, Timeline};
+use super::{Delay, Executing, GraceClock, Timeline};
 use crate::commit::Group;
 use crate::decide::data::RedisSentinel;
 use crate::model::instance::Instances;
@@ -45,8 +45,8 @@ pub struct GroupObservations {
     /// Whether the master is objectively down.
     pub odown: OdownState,
     /// Why it is not failed over.
-    pub hold: Option<Delay>,
-    pub(crate) held: HeldClock,
+    pub delay: Option<Delay>,
+    pub(crate) grace_clock: GraceClock,
     pub(crate) backoff: FailoverBackoff,
     pub(crate) probing: Probing,
     pub(crate) recording: RecordingTimers,
@@ -155,11 +155,11 @@ impl GroupObservations {
     }
 
     /// Takes a new committed state of the group.
-    pub(crate) fn follow(&mut self, group: &Group, now: MonoTime) {
+    pub(crate) fn update(&mut self, group: &Group, now: MonoTime) {
         if self.config_epoch != group.config_epoch {
             self.begin_epoch(group, now);
         }
-        self.backoff.follow(group, now);
+        self.backoff.update(group, now);
     }
 
     /// A new master is never judged by the opinions, links and lags of the previous one.
@@ -168,7 +168,7 @@ impl GroupObservations {
         self.opinions.clear();
         self.odown.master_changed();
         self.published.master_changed();
-        (self.hold, self.held, self.listed, self.redis_sentinel) = Default::default();
+        (self.delay, self.grace_clock, self.listed, self.redis_sentinel) = Default::default();
         self.surveyed
             .1
             .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));

@@ -22,7 +22,9 @@ impl PositionBatch {
     pub(crate) fn send(&mut self, effects: &mut Vec<GroupsEffect>) {
         if !self.0.is_empty() {
             let groups = std::mem::take(&mut self.0);
-            effects.push(GroupsEffect::Note(Command::RecordPositions { groups }));
+            effects.push(GroupsEffect::ProposeUntracked(Command::RecordPositions {
+                groups,
+            }));
         }
     }
 }
@@ -41,7 +43,7 @@ mod tests {
             let positions = Positions {
                 master: MasterName::new(format!("m{number}")).unwrap(),
                 config_epoch: 0,
-                seen: WallTime(1),
+                observed_at: WallTime(1),
                 servers: Vec::new(),
             };
             position_batch.add(positions, &mut effects);
@@ -49,7 +51,7 @@ mod tests {
         position_batch.send(&mut effects);
         position_batch.send(&mut effects);
         let size = |effect: &GroupsEffect| match effect {
-            GroupsEffect::Note(command @ Command::RecordPositions { groups }) => {
+            GroupsEffect::ProposeUntracked(command @ Command::RecordPositions { groups }) => {
                 limits::check(command).map(|()| groups.len())
             }
             other => panic!("{other:?}"),

@@ -20,11 +20,11 @@ use crate::observe::monitor::ProbeLevel;
 use crate::time::MonoTime;
 
 /// How many groups are probed fast on suspicion alone.
-const AT_ONCE: usize = 16;
+const MAX_SUSPECTS: usize = 16;
 /// The same limit while many servers are unreachable, when the failovers need the CPU.
-const AT_ONCE_IN_AN_OUTAGE: usize = 1;
+const MAX_SUSPECTS_IN_OUTAGE: usize = 1;
 /// Concurrent failovers. They share commits, so with a limit of 12 a hundred failovers take nearly twice as long.
-const TURNS: usize = 48;
+const MAX_FAILOVERS: usize = 48;
 /// How long a failover that is delayed, or finds no replica, may keep its slot while others wait.
 pub(crate) const TURN_MS: u64 = 1_000;
 
@@ -45,7 +45,7 @@ type Rank = (bool, MonoTime);
 /// The level granted to each group that is probed fast, and the queue of waiting failovers.
 #[derive(Debug, Default)]
 pub(crate) struct ProbeLevels {
-    told: BTreeMap<MasterName, ProbeLevel>,
+    granted: BTreeMap<MasterName, ProbeLevel>,
     /// When each active failover got its slot.
     turns: BTreeMap<MasterName, MonoTime>,
     waiting: BTreeMap<MasterName, Rank>,
@@ -56,7 +56,7 @@ pub(crate) struct ProbeLevels {
 
 impl ProbeLevels {
     /// Requests a level for a group. Returns the level to send to its monitors, or `None` if that is unchanged.
-    fn ask(
+    fn request(
         &mut self,
         name: &MasterName,
         probe_level: ProbeLevel,
@@ -69,32 +69,36 @@ impl ProbeLevels {
                 self.turns.remove(name);
                 self.leave_queue(name);
                 let others = self
-                    .told
+                    .granted
                     .keys()
                     .filter(|other| *other != name && !self.turns.contains_key(*other));
-                let room = if self.many_are_unreachable {
-                    AT_ONCE_IN_AN_OUTAGE
+                let limit = if self.many_are_unreachable {
+                    MAX_SUSPECTS_IN_OUTAGE
                 } else {
-                    AT_ONCE
+                    MAX_SUSPECTS
                 };
                 probe_level > ProbeLevel::Calm
-                    && (claim == Claim::Replaced || others.take(room).count() < room)
+                    && (claim == Claim::Replaced || others.take(limit).count() < limit)
             }
         };
         match is_granted {
-            true => (self.told.insert(name.clone(), probe_level) != Some(probe_level)).then_some(probe_level),
-            false => self.told.remove(name).map(|_| ProbeLevel::Calm),
+            true => {
+                (self.granted.insert(name.clone(), probe_level) != Some(probe_level)).then_some(probe_level)
+            }
+            false => self.granted.remove(name).map(|_| ProbeLevel::Calm),
         }
     }
 
     /// Returns whether the group has a slot, and queues it otherwise.
     fn take_turn(&mut self, name: &MasterName, now: MonoTime) -> bool {
         let since = self.turns.get(name).copied();
-        let has_it = match since {
+        let has_slot = match since {
             Some(since) => self.queue.is_empty() || now.ms_since(since) < TURN_MS,
-            None => self.turns.len() < TURNS && self.queue.first().is_none_or(|(_, first)| first == name),
+            None => {
+                self.turns.len() < MAX_FAILOVERS && self.queue.first().is_none_or(|(_, first)| first == name)
+            }
         };
-        if has_it {
+        if has_slot {
             self.leave_queue(name);
             self.turns.insert(name.clone(), since.unwrap_or(now));
         } else if !self.waiting.contains_key(name) {
@@ -102,7 +106,7 @@ impl ProbeLevels {
             self.waiting.insert(name.clone(), rank);
             self.queue.insert((rank, name.clone()));
         }
-        has_it
+        has_slot
     }
 
     fn leave_queue(&mut self, name: &MasterName) {
@@ -113,13 +117,13 @@ impl ProbeLevels {
 
     /// The first queued group, if a slot is free. Evaluating that group removes it from the queue.
     pub(crate) fn next(&self) -> Option<MasterName> {
-        let first = self.queue.first().filter(|_| self.turns.len() < TURNS);
+        let first = self.queue.first().filter(|_| self.turns.len() < MAX_FAILOVERS);
         first.map(|(_, name)| name.clone())
     }
 
     /// Forgets the groups that no longer exist.
-    pub(crate) fn keep(&mut self, is_known: impl Fn(&MasterName) -> bool) {
-        self.told.retain(|name, _| is_known(name));
+    pub(crate) fn retain(&mut self, is_known: impl Fn(&MasterName) -> bool) {
+        self.granted.retain(|name, _| is_known(name));
         self.turns.retain(|name, _| is_known(name));
         self.waiting.retain(|name, _| is_known(name));
         self.queue.retain(|(_, name)| is_known(name));
@@ -131,9 +135,9 @@ impl ProbeLevels {
 pub(crate) enum Turn {
     /// It has not waited.
     #[default]
-    AtOnce,
+    Immediate,
     /// It is queued, so its replicas are not probed often enough to choose one.
-    Awaited,
+    Queued,
     /// It waited until this time.
     Since(MonoTime),
 }
@@ -149,12 +153,12 @@ pub(crate) fn update_probe_level(
 ) {
     let own = observations.instances.get(&group.address);
     let record = group.lineage.servers.get(&group.address);
-    let is_other = own
+    let has_restarted = own
         .zip(record)
         .is_some_and(|(f, record)| !f.run_id.is_empty() && f.run_id != record.run_id);
     let is_replaced = own.is_some_and(|f| {
         // A replica may have been promoted manually, which probing it will reveal.
-        is_other || f.role() == Some(ReportedRole::Replica)
+        has_restarted || f.role() == Some(ReportedRole::Replica)
     });
     let is_silent = own.is_some_and(|f| f.silent_since.is_some() || f.sdown_since.is_some());
     let others = observations.opinions.values().any(|(o, _)| o.down);
@@ -171,7 +175,7 @@ pub(crate) fn update_probe_level(
         true if is_coordinated && !is_switched(group) => ProbeLevel::Coordinated,
         true => ProbeLevel::Suspect,
     };
-    let is_to_act = match &group.plan {
+    let must_act = match &group.plan {
         Some(plan) => plan.failover_leader == me && !is_switched(group),
         None => {
             leads
@@ -180,20 +184,20 @@ pub(crate) fn update_probe_level(
         }
     };
     // The last report of a newly promoted master may still show it as a replica.
-    let is_new = is_switched(group) && !is_other;
-    let claim = match (is_replaced && !is_new, is_to_act) {
+    let is_new = is_switched(group) && !has_restarted;
+    let claim = match (is_replaced && !is_new, must_act) {
         (true, _) => Claim::Replaced,
         (false, true) => Claim::Failover,
         (false, false) => Claim::Suspicion,
     };
     let name = &group.name;
-    let told = probe_levels.ask(name, observations.probing.level, claim, now);
-    effects.extend(told.map(|told| GroupsEffect::ProbeLevel(name.clone(), told)));
-    observations.probing.is_put_off = observations.is_suspect() && !probe_levels.told.contains_key(name);
+    let granted = probe_levels.request(name, observations.probing.level, claim, now);
+    effects.extend(granted.map(|granted| GroupsEffect::ProbeLevel(name.clone(), granted)));
+    observations.probing.is_deferred = observations.is_suspect() && !probe_levels.granted.contains_key(name);
     observations.probing.turn = match (probe_levels.waiting.contains_key(name), observations.probing.turn) {
-        (true, _) => Turn::Awaited,
-        (false, Turn::Awaited) => Turn::Since(now),
-        (false, _) if claim != Claim::Failover => Turn::AtOnce,
+        (true, _) => Turn::Queued,
+        (false, Turn::Queued) => Turn::Since(now),
+        (false, _) if claim != Claim::Failover => Turn::Immediate,
         (false, same) => same,
     };
 }
@@ -203,7 +207,7 @@ pub(crate) fn update_probe_level(
 pub(crate) struct Probing {
     level: ProbeLevel,
     /// The group is suspect, but too many others are probed fast already.
-    is_put_off: bool,
+    is_deferred: bool,
     turn: Turn,
 }
 
@@ -212,8 +216,8 @@ impl Probing {
         self.level
     }
 
-    pub(crate) fn is_put_off(&self) -> bool {
-        self.is_put_off
+    pub(crate) fn is_deferred(&self) -> bool {
+        self.is_deferred
     }
 
     pub(crate) fn turn(&self) -> Turn {

@@ -12,11 +12,11 @@ fn name(n: usize) -> MasterName {
 
 impl ProbeLevels {
     fn suspects(&mut self, n: usize) -> Option<ProbeLevel> {
-        self.ask(&name(n), ProbeLevel::Suspect, Claim::Suspicion, START)
+        self.request(&name(n), ProbeLevel::Suspect, Claim::Suspicion, START)
     }
 
     fn fails_over(&mut self, n: usize, after_ms: u64) -> Option<ProbeLevel> {
-        self.ask(
+        self.request(
             &name(n),
             ProbeLevel::Suspect,
             Claim::Failover,
@@ -24,21 +24,21 @@ impl ProbeLevels {
         )
     }
 
-    fn is_well(&mut self, n: usize) -> Option<ProbeLevel> {
-        self.ask(&name(n), ProbeLevel::Calm, Claim::Suspicion, START)
+    fn recovers(&mut self, n: usize) -> Option<ProbeLevel> {
+        self.request(&name(n), ProbeLevel::Calm, Claim::Suspicion, START)
     }
 }
 
 fn full_of_suspicions() -> ProbeLevels {
     let mut probe_levels = ProbeLevels::default();
-    (0..AT_ONCE).for_each(|n| assert_eq!(probe_levels.suspects(n), SUSPECT));
+    (0..MAX_SUSPECTS).for_each(|n| assert_eq!(probe_levels.suspects(n), SUSPECT));
     probe_levels
 }
 
 /// Fills every failover slot, and queues two more groups.
 fn full_of_failovers() -> ProbeLevels {
     let mut probe_levels = ProbeLevels::default();
-    (0..TURNS).for_each(|n| assert_eq!(probe_levels.fails_over(n, 0), SUSPECT));
+    (0..MAX_FAILOVERS).for_each(|n| assert_eq!(probe_levels.fails_over(n, 0), SUSPECT));
     assert_eq!(probe_levels.fails_over(101, 1), None);
     assert_eq!(probe_levels.fails_over(100, 2), None);
     assert_eq!(probe_levels.next(), None);
@@ -58,8 +58,8 @@ fn suspect_groups_are_limited_and_do_not_delay_failovers() {
 fn a_recovered_group_frees_its_slot() {
     let mut probe_levels = full_of_suspicions();
     assert_eq!(probe_levels.suspects(100), None);
-    assert_eq!(probe_levels.is_well(100), None, "never told");
-    assert_eq!(probe_levels.is_well(0), CALM);
+    assert_eq!(probe_levels.recovers(100), None, "never told");
+    assert_eq!(probe_levels.recovers(0), CALM);
     assert_eq!(probe_levels.suspects(100), SUSPECT);
 }
 
@@ -67,20 +67,22 @@ fn a_recovered_group_frees_its_slot() {
 fn suspect_groups_lose_their_slots_in_an_outage() {
     let mut probe_levels = full_of_suspicions();
     probe_levels.many_are_unreachable = true;
-    let calmed = (0..AT_ONCE).filter(|n| probe_levels.suspects(*n) == CALM).count();
-    assert_eq!(calmed, AT_ONCE - AT_ONCE_IN_AN_OUTAGE);
+    let calmed = (0..MAX_SUSPECTS)
+        .filter(|n| probe_levels.suspects(*n) == CALM)
+        .count();
+    assert_eq!(calmed, MAX_SUSPECTS - MAX_SUSPECTS_IN_OUTAGE);
 }
 
 #[test]
 fn failovers_take_turns_in_the_order_in_which_they_came() {
     let mut probe_levels = full_of_failovers();
-    assert_eq!(probe_levels.is_well(0), CALM);
+    assert_eq!(probe_levels.recovers(0), CALM);
     assert_eq!(probe_levels.next(), Some(name(101)));
     assert_eq!(probe_levels.fails_over(100, 3), None);
     assert_eq!(probe_levels.fails_over(101, 3), SUSPECT);
     assert_eq!(probe_levels.next(), None);
 
-    probe_levels.keep(|known| ![name(1), name(100)].contains(known));
+    probe_levels.retain(|known| ![name(1), name(100)].contains(known));
     assert_eq!(probe_levels.next(), None, "who waited is gone");
     assert_eq!(probe_levels.fails_over(102, 4), SUSPECT);
 }
@@ -95,7 +97,7 @@ fn a_delayed_failover_yields_its_slot_and_is_requeued() {
         assert_eq!(probe_levels.next(), Some(name(n)));
         assert_eq!(probe_levels.fails_over(n, TURN_MS + 2), SUSPECT);
         assert_eq!(probe_levels.fails_over(1, 0), None, "a turn that has not run out");
-        probe_levels.is_well(n);
+        probe_levels.recovers(n);
     }
     assert_eq!(probe_levels.fails_over(1, 60 * TURN_MS), None, "nobody waits");
 }
@@ -115,7 +117,7 @@ fn a_restarted_master_is_probed_fast_regardless_of_the_limit() {
         .servers
         .insert(group.address.clone(), record);
     let group = &group;
-    let mut tells = |change: fn(&mut InstanceFacts)| {
+    let mut update = |change: fn(&mut InstanceFacts)| {
         let mut facts = InstanceFacts::new(group.address.clone(), START);
         change(&mut facts);
         let mut observations = GroupObservations {
@@ -131,8 +133,8 @@ fn a_restarted_master_is_probed_fast_regardless_of_the_limit() {
             START,
             &mut effects,
         );
-        (effects.len(), observations.probing.is_put_off())
+        (effects.len(), observations.probing.is_deferred())
     };
-    assert_eq!(tells(|facts| facts.silent_since = Some(START)), (0, true));
-    assert_eq!(tells(|facts| facts.run_id = "restarted".into()), (1, false));
+    assert_eq!(update(|facts| facts.silent_since = Some(START)), (0, true));
+    assert_eq!(update(|facts| facts.run_id = "restarted".into()), (1, false));
 }

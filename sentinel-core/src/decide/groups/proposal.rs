@@ -14,13 +14,13 @@ use crate::time::MonoTime;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Proposer {
     /// The decide stage, which records observations and opens failovers.
-    Judge,
+    Decide,
     /// The reconcile stage, which commits the steps of a failover.
     Reconciler,
 }
 
 /// How long to wait for a proposal's reply, or for the resulting state, before proposing again.
-const PATIENCE_MS: u64 = 2_500;
+const TIMEOUT_MS: u64 = 2_500;
 /// The pause after a refused or lost proposal.
 const RETRY_MS: u64 = 50;
 
@@ -36,15 +36,15 @@ pub(crate) struct Proposing {
 impl Proposing {
     pub(crate) fn sent(now: MonoTime) -> Self {
         Self {
-            until: Some(now.plus(PATIENCE_MS)),
+            until: Some(now.plus(TIMEOUT_MS)),
             applied: None,
         }
     }
 
     /// `answer` is the proposal's log index, or `None` if it was refused or lost. `last_applied` is that of the engine's state.
-    pub(crate) fn answered(answer: Option<u64>, seen: u64, now: MonoTime) -> Self {
+    pub(crate) fn answered(answer: Option<u64>, last_applied: u64, now: MonoTime) -> Self {
         match answer {
-            Some(index) if index <= seen => Self::default(),
+            Some(index) if index <= last_applied => Self::default(),
             Some(index) => Self {
                 applied: Some(index),
                 ..Self::sent(now)
@@ -57,8 +57,8 @@ impl Proposing {
     }
 
     /// Notes that the engine's state has reached `last_applied`. Returns whether that ends the wait.
-    pub(crate) fn see(&mut self, seen: u64) -> bool {
-        let arrived = self.applied.is_some_and(|index| index <= seen);
+    pub(crate) fn on_applied(&mut self, last_applied: u64) -> bool {
+        let arrived = self.applied.is_some_and(|index| index <= last_applied);
         if arrived {
             *self = Self::default();
         }
@@ -66,7 +66,7 @@ impl Proposing {
     }
 
     /// Until when nothing may be proposed; `None` if a proposal is allowed now.
-    pub(crate) fn busy(&self, now: MonoTime) -> Option<MonoTime> {
+    pub(crate) fn busy_until(&self, now: MonoTime) -> Option<MonoTime> {
         self.until.filter(|until| *until > now)
     }
 }
@@ -79,20 +79,20 @@ mod tests {
     fn stays_busy_until_the_resulting_state_arrives() {
         let now = MonoTime(1_000);
         let mut proposing = Proposing::answered(Some(7), 5, now);
-        assert!(proposing.busy(now).is_some());
-        assert!(!proposing.see(6) && proposing.busy(now).is_some());
-        assert!(proposing.see(7) && proposing.busy(now).is_none());
-        assert_eq!(Proposing::answered(Some(7), 7, now).busy(now), None);
+        assert!(proposing.busy_until(now).is_some());
+        assert!(!proposing.on_applied(6) && proposing.busy_until(now).is_some());
+        assert!(proposing.on_applied(7) && proposing.busy_until(now).is_none());
+        assert_eq!(Proposing::answered(Some(7), 7, now).busy_until(now), None);
     }
 
     #[test]
     fn every_wait_times_out() {
         let now = MonoTime(1_000);
-        assert_eq!(Proposing::sent(now).busy(now.plus(PATIENCE_MS)), None);
+        assert_eq!(Proposing::sent(now).busy_until(now.plus(TIMEOUT_MS)), None);
         let unseen = Proposing::answered(Some(7), 5, now);
-        assert_eq!(unseen.busy(now.plus(PATIENCE_MS)), None);
+        assert_eq!(unseen.busy_until(now.plus(TIMEOUT_MS)), None);
         let refused = Proposing::answered(None, 5, now);
-        assert_eq!(refused.busy(now), Some(now.plus(RETRY_MS)));
-        assert_eq!(refused.busy(now.plus(RETRY_MS)), None);
+        assert_eq!(refused.busy_until(now), Some(now.plus(RETRY_MS)));
+        assert_eq!(refused.busy_until(now.plus(RETRY_MS)), None);
     }
 }

@@ -11,16 +11,16 @@ use crate::observe::monitor::MANY_GROUPS;
 use crate::time::{MonoTime, spread};
 
 /// The evaluation period of an unchanged group. Anything that is due earlier requests its own time.
-const CALM_MS: u64 = 3_000;
+const IDLE_MS: u64 = 3_000;
 /// The period above `MANY_GROUPS` groups, which is about how often INFO is read.
-const CROWD_CALM_MS: u64 = 9_000;
+const MANY_IDLE_MS: u64 = 9_000;
 /// Periods are shortened by up to a fifth, so that groups that were evaluated together drift apart.
 const SPREAD: u64 = 5;
 /// Periods are longer still above this many groups, where evaluating idle ones would take a fourteenth of all CPU time.
 const VERY_MANY_GROUPS: usize = 1_000;
 /// The range of periods above `VERY_MANY_GROUPS` groups. Every second evaluation then records the group's offsets, so they are
 /// at most a minute old, and the groups do not all record in the same few seconds.
-const THRONG_CALM_MS: (u64, u64) = (15_300, 29_000);
+const VERY_MANY_IDLE_MS: (u64, u64) = (15_300, 29_000);
 /// With many groups, times are rounded down to this grid so that groups share wake-ups.
 const GRID_MS: u64 = 200;
 
@@ -33,18 +33,18 @@ pub(crate) struct Schedule {
 
 impl Schedule {
     /// Reschedules a group that was just evaluated: at `at` or after its regular period, whichever is earlier.
-    pub(crate) fn evaluated_at(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
+    pub(crate) fn reschedule(&mut self, name: &MasterName, at: Option<MonoTime>, now: MonoTime) {
         let between = |(least, most): (u64, u64)| {
             now.plus(most.saturating_sub(spread(name, most.saturating_sub(least))))
         };
         let about = |ms: u64| between((ms.saturating_sub(ms / SPREAD), ms));
         let on_grid = |at: MonoTime| MonoTime((at.0 / GRID_MS).saturating_mul(GRID_MS));
-        let turn = match self.by_name.len() {
-            count if count > VERY_MANY_GROUPS => on_grid(between(THRONG_CALM_MS)),
-            count if count > MANY_GROUPS => on_grid(about(CROWD_CALM_MS)),
-            _ => about(CALM_MS),
+        let regular = match self.by_name.len() {
+            count if count > VERY_MANY_GROUPS => on_grid(between(VERY_MANY_IDLE_MS)),
+            count if count > MANY_GROUPS => on_grid(about(MANY_IDLE_MS)),
+            _ => about(IDLE_MS),
         };
-        let at = at.map_or(turn, |at| at.min(turn));
+        let at = at.map_or(regular, |at| at.min(regular));
         let before = self.by_name.get_mut(name);
         if let Some(before) = before {
             let before = std::mem::replace(before, at);
@@ -84,35 +84,35 @@ mod tests {
     fn each_group_is_due_once_at_its_latest_time() {
         let [a, b, c] = ["a", "b", "c"].map(|name| MasterName::new(name).unwrap());
         let (mut schedule, now) = (Schedule::default(), MonoTime(0));
-        schedule.evaluated_at(&a, Some(MonoTime(5)), now);
-        schedule.evaluated_at(&b, Some(MonoTime(3)), now);
-        schedule.evaluated_at(&c, Some(MonoTime(4)), now);
-        schedule.evaluated_at(&b, Some(MonoTime(7)), now);
+        schedule.reschedule(&a, Some(MonoTime(5)), now);
+        schedule.reschedule(&b, Some(MonoTime(3)), now);
+        schedule.reschedule(&c, Some(MonoTime(4)), now);
+        schedule.reschedule(&b, Some(MonoTime(7)), now);
         schedule.forget(&c);
         assert_eq!(schedule.next(), Some(MonoTime(5)));
         assert_eq!(schedule.due(MonoTime(4)), []);
         assert_eq!(schedule.due(MonoTime(6)), std::slice::from_ref(&a));
-        schedule.evaluated_at(&a, None, MonoTime(6));
+        schedule.reschedule(&a, None, MonoTime(6));
         assert_eq!(schedule.due(MonoTime(7)), std::slice::from_ref(&b));
-        schedule.evaluated_at(&b, None, MonoTime(7));
-        let turn = schedule.next().unwrap();
-        let soonest = 6 + CALM_MS - CALM_MS / SPREAD;
+        schedule.reschedule(&b, None, MonoTime(7));
+        let regular = schedule.next().unwrap();
+        let soonest = 6 + IDLE_MS - IDLE_MS / SPREAD;
         assert!(
-            (MonoTime(soonest)..=MonoTime(7 + CALM_MS)).contains(&turn),
-            "{turn:?}"
+            (MonoTime(soonest)..=MonoTime(7 + IDLE_MS)).contains(&regular),
+            "{regular:?}"
         );
     }
 
     #[test]
     fn the_idle_period_grows_with_the_number_of_groups() {
         for (count, calm_ms) in [
-            (MANY_GROUPS, CALM_MS),
-            (VERY_MANY_GROUPS, CROWD_CALM_MS),
-            (VERY_MANY_GROUPS + 1, THRONG_CALM_MS.1),
+            (MANY_GROUPS, IDLE_MS),
+            (VERY_MANY_GROUPS, MANY_IDLE_MS),
+            (VERY_MANY_GROUPS + 1, VERY_MANY_IDLE_MS.1),
         ] {
             let mut schedule = Schedule::default();
             for number in (0..count).chain(0..count) {
-                schedule.evaluated_at(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
+                schedule.reschedule(&MasterName::new(format!("m{number}")).unwrap(), None, MonoTime(0));
             }
             assert!(schedule.next() > Some(MonoTime(calm_ms / 2)), "{count}");
             assert_eq!(schedule.due(MonoTime(calm_ms)).len(), count);

@@ -44,12 +44,12 @@ impl Tilt {
         self.until
     }
 
-    pub(crate) fn expect(&mut self, wake: MonoTime) {
+    pub(crate) fn expect_wake(&mut self, wake: MonoTime) {
         self.expected_wake = Some(wake);
     }
 
     /// Returns whether TILT began or ended just now.
-    pub(crate) fn watch(&mut self, times: TiltTimes, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
+    pub(crate) fn check(&mut self, times: TiltTimes, now: MonoTime, effects: &mut Vec<GroupsEffect>) -> bool {
         let TiltTimes {
             trigger_ms,
             period_ms,

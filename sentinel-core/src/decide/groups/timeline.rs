@@ -30,22 +30,22 @@ pub struct Timeline(Vec<Observed>);
 impl Timeline {
     /// The steps of that failover, by their names in the admin API.
     pub fn steps(&self, failover_epoch: u64) -> impl Iterator<Item = (&'static str, WallTime)> {
-        let of_it = self
+        let entries = self
             .0
             .iter()
-            .filter(move |seen| seen.failover_epoch == failover_epoch);
-        let steps = of_it.flat_map(|seen| {
+            .filter(move |entry| entry.failover_epoch == failover_epoch);
+        let steps = entries.flat_map(|entry| {
             [
-                ("first-miss", seen.first_miss),
-                ("first-write", seen.first_write),
-                ("loss-counted", seen.loss.map(|(_, at)| at)),
+                ("first-miss", entry.first_miss),
+                ("first-write", entry.first_write),
+                ("loss-counted", entry.loss.map(|(_, at)| at)),
             ]
         });
         steps.filter_map(|(name, at)| Some((name, at?)))
     }
 
     /// Takes a new committed state. `master` has the facts of the committed master.
-    pub(crate) fn follow(
+    pub(crate) fn update(
         &mut self,
         group: &Group,
         master: Option<&InstanceFacts>,
@@ -54,25 +54,25 @@ impl Timeline {
         if let Some(plan) = &group.plan {
             let silent = master.and_then(|facts| facts.silent_since);
             let first_miss = silent.map(|since| WallTime(wall.0.saturating_sub(now.ms_since(since))));
-            self.follow_open(plan, first_miss, now);
+            self.update_open(plan, first_miss, now);
         }
         let open = group.plan.as_deref().map(|plan| plan.failover_epoch);
-        self.0.retain_mut(|seen| {
+        self.0.retain_mut(|entry| {
             let mut history = group.history.iter();
-            let closed = history.find(|closed| closed.plan.failover_epoch == seen.failover_epoch);
+            let closed = history.find(|closed| closed.plan.failover_epoch == entry.failover_epoch);
             let bytes = closed.and_then(|closed| closed.loss_bound_bytes);
-            if bytes != seen.loss.map(|(bytes, _)| bytes) {
-                seen.loss = bytes.map(|bytes| (bytes, wall));
+            if bytes != entry.loss.map(|(bytes, _)| bytes) {
+                entry.loss = bytes.map(|bytes| (bytes, wall));
             }
-            closed.is_some() || open == Some(seen.failover_epoch)
+            closed.is_some() || open == Some(entry.failover_epoch)
         });
     }
 
-    fn follow_open(&mut self, plan: &Plan, first_miss: Option<WallTime>, now: MonoTime) {
+    fn update_open(&mut self, plan: &Plan, first_miss: Option<WallTime>, now: MonoTime) {
         let is_switched = matches!(plan.phase, Phase::Switched { .. });
         match self.0.last_mut() {
-            Some(seen) if seen.failover_epoch == plan.failover_epoch => {
-                seen.switched = seen.switched.or(is_switched.then_some(now));
+            Some(entry) if entry.failover_epoch == plan.failover_epoch => {
+                entry.switched = entry.switched.or(is_switched.then_some(now));
             }
             // This node learned of the failover only after the switch, so it saw none of the steps.
             _ if is_switched => {}
@@ -86,13 +86,13 @@ impl Timeline {
 
     /// Whether the first write to a new master is still expected.
     pub(crate) fn awaits_write(&self, now: MonoTime) -> bool {
-        let last = self.0.last().filter(|seen| seen.first_write.is_none());
-        last.and_then(|seen| seen.switched)
+        let last = self.0.last().filter(|entry| entry.first_write.is_none());
+        last.and_then(|entry| entry.switched)
             .is_some_and(|at| now.ms_since(at) / 1_000 < FIRST_WRITE_WITHIN_S)
     }
 
     /// Records the first write once the new master's stream has grown by more than PINGs since its promotion.
-    pub(crate) fn look_for_write(&mut self, master: &InstanceFacts, wall: WallTime) {
+    pub(crate) fn check_first_write(&mut self, master: &InstanceFacts, wall: WallTime) {
         // A snapshot from its time as a replica has the fork of an earlier failover.
         let promoted = master
             .snapshot
@@ -105,8 +105,8 @@ impl Timeline {
         let is_written = beyond.is_some_and(|bytes| {
             bytes % PING_BYTES != 0 || bytes > PING_BYTES * (FIRST_WRITE_WITHIN_S / 10 + 1)
         });
-        if let Some(seen) = self.0.last_mut().filter(|_| is_written) {
-            seen.first_write = Some(wall);
+        if let Some(entry) = self.0.last_mut().filter(|_| is_written) {
+            entry.first_write = Some(wall);
         }
     }
 }

@@ -116,7 +116,7 @@ pub enum GroupsEffect {
     /// Propose this entry, and answer with `Proposed`.
     Propose(MasterName, Proposer, Command),
     /// Propose this entry without reporting the result.
-    Note(Command),
+    ProposeUntracked(Command),
     /// The observations of this group changed.
     Changed(MasterName),
     /// TILT began at this time, or has ended if `None`.

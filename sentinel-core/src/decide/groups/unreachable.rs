@@ -10,7 +10,7 @@ use super::GroupObservations;
 use crate::model::instance::InstanceFacts;
 
 /// A mass outage begins above this many servers, and ends at half as many.
-const MANY: usize = 32;
+const OUTAGE_SERVERS: usize = 32;
 
 /// A server that becomes unreachable is counted at once. One that returns is noticed at the next full count.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ impl Unreachable {
     pub(crate) fn note(&mut self, before: Option<&InstanceFacts>, now: &InstanceFacts) {
         if is_unreachable(now) && !before.is_some_and(is_unreachable) {
             self.servers = self.servers.saturating_add(1);
-            self.are_many |= self.servers > MANY;
+            self.are_many |= self.servers > OUTAGE_SERVERS;
         }
     }
 
@@ -37,7 +37,7 @@ impl Unreachable {
                 .values()
                 .flat_map(|observations| observations.instances.values());
             self.servers = all.filter(|facts| is_unreachable(facts)).count();
-            self.are_many &= self.servers > MANY / 2;
+            self.are_many &= self.servers > OUTAGE_SERVERS / 2;
         }
     }
 }

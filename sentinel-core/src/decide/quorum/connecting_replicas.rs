@@ -10,7 +10,7 @@ use crate::time::MonoTime;
 
 /// Whether a linked replica has just resumed after a stall, and may not have read the master's pending data yet. One that resumed
 /// before the master fell `silent` has missed no evidence.
-pub(super) fn is_waking(
+pub(super) fn is_resuming(
     replica: &InstanceFacts,
     master: &HostPort,
     silent: Option<MonoTime>,
@@ -38,7 +38,7 @@ pub(super) fn is_attaching(
 }
 
 /// Whether an unlinked replica has just started or resumed, later than `after`. It connects to its master within a second.
-pub(super) fn is_dialling(
+pub(super) fn is_connecting(
     replica: &InstanceFacts,
     master: &HostPort,
     after: MonoTime,
@@ -51,7 +51,7 @@ pub(super) fn is_dialling(
         .as_ref()
         .filter(|_| replica.connected && replica.has_current_snapshot);
     snapshot.is_some_and(|snapshot| {
-        let has_started = snapshot.uptime_s == Some(0) && is_recent(snapshot.all_at);
+        let has_started = snapshot.uptime_s == Some(0) && is_recent(snapshot.full_info_at);
         (has_started || has_woken) && !snapshot.is_linked && snapshot.follows.as_ref() == Some(master)
     })
 }

@@ -28,8 +28,8 @@ pub(super) fn discover(
     wall: WallTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let records = core.records(name);
-    let Some(observations) = core.groups.get_mut(name).filter(|_| records) else {
+    let is_recorder = core.is_recorder(name);
+    let Some(observations) = core.groups.get_mut(name).filter(|_| is_recorder) else {
         return;
     };
     let listing = observations
@@ -60,7 +60,7 @@ pub(super) fn discover(
     } else {
         return;
     };
-    if observations.proposing.busy(now).is_some() {
+    if observations.proposing.busy_until(now).is_some() {
         return;
     }
     if matches!(command, Command::ForgetAliases { .. }) {
@@ -75,14 +75,14 @@ pub(super) fn discover(
 
 /// Replicas that have been unreachable for too long, and that the healthy master does not list.
 fn gone<'a>(group: &'a Group, observations: &GroupObservations, now: MonoTime) -> Vec<&'a HostPort> {
-    let is_well = |m: &InstanceFacts| m.connected && m.sdown_since.is_none() && m.silent_since.is_none();
+    let is_healthy = |m: &InstanceFacts| m.connected && m.sdown_since.is_none() && m.silent_since.is_none();
     let listing = observations
         .listed
         .as_ref()
         .filter(|(by, _)| *by == group.address);
     let (Some((_, listing)), true) = (
         listing,
-        observations.instances.get(&group.address).is_some_and(is_well),
+        observations.instances.get(&group.address).is_some_and(is_healthy),
     ) else {
         return Vec::new();
     };

@@ -5,7 +5,7 @@ use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
-use super::opinion::{differs, own_opinion, show};
+use super::opinion::{differs, mark_changed, own_opinion};
 use super::{grace_period, open, parking, recording};
 use crate::commit::{Command, Group};
 use crate::decide::groups::Delay;
@@ -13,7 +13,7 @@ use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::update_probe_level;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
-use crate::observe::delegation::{counts, monitors_here, repairer, stand_in};
+use crate::observe::delegation::{is_counted, monitors_here, repairer, stand_in};
 use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
 use crate::time::MonoTime;
 
@@ -26,24 +26,24 @@ impl GroupsCore {
         opinions: Vec<Opinion>,
         effects: &mut Vec<GroupsEffect>,
     ) -> Vec<MasterName> {
-        show(&opinions, effects);
+        mark_changed(&opinions, effects);
         let mut touched = Vec::new();
         for opinion in opinions {
-            let counts = counts(&self.state, self.me, from, &opinion.master) && from != self.me;
+            let counts = is_counted(&self.state, self.me, from, &opinion.master) && from != self.me;
             let Some(group) = self.groups.get_mut(&opinion.master).filter(|_| counts) else {
                 continue;
             };
             let name = opinion.master.clone();
             let before = group.opinions.get(&from);
-            let had_it_down = before.is_some_and(|(before, _)| before.down);
+            let was_down = before.is_some_and(|(before, _)| before.down);
             let same = before.filter(|(before, _)| !differs(before, &opinion));
             let repeats = same.is_some_and(|(_, at)| now.ms_since(*at) <= OPINION_TTL_MS);
             self.refresh
-                .replaces(from, &opinion, before.map(|(before, _)| before));
-            if opinion.down && !had_it_down {
+                .note_opinion(from, &opinion, before.map(|(before, _)| before));
+            if opinion.down && !was_down {
                 group.evaluation.ask();
             }
-            if !repeats || group.is_attended() {
+            if !repeats || group.is_probed_fast() {
                 touched.push(name);
             }
             group.opinions.insert(from, (opinion, now));
@@ -52,7 +52,7 @@ impl GroupsCore {
     }
 
     /// Forms this node's opinion of a group, counts all opinions, and makes any proposals that are due.
-    pub(crate) fn judge(
+    pub(crate) fn evaluate(
         &mut self,
         group: &Group,
         now: MonoTime,
@@ -60,7 +60,7 @@ impl GroupsCore {
         changed: &mut Vec<Opinion>,
         effects: &mut Vec<GroupsEffect>,
     ) {
-        let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.leads());
+        let (name, tilt, leads) = (&group.name, self.tilt.is_on(), self.is_raft_leader());
         let Some(observations) = self.groups.get_mut(name) else {
             return;
         };
@@ -68,18 +68,18 @@ impl GroupsCore {
         let count = observations.opinions.len();
         observations.opinions.retain(|node, (_, at)| {
             let fresh = *node == me || now.ms_since(*at) <= OPINION_TTL_MS;
-            fresh && counts(&self.state, me, *node, name)
+            fresh && is_counted(&self.state, me, *node, name)
         });
         if observations.opinions.len() < count {
             self.refresh.forget_hashes();
         }
         let opinion = observations
-            .is_to_look(me, now)
+            .is_opinion_due(me, now)
             .then(|| own_opinion(group, observations, tilt, now, wall));
         if let Some(opinion) = opinion.flatten().filter(|_| monitors) {
             let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
-                .replaces(me, &opinion, before.as_ref().map(|(before, _)| before));
+                .note_opinion(me, &opinion, before.as_ref().map(|(before, _)| before));
             let contradicts = observations.evaluation.complete(now) && !opinion.down;
             if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
                 changed.push(opinion);
@@ -97,7 +97,7 @@ impl GroupsCore {
                 effects,
             );
         }
-        judge(group, observations, monitors.then_some(me), now, wall, effects);
+        update_odown(group, observations, monitors.then_some(me), now, wall, effects);
         update_probe_level(
             group,
             observations,
@@ -120,16 +120,16 @@ impl GroupsCore {
     }
 
     /// Whether this node records what the group's servers report, and repairs them between failovers.
-    pub(crate) fn records(&self, name: &MasterName) -> bool {
+    pub(crate) fn is_recorder(&self, name: &MasterName) -> bool {
         let repairer = repairer(&self.state, self.me, self.raft_leader, &self.connected, name);
         // A dissolved cluster applies no more entries.
-        let takes = self.has_majority && self.state.membership.dissolved.is_none();
+        let can_commit = self.has_majority && self.state.membership.dissolved.is_none();
         let stands_in = |repairer| {
             let opinions = self.groups.get(name).map(|observations| &observations.opinions);
             opinions.and_then(|opinions| stand_in(opinions, repairer, self.me, &self.connected))
                 == Some(self.me)
         };
-        takes && repairer.is_some_and(|repairer| repairer == self.me || stands_in(repairer))
+        can_commit && repairer.is_some_and(|repairer| repairer == self.me || stands_in(repairer))
     }
 }
 
@@ -143,53 +143,53 @@ impl GroupObservations {
         effects: &mut Vec<GroupsEffect>,
     ) {
         self.proposing = Proposing::sent(now);
-        effects.push(GroupsEffect::Propose(name.clone(), Proposer::Judge, command));
+        effects.push(GroupsEffect::Propose(name.clone(), Proposer::Decide, command));
     }
 
     /// Whether the group is suspect and probed fast. It is then evaluated on every input, even an unchanged one.
-    pub(crate) fn is_attended(&self) -> bool {
-        self.is_suspect() && !self.probing.is_put_off()
+    pub(crate) fn is_probed_fast(&self) -> bool {
+        self.is_suspect() && !self.probing.is_deferred()
     }
 
     /// The next time at which the group needs an evaluation without any input, apart from its regular schedule.
-    pub(crate) fn next_look(&self, leads: bool, is_at_rest: bool, now: MonoTime) -> Option<MonoTime> {
+    pub(crate) fn next_evaluation(&self, leads: bool, is_idle: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
-            (leads && self.odown.since().is_some() && !self.probing.is_put_off()).then(|| now.plus(50)),
+            (leads && self.odown.since().is_some() && !self.probing.is_deferred()).then(|| now.plus(50)),
             self.backoff.not_before(),
             self.odown.reached_since().map(|t| t.plus(OUTVOTED_MS)),
         ];
         let times = times.into_iter().flatten().filter(|_| self.is_suspect());
         // A busy group is evaluated once a second, which covers its remaining timers.
-        let is_busy = self.is_suspect() || !is_at_rest;
-        let turn = is_busy.then(|| now.plus(BUSY_TURN_MS));
+        let is_busy = self.is_suspect() || !is_idle;
+        let turn = is_busy.then(|| now.plus(BUSY_PERIOD_MS));
         let due = recording::next_due(self).into_iter().chain(turn);
-        let times = times.chain(self.proposing.busy(now)).chain(due);
+        let times = times.chain(self.proposing.busy_until(now)).chain(due);
         times.filter(|t| *t > now).min()
     }
 
     /// Whether this node must form its opinion again. Peers' opinions do not affect it, and in a healthy group it changes only
     /// slowly with time.
-    fn is_to_look(&self, me: NodeId, now: MonoTime) -> bool {
-        let rest_ms = if self.is_suspect() {
-            SUSPECT_REST_MS
+    fn is_opinion_due(&self, me: NodeId, now: MonoTime) -> bool {
+        let period_ms = if self.is_suspect() {
+            SUSPECT_PERIOD_MS
         } else {
             OPINION_REFRESH_MS / 2
         };
-        self.evaluation.is_due(rest_ms, now) || !self.opinions.contains_key(&me)
+        self.evaluation.is_due(period_ms, now) || !self.opinions.contains_key(&me)
     }
 }
 
 /// How often the opinion of a suspect group is formed again without new facts. New facts take effect at once.
-const SUSPECT_REST_MS: u64 = 25;
+const SUSPECT_PERIOD_MS: u64 = 25;
 
 /// The longest time between evaluations of a suspect or busy group.
-const BUSY_TURN_MS: u64 = 1_000;
+const BUSY_PERIOD_MS: u64 = 1_000;
 
 /// How long the other sentinels must agree before a node that disagrees accepts ODOWN.
 const OUTVOTED_MS: u64 = 1_000;
 
 /// Updates ODOWN. `me` is `None` if this node does not monitor the group; it then relies on its peers and publishes no events.
-fn judge(
+fn update_odown(
     group: &Group,
     observations: &mut GroupObservations,
     me: Option<NodeId>,
@@ -238,21 +238,21 @@ fn judge(
     } else {
         observations.odown.end();
         observations.published.odown_ended();
-        observations.hold = None;
+        observations.delay = None;
         let event = Event::about(EventName::OdownEnd, &master);
         effects.extend(me.map(|_| GroupsEffect::Event(event)));
     }
     effects.push(GroupsEffect::Changed(group.name.clone()));
 }
 
-pub(super) fn set_hold(
+pub(super) fn set_delay(
     observations: &mut GroupObservations,
-    hold: Option<Delay>,
+    delay: Option<Delay>,
     name: &MasterName,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    if observations.hold != hold {
-        observations.hold = hold;
+    if observations.delay != delay {
+        observations.delay = delay;
         effects.push(GroupsEffect::Changed(name.clone()));
     }
 }

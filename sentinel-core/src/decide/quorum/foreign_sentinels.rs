@@ -16,7 +16,7 @@ use crate::decide::groups::GroupsEffect;
 
 /// Takes a hello about this group. Returns whether it announces a new master, which must be judged at once:
 /// writes to the old one are lost until the switch.
-pub(crate) fn heard(
+pub(crate) fn take_hello(
     core: &mut GroupsCore,
     name: &MasterName,
     hello: &Hello,

@@ -8,15 +8,15 @@ use sentinel_proto::types::MasterName;
 
 use crate::commit::{Command, Group};
 use crate::decide::groups::Delay;
+use crate::decide::groups::GraceClock;
 use crate::decide::groups::GroupsCore;
-use crate::decide::groups::HeldClock;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::time::MonoTime;
 
 /// The recording interval, and so the most time that a change of Raft leader loses.
 const STEP_MS: u64 = 1_000;
 /// The total is reset once the master has served for this long.
-const BACK_MS: u64 = 10_000;
+const RESET_AFTER_MS: u64 = 10_000;
 
 /// On the Raft leader, proposes the time that it has counted.
 pub(super) fn record(
@@ -26,21 +26,21 @@ pub(super) fn record(
     now: MonoTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let records = core.leads() && core.has_majority && core.state.membership.dissolved.is_none();
+    let may_record = core.is_raft_leader() && core.has_majority && core.state.membership.dissolved.is_none();
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    if !records {
-        observations.held = HeldClock::default();
+    if !may_record {
+        observations.grace_clock = GraceClock::default();
         return;
     }
     let Some(held_ms) =
-        unrecorded(group, observations, now).filter(|_| observations.proposing.busy(now).is_none())
+        unrecorded(group, observations, now).filter(|_| observations.proposing.busy_until(now).is_none())
     else {
         return;
     };
-    observations.held.recorded(now);
-    let command = Command::RecordHeld {
+    observations.grace_clock.recorded(now);
+    let command = Command::RecordGraceUsed {
         master: name.clone(),
         address: group.address.clone(),
         before_ms: group.lineage.held_ms,
@@ -52,22 +52,22 @@ pub(super) fn record(
 /// The new total, if the log is due for an update.
 fn unrecorded(group: &Group, observations: &mut GroupObservations, now: MonoTime) -> Option<u64> {
     let is_down = observations.odown.since().is_some();
-    let holds = matches!(
-        observations.hold,
+    let awaits_data = matches!(
+        observations.delay,
         Some(Delay::Awaiting(_) | Delay::AwaitingElsewhere)
     );
     let is_parked = group.lineage.parked.is_some();
-    let is_held = group.plan.is_none() && (is_parked || is_down && holds);
-    let counted = observations.held.tick(is_held, now);
-    let known = group.lineage.held_ms;
-    let is_back = !is_down && !observations.is_suspect() && !is_held && group.plan.is_none();
-    let back_since = is_back.then(|| observations.held.back_since.unwrap_or(now));
-    observations.held.back_since = back_since;
-    if back_since.is_some_and(|since| now.ms_since(since) >= BACK_MS) {
-        observations.held.recorded(now);
-        return (known > 0).then_some(0);
+    let is_waiting = group.plan.is_none() && (is_parked || is_down && awaits_data);
+    let counted = observations.grace_clock.tick(is_waiting, now);
+    let recorded_ms = group.lineage.held_ms;
+    let is_healthy = !is_down && !observations.is_suspect() && !is_waiting && group.plan.is_none();
+    let healthy_since = is_healthy.then(|| observations.grace_clock.healthy_since.unwrap_or(now));
+    observations.grace_clock.healthy_since = healthy_since;
+    if healthy_since.is_some_and(|since| now.ms_since(since) >= RESET_AFTER_MS) {
+        observations.grace_clock.recorded(now);
+        return (recorded_ms > 0).then_some(0);
     }
-    let left = group.options.data_grace_ms.saturating_sub(known);
+    let left = group.options.data_grace_ms.saturating_sub(recorded_ms);
     let is_due = left > 0 && counted >= left.min(STEP_MS);
-    is_due.then(|| known.saturating_add(counted))
+    is_due.then(|| recorded_ms.saturating_add(counted))
 }

@@ -51,7 +51,7 @@ impl World {
         let now = self.now;
         self.see(6381, |facts| {
             let mut seen = crate::fixture::snapshot(text, Some(at(6379)));
-            (seen.at, seen.all_at) = (now, now);
+            (seen.at, seen.full_info_at) = (now, now);
             facts.run_id = "new".into();
             facts.snapshot = Some(Arc::new(seen));
             facts.has_current_snapshot = true;
@@ -59,8 +59,8 @@ impl World {
         });
     }
 
-    /// Advances time with unchanged servers, applying each `RecordHeld` proposal.
-    fn live(&mut self, ms: u64) {
+    /// Advances time with unchanged servers, applying each `RecordGraceUsed` proposal.
+    fn advance(&mut self, ms: u64) {
         for _ in 0..ms / 500 {
             self.now = self.now.plus(500);
             self.see_master_down();
@@ -71,7 +71,7 @@ impl World {
     }
 
     fn apply_held(&mut self) {
-        let held = |c: &&Command| matches!(c, Command::RecordHeld { .. });
+        let held = |c: &&Command| matches!(c, Command::RecordGraceUsed { .. });
         let Some(command) = self.proposals().into_iter().find(held).cloned() else {
             return;
         };
@@ -79,7 +79,7 @@ impl World {
         let (outcome, _) = apply(&mut self.state, index, &command);
         assert_eq!(outcome, crate::commit::Outcome::Done);
         self.effects.clear();
-        self.input(GroupsInput::Proposed(name(), Proposer::Judge, Some(index)));
+        self.input(GroupsInput::Proposed(name(), Proposer::Decide, Some(index)));
         self.input(GroupsInput::State(Arc::new(self.state.clone())));
     }
 
@@ -99,37 +99,37 @@ fn the_time_is_summed_in_the_log_and_ends_the_hold() {
     let mut world = stale_one_is_back();
     assert!(
         world.core.groups()[&name()]
-            .hold
+            .delay
             .as_ref()
             .is_some_and(|h| matches!(h, Delay::Awaiting(_)))
     );
-    world.live(12_000);
+    world.advance(12_000);
     assert_eq!(world.held_ms(), 12_000);
-    world.live(17_000);
+    world.advance(17_000);
     assert!(!world.is_opened(), "{:?}", world.proposals());
-    world.live(1_500);
+    world.advance(1_500);
     assert!(world.is_opened());
 }
 
 #[test]
 fn a_new_raft_leader_continues_from_the_recorded_time() {
     let mut world = stale_one_is_back();
-    world.live(25_500);
+    world.advance(25_500);
     let state = world.state.clone();
     assert_eq!(world.held_ms(), 25_000);
     let mut next = stale_one_is_back();
     next.state = state.clone();
     next.input(GroupsInput::State(Arc::new(state)));
-    next.live(4_000);
+    next.advance(4_000);
     assert!(!next.is_opened());
-    next.live(1_500);
+    next.advance(1_500);
     assert!(next.is_opened());
 }
 
 #[test]
 fn time_without_a_candidate_does_not_count() {
     let mut world = stale_one_is_back();
-    world.live(6_000);
+    world.advance(6_000);
     world.see(6381, |f| f.connected = false);
     for _ in 0..200 {
         world.now = world.now.plus(500);
@@ -139,14 +139,14 @@ fn time_without_a_candidate_does_not_count() {
         world.apply_held();
     }
     assert!(world.held_ms() <= 7_000, "{}", world.held_ms());
-    world.live(20_000);
+    world.advance(20_000);
     assert!(!world.is_opened());
 }
 
 #[test]
 fn the_time_is_reset_after_the_master_recovers() {
     let mut world = stale_one_is_back();
-    world.live(6_000);
+    world.advance(6_000);
     assert_eq!(world.held_ms(), 6_000);
     for _ in 0..30 {
         world.pass(500);
@@ -171,10 +171,10 @@ fn a_candidate_that_only_another_sentinel_sees_is_held_too() {
         world.see_master_down();
         world.hear(2, |o| {
             o.promotable_replicas = 0;
-            o.holds_candidate = true;
+            o.delays_promotion = true;
         });
         world.apply_held();
     }
-    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::AwaitingElsewhere));
+    assert_eq!(world.core.groups()[&name()].delay, Some(Delay::AwaitingElsewhere));
     assert_eq!(world.held_ms(), 5_000);
 }

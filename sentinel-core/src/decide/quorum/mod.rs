@@ -33,9 +33,9 @@ pub mod sync;
 mod unrelated;
 
 pub(crate) use discovery::next_to_forget;
-pub(crate) use foreign_sentinels::heard;
-pub(crate) use open::{is_just_back, is_seen_serving, witness};
-pub(crate) use opinion::show;
+pub(crate) use foreign_sentinels::take_hello;
+pub(crate) use open::{is_seen_serving, just_recovered, receiving_replica};
+pub(crate) use opinion::mark_changed;
 
 #[cfg(test)]
 mod tests;

@@ -9,30 +9,30 @@ use sentinel_proto::EvidenceClass;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 
-use super::connecting_replicas::{is_attaching, is_dialling, is_waking};
-use super::evaluate::set_hold;
+use super::connecting_replicas::{is_attaching, is_connecting, is_resuming};
+use super::evaluate::set_delay;
 use super::reporting::{announce, evidence};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
 use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
-use crate::decide::data::selection::{Criteria, Selection, is_to_serve_again, select};
-use crate::decide::data::witness::{evidence_since, is_own_error, linked_replica, witness_against};
+use crate::decide::data::selection::{Criteria, Selection, select, should_restore_master};
+use crate::decide::data::witness::{evidence_since, find_witness, is_own_error, linked_replica};
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::candidates::Candidate;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
-use crate::decide::groups::candidates::Occasion;
+use crate::decide::groups::candidates::SelectionRound;
 use crate::decide::groups::probe_level::{TURN_MS, Turn};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
-use crate::observe::delegation::{counts, monitors_here, sentinel_with_most_candidates};
-use crate::observe::repair_delay::{Presence, enabled_at, is_followed};
+use crate::observe::delegation::{is_counted, monitors_here, sentinel_with_most_candidates};
+use crate::observe::repair_delay::{Presence, enabled_at, has_linked_replica};
 use crate::time::MonoTime;
 
 /// How long to wait for the fresh report of a replica that seems reachable before going on without it.
-pub(crate) const REPORT_PATIENCE_MS: u64 = 150;
+pub(crate) const REPORT_WAIT_MS: u64 = 150;
 
 /// Proposes `OpenFailover` if all conditions are met, and otherwise records the reason for the delay.
 pub(crate) fn consider(
@@ -43,8 +43,8 @@ pub(crate) fn consider(
     wall: WallTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let (leads, tilt) = (core.leads(), core.tilt.is_on());
-    let bar = bar(core, group, (now, wall));
+    let (leads, tilt) = (core.is_raft_leader(), core.tilt.is_on());
+    let blocker = blocker(core, group, (now, wall));
     let failover_epoch = core
         .proposed_epoch
         .max(core.state.current_epoch)
@@ -55,13 +55,13 @@ pub(crate) fn consider(
     let Some(odown_since) = observations.odown.since() else {
         return;
     };
-    if let Some(hold) = bar {
-        return set_hold(observations, hold, name, effects);
+    if let Some(delay) = blocker {
+        return set_delay(observations, delay, name, effects);
     }
-    if !leads && observations.hold.as_ref().is_some_and(is_bar) {
-        set_hold(observations, None, name, effects);
+    if !leads && observations.delay.as_ref().is_some_and(is_blocker) {
+        set_delay(observations, None, name, effects);
     }
-    if !leads || tilt || observations.proposing.busy(now).is_some() {
+    if !leads || tilt || observations.proposing.busy_until(now).is_some() {
         return;
     }
     let sentinels = Sentinels {
@@ -75,12 +75,12 @@ pub(crate) fn consider(
     let (failover_leader, selection) = match decide(group, observations, &sentinels, odown_since, (now, wall))
     {
         Ok(decision) => decision,
-        Err(hold) => {
-            announce(&hold, observations, group, effects);
-            return set_hold(observations, Some(hold), name, effects);
+        Err(delay) => {
+            announce(&delay, observations, group, effects);
+            return set_delay(observations, Some(delay), name, effects);
         }
     };
-    set_hold(observations, None, name, effects);
+    set_delay(observations, None, name, effects);
     if let Some(replica) = selection.as_ref().and_then(|s| s.chosen.as_ref()) {
         observations.own_plan.opened_with =
             Some((failover_epoch, Candidate::of(replica, &observations.instances)));
@@ -95,8 +95,8 @@ pub(crate) fn consider(
             odown_quorum: group.options.odown_quorum,
         },
         evidence: evidence(observations, &core.state.members, now),
-        before: observations.odown.steps(),
-        choice: selection.and_then(|selection| observations.for_the_plan(group, selection)),
+        earlier_steps: observations.odown.steps(),
+        choice: selection.and_then(|selection| observations.plan_choice(group, selection)),
         at: wall,
     };
     core.proposed_epoch = failover_epoch;
@@ -104,15 +104,15 @@ pub(crate) fn consider(
     observations.propose(name, command, now, effects);
 }
 
-fn is_bar(hold: &Delay) -> bool {
+fn is_blocker(delay: &Delay) -> bool {
     matches!(
-        hold,
+        delay,
         Delay::NotEnabled(_) | Delay::NoMajority | Delay::Manual | Delay::MasterInDowntime
     )
 }
 
 /// What rules out a new failover regardless of the replicas. `Some(None)` means that one is already open, which is not a delay.
-fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Delay>> {
+fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Delay>> {
     // Under `durability sync`, only a plan can make a restarted master serve again.
     let restores = || {
         group
@@ -135,7 +135,7 @@ fn bar(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> O
 }
 
 /// Whether a witness can block the failover.
-fn heeds_witnesses(group: &Group, observations: &GroupObservations) -> bool {
+fn witnesses_apply(group: &Group, observations: &GroupObservations) -> bool {
     let own = observations
         .instances
         .get(&group.address)
@@ -148,13 +148,13 @@ fn heeds_witnesses(group: &Group, observations: &GroupObservations) -> bool {
         .map(|(o, _)| o.class);
     // A sentinel that reaches the master has found it cut off from its replicas: see `own_opinion`.
     let is_cut_off = observations.opinions.values().any(|(o, _)| {
-        o.class == EvidenceClass::Unreachable && o.is_calm() && o.config_epoch == group.config_epoch
+        o.class == EvidenceClass::Unreachable && o.is_healthy() && o.config_epoch == group.config_epoch
     });
     group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
 }
 
 /// A replica that received data after the master stopped replying to this node.
-pub(crate) fn witness<'a>(
+pub(crate) fn receiving_replica<'a>(
     group: &Group,
     observations: &'a GroupObservations,
     now: MonoTime,
@@ -162,33 +162,33 @@ pub(crate) fn witness<'a>(
     let silent = observations.instances.get(&group.address)?.silent_since?;
     let silent = evidence_since(silent, group.options.down_after_ms, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    let wanted = heeds_witnesses(group, observations);
-    wanted.then(|| witness_against(&observations.replicas(group), &group.address, silent, recent))?
+    let wanted = witnesses_apply(group, observations);
+    wanted.then(|| find_witness(&observations.replicas(group), &group.address, silent, recent))?
 }
 
 /// Whether any sentinel still gets replies from the master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Heard {
+enum Contact {
     /// None does, or one reports that the master is another process or has the wrong role.
     No,
     /// One did, but may not have noticed the failure yet. It responds at once when others report the master down.
-    Asked,
+    Pending,
     /// One does, so the majority that reports it down may itself be cut off.
     Yes,
 }
 
 /// A peer's opinion counts only if it arrived a while after the master fell silent here, so that the peer had time to notice.
-fn hearing(
+fn master_contact(
     group: &Group,
     observations: &GroupObservations,
     connected: &BTreeSet<NodeId>,
     now: MonoTime,
-) -> Heard {
-    let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch;
-    let opinions = || observations.opinions.values().filter(|(o, _)| of_now(o));
+) -> Contact {
+    let is_current = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch;
+    let opinions = || observations.opinions.values().filter(|(o, _)| is_current(o));
     let is_other = |o: &Opinion| matches!(o.class, EvidenceClass::Foreign | EvidenceClass::WrongRole);
     if opinions().any(|(o, _)| is_other(o)) {
-        return Heard::No;
+        return Contact::No;
     }
     let master = observations.instances.get(&group.address);
     let noticed_ms = (group.options.down_after_ms / 2).min(NOTICED_MS);
@@ -205,24 +205,24 @@ fn hearing(
         m.connected && m.class == EvidenceClass::Alive && m.sdown_since.is_none() && is_late
     };
     if master.is_some_and(answered) {
-        return Heard::Yes;
+        return Contact::Yes;
     }
     let since = match master {
         Some(facts) => facts.silent_since.map(|since| since.plus(noticed_ms)),
         None => observations.odown.since(),
     };
     let is_new = |at: &MonoTime| since.is_none_or(|since| *at > since);
-    let hears = |o: &Opinion| !o.down && o.class == EvidenceClass::Alive && o.silent_ms.is_none();
-    let words = observations
+    let gets_replies = |o: &Opinion| !o.down && o.class == EvidenceClass::Alive && o.silent_ms.is_none();
+    let in_contact = observations
         .opinions
         .iter()
-        .filter(|(_, (o, _))| of_now(o) && hears(o));
-    let heard = words.map(|(node, (_, at))| match (is_new(at), connected.contains(node)) {
-        (true, _) => Heard::Yes,
-        (false, true) => Heard::Asked,
-        (false, false) => Heard::No,
+        .filter(|(_, (o, _))| is_current(o) && gets_replies(o));
+    let contact = in_contact.map(|(node, (_, at))| match (is_new(at), connected.contains(node)) {
+        (true, _) => Contact::Yes,
+        (false, true) => Contact::Pending,
+        (false, false) => Contact::No,
     });
-    heard.max().unwrap_or(Heard::No)
+    contact.max().unwrap_or(Contact::No)
 }
 
 /// Whether others report down a master that this node sees serving. Sentinels that are merely cut off must not be able to make
@@ -233,32 +233,36 @@ fn is_outvoted(group: &Group, observations: &GroupObservations, now: MonoTime) -
 
 /// Whether the master replies to this node, and a replica is linked to it.
 pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
-    let hears = |m: &InstanceFacts| {
+    let gets_replies = |m: &InstanceFacts| {
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
     };
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    heeds_witnesses(group, observations)
-        && observations.instances.get(&group.address).is_some_and(hears)
+    witnesses_apply(group, observations)
+        && observations
+            .instances
+            .get(&group.address)
+            .is_some_and(gets_replies)
         && linked_replica(&observations.replicas(group), &group.address, true, recent).is_some()
 }
 
 /// Whether the master has only just resumed replying to some sentinel.
-pub(crate) fn is_just_back(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
+pub(crate) fn just_recovered(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let since = |class, age_ms| {
         matches!(class, EvidenceClass::Alive | EvidenceClass::Loading) && age_ms < RETURN_NOTICED_MS
     };
     let master = observations.instances.get(&group.address);
     let mine = master.is_some_and(|m| since(m.class, now.ms_since(m.class_since)));
-    let of_now = |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch && !o.down;
-    let mut others = observations.opinions.values().filter(|(o, _)| of_now(o));
+    let is_current =
+        |o: &Opinion| o.address == group.address && o.config_epoch == group.config_epoch && !o.down;
+    let mut others = observations.opinions.values().filter(|(o, _)| is_current(o));
     mine || others.any(|(o, at)| since(o.class, o.class_age_ms.saturating_add(now.ms_since(*at))))
 }
 
 /// How long to wait for a peer's fresh opinion.
-const WORD_PATIENCE_MS: u64 = 50;
+const OPINION_WAIT_MS: u64 = 50;
 
 /// How long to wait for the final offset of a replica that has lost its master. INFO is requested once a second.
-pub(crate) const PLACE_PATIENCE_MS: u64 = 1_000;
+pub(crate) const OFFSET_WAIT_MS: u64 = 1_000;
 
 /// The maximum age of a recent report. The replicas of a healthy group are probed once a second.
 pub(crate) const RECENT_REPORT_MS: u64 = 2_000;
@@ -295,8 +299,8 @@ pub(crate) fn decide(
     }
     // The wait for reports starts when fast probing does.
     let odown_since = match observations.probing.turn() {
-        Turn::AtOnce => odown_since,
-        Turn::Awaited => return Err(Delay::Reports),
+        Turn::Immediate => odown_since,
+        Turn::Queued => return Err(Delay::Reports),
         Turn::Since(since) => odown_since.max(since),
     };
     if let Some(ledger) = &group.ledger {
@@ -314,24 +318,24 @@ pub(crate) fn decide(
         r.connected && r.role() == Some(ReportedRole::Master) && successor != Some(&r.address)
     };
     if let Some(master) = replicas.iter().find(is_master) {
-        let followed = is_followed(&master.address, replicas.iter().copied());
+        let followed = has_linked_replica(&master.address, replicas.iter().copied());
         let enabled = enabled_at(group, observations.config_since, sentinels.presence, followed);
         if enabled.is_some_and(|at| at > now) {
             return Err(Delay::AnotherMaster(master.address.clone()));
         }
     }
-    heed_witnesses(group, observations, sentinels, odown_since, now)?;
+    check_witnesses(group, observations, sentinels, odown_since, now)?;
     // Do not replace a master that has just recovered and is fit to stay, merely because some sentinels have not noticed yet.
-    if is_just_back(group, observations, now)
+    if just_recovered(group, observations, now)
         && matches!(verdict(&view), None | Some(Verdict::Keep | Verdict::Wait))
     {
         return Err(Delay::Reports);
     }
-    let selection = observations.choose(group, Occasion::now(now), (now, wall));
-    if is_early(group, observations, &selection, odown_since, (now, wall)) {
+    let selection = observations.choose(group, SelectionRound::now(now), (now, wall));
+    if awaits_reports(group, observations, &selection, odown_since, (now, wall)) {
         return Err(Delay::Reports);
     }
-    if is_to_serve_again(&view, &selection) {
+    if should_restore_master(&view, &selection) {
         return Err(Delay::ServesAgain);
     }
 
@@ -355,13 +359,13 @@ fn delegate(
         .filter(|_| sentinels.monitors);
     let mine = own.map_or(0, |(o, _)| o.promotable_replicas);
     let is_eligible = |node: NodeId| {
-        let monitors = counts(sentinels.state, sentinels.me, node, &group.name);
+        let monitors = is_counted(sentinels.state, sentinels.me, node, &group.name);
         monitors && sentinels.connected.contains(&node)
     };
     match sentinel_with_most_candidates(&observations.opinions, is_eligible) {
-        Some((node, seen)) if seen > mine => Ok((node, None)),
+        Some((node, count)) if count > mine => Ok((node, None)),
         _ if !selection.awaited.is_empty() => Err(Delay::Awaiting(selection.awaited)),
-        _ if held_by_others(observations, group, is_eligible) => Err(Delay::AwaitingElsewhere),
+        _ if delayed_by_peer(observations, group, is_eligible) => Err(Delay::AwaitingElsewhere),
         _ if observations
             .has_slow_candidate(&selection, |server| observations.is_slow(group, server, now)) =>
         {
@@ -372,37 +376,37 @@ fn delegate(
 }
 
 /// Delays the failover if there is a witness, or if one may appear in a moment.
-pub(crate) fn heed_witnesses(
+pub(crate) fn check_witnesses(
     group: &Group,
     observations: &GroupObservations,
     sentinels: &Sentinels<'_>,
     odown_since: MonoTime,
     now: MonoTime,
 ) -> Result<(), Delay> {
-    if !heeds_witnesses(group, observations) {
+    if !witnesses_apply(group, observations) {
         return Ok(());
     }
     let replicas = observations.replicas(group);
-    let heard = hearing(group, observations, sentinels.connected, now);
+    let contact = master_contact(group, observations, sentinels.connected, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    let linked = || linked_replica(&replicas, &group.address, heard == Heard::Yes, recent);
-    if let Some(witness) = witness(group, observations, now).or_else(linked) {
+    let linked = || linked_replica(&replicas, &group.address, contact == Contact::Yes, recent);
+    if let Some(witness) = receiving_replica(group, observations, now).or_else(linked) {
         return Err(Delay::Witness(witness.clone()));
     }
-    let is_asked = heard == Heard::Asked
-        && now.ms_since(odown_since) < WORD_PATIENCE_MS.saturating_add(sentinels.round_trip_ms);
+    let is_asked = contact == Contact::Pending
+        && now.ms_since(odown_since) < OPINION_WAIT_MS.saturating_add(sentinels.round_trip_ms);
     let master = observations.instances.get(&group.address);
     let silent = master.and_then(|m| m.silent_since);
     // Unless the master has crashed, it may be unreachable only for the sentinels. The margin is for startup, when all roles are new.
     let doubted = silent.filter(|_| master.is_some_and(|m| !m.has_crashed()));
     let doubted = doubted.map(|since| since.plus(RETURN_NOTICED_MS));
-    let is_early = |r: &&InstanceFacts| {
-        is_waking(r, &group.address, silent, now)
-            || heard == Heard::Yes && is_attaching(r, &group.address, None, now)
+    let may_receive = |r: &&InstanceFacts| {
+        is_resuming(r, &group.address, silent, now)
+            || contact == Contact::Yes && is_attaching(r, &group.address, None, now)
             || doubted.is_some() && is_attaching(r, &group.address, doubted, now)
-            || doubted.is_some_and(|after| is_dialling(r, &group.address, after, now))
+            || doubted.is_some_and(|after| is_connecting(r, &group.address, after, now))
     };
-    match is_asked || replicas.iter().any(is_early) {
+    match is_asked || replicas.iter().any(may_receive) {
         true => Err(Delay::Reports),
         false => Ok(()),
     }
@@ -411,8 +415,8 @@ pub(crate) fn heed_witnesses(
 /// Why no replica can be promoted. A replica in downtime is reported in preference to the general reason.
 fn no_candidate_reason(selection: &Selection) -> Delay {
     let mut refused = selection.refused.iter();
-    let resting = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
-    resting.map_or(Delay::NoGoodReplica, |refusal| {
+    let in_downtime = refused.find(|refusal| refusal.reason == RefusalReason::Downtime);
+    in_downtime.map_or(Delay::NoGoodReplica, |refusal| {
         Delay::ReplicaInDowntime(refusal.replica.clone())
     })
 }
@@ -423,7 +427,7 @@ pub(crate) fn report_delay_ms(observations: &GroupObservations) -> u64 {
 }
 
 /// Whether the choice has to wait for the fresh report of another replica.
-fn is_early(
+fn awaits_reports(
     group: &Group,
     observations: &GroupObservations,
     selection: &Selection,
@@ -434,13 +438,13 @@ fn is_early(
     let mut refused = selection.refused.iter();
     let is_stale = refused.any(|r| r.reason == RefusalReason::StaleReport);
     // The replica has lost its link, but its snapshot predates that.
-    let has_old_place = |f: &&InstanceFacts| {
+    let has_old_offset = |f: &&InstanceFacts| {
         let lost = f.report.as_ref().is_some_and(|r| r.link != ReplicationLink::Up);
         f.connected && lost && f.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_linked)
     };
     // If the failover had to queue, this node is busy and reports take longer.
-    let patience_ms = if observations.probing.turn() == Turn::AtOnce {
-        REPORT_PATIENCE_MS
+    let timeout_ms = if observations.probing.turn() == Turn::Immediate {
+        REPORT_WAIT_MS
     } else {
         TURN_MS
     };
@@ -451,38 +455,38 @@ fn is_early(
             && !f.has_current_snapshot
             && f.role() == Some(ReportedRole::Replica)
     };
-    is_stale && odown_ms < patience_ms
+    is_stale && odown_ms < timeout_ms
         || odown_ms < RECENT_REPORT_MS
             && observations
                 .instances
                 .get(&group.address)
                 .is_some_and(has_old_role)
-        || odown_ms < PLACE_PATIENCE_MS && observations.replicas(group).iter().any(has_old_place)
-        || selection.is_early(&observations.view(group, now, wall))
+        || odown_ms < OFFSET_WAIT_MS && observations.replicas(group).iter().any(has_old_offset)
+        || selection.awaits_report(&observations.view(group, now, wall))
 }
 
 /// Whether another sentinel sees a candidate, but is delaying its promotion.
-fn held_by_others(observations: &GroupObservations, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
-    let mut held = observations
+fn delayed_by_peer(observations: &GroupObservations, group: &Group, counts: impl Fn(NodeId) -> bool) -> bool {
+    let mut delaying = observations
         .opinions
         .iter()
-        .filter(|(_, (o, _))| o.holds_candidate && o.config_epoch == group.config_epoch);
-    held.any(|(node, _)| counts(*node))
+        .filter(|(_, (o, _))| o.delays_promotion && o.config_epoch == group.config_epoch);
+    delaying.any(|(node, _)| counts(*node))
 }
 
 /// Whether this node would delay a promotion, for a witness or for an unreachable server that may have more data.
-pub(crate) fn holds(
+pub(crate) fn delays_promotion(
     group: &Group,
     observations: &GroupObservations,
     view: &GroupView<'_>,
     now: MonoTime,
 ) -> bool {
-    let may_be = observations.odown.since().is_some() && group.plan.is_none();
-    if may_be && witness(group, observations, now).is_some() {
+    let is_pending = observations.odown.since().is_some() && group.plan.is_none();
+    if is_pending && receiving_replica(group, observations, now).is_some() {
         return true;
     }
     let selected = || select_by_reports(view, FRESH_REPORT_MS, now);
-    may_be && !selected().awaited.is_empty()
+    is_pending && !selected().awaited.is_empty()
 }
 
 /// How many replicas this node could promote, according to the latest probes.
@@ -492,7 +496,7 @@ pub(crate) fn promotable(
     view: &GroupView<'_>,
     now: MonoTime,
 ) -> u32 {
-    if witness(group, observations, now).is_some() || is_outvoted(group, observations, now) {
+    if receiving_replica(group, observations, now).is_some() || is_outvoted(group, observations, now) {
         return 0;
     }
     u32::try_from(select_by_reports(view, RECENT_REPORT_MS, now).promotable()).unwrap_or(u32::MAX)

@@ -9,7 +9,7 @@ use super::open;
 use crate::commit::Group;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::witness::is_cut_off;
-use crate::decide::groups::digests::gist;
+use crate::decide::groups::digests::without_ages;
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
@@ -23,27 +23,27 @@ pub(super) fn own_opinion(
     wall: WallTime,
 ) -> Option<Opinion> {
     let facts = observations.instances.get(&group.address)?;
-    if is_of_before_the_switch(group, observations, facts) {
+    if predates_switch(group, observations, facts) {
         return None;
     }
     // A restarted master is judged by its data, without waiting for `down-after-milliseconds`.
     let view = observations.view(group, now, wall);
     let is_alive = facts.class == EvidenceClass::Alive;
     // A report from before the master was unreachable is out of date.
-    let said = facts
+    let current = facts
         .report
         .as_ref()
         .filter(|report| report.at >= facts.class_since);
     // A replica of itself was fenced by the sentinels, for an offset comparison or by `data-park`, and may serve again shortly.
-    let says_replica = said.is_some_and(|report| report.role == ReportedRole::Replica)
+    let says_replica = current.is_some_and(|report| report.role == ReportedRole::Replica)
         && !facts.follows_itself()
         && !view.is_fenced(&group.address);
     let wrong_role = is_alive && says_replica;
-    let replaced = verdict(&view).is_some_and(Verdict::replaces)
+    let replaced = verdict(&view).is_some_and(Verdict::needs_failover)
         || super::sync::cannot_confirm(group, observations, now, wall);
     // SDOWN is not updated in TILT, so a leftover flag must not count afterwards.
-    let is_well = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
-    let is_down = facts.sdown_since.is_some() && (!is_well || says_replica);
+    let is_healthy = is_alive && facts.silent_since.is_none() && facts.rebooting_since.is_none();
+    let is_down = facts.sdown_since.is_some() && (!is_healthy || says_replica);
     // This only stops linked replicas from blocking the failover (data rule 6). The others still need their ODOWN quorum.
     let is_cut_off = observations.odown.reached_since().is_some()
         && is_cut_off(
@@ -68,25 +68,25 @@ pub(super) fn own_opinion(
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
         promotable_replicas: open::promotable(group, observations, &view, now),
-        holds_candidate: open::holds(group, observations, &view, now),
+        delays_promotion: open::delays_promotion(group, observations, &view, now),
     })
 }
 
 /// Whether the new master's last report still shows it as a replica, because probes pause during a planned failover
 /// ([`crate::observe::monitor::probe_pause_ms`]).
-fn is_of_before_the_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
-    let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.revokes());
+fn predates_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
+    let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.is_forced());
     let is_old =
         |report: &Report| report.role == ReportedRole::Replica && report.at < observations.config_since;
-    is_planned && master.is_well() && master.report.as_ref().is_some_and(is_old)
+    is_planned && master.is_healthy() && master.report.as_ref().is_some_and(is_old)
 }
 
 /// Marks the opinions' groups as changed. Readers see each opinion's age, so even a repeated one is a change.
-pub(crate) fn show(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
+pub(crate) fn mark_changed(opinions: &[Opinion], effects: &mut Vec<GroupsEffect>) {
     effects.extend(opinions.iter().map(|o| GroupsEffect::Changed(o.master.clone())));
 }
 
 /// Whether the change must be sent to peers at once. Ages alone can wait for the refresh.
 pub(super) fn differs(a: &Opinion, b: &Opinion) -> bool {
-    gist(a) != gist(b)
+    without_ages(a) != without_ages(b)
 }

@@ -18,9 +18,9 @@ pub(super) fn decide(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let concerns = group.options.data_park || group.lineage.parked.is_some();
+    let applies = group.options.data_park || group.lineage.parked.is_some();
     // Only the node that records this group's server reports proposes parking.
-    if !concerns || group.plan.is_some() || !core.records(name) || !core.state.may_act(name) {
+    if !applies || group.plan.is_some() || !core.is_recorder(name) || !core.state.may_act(name) {
         return;
     }
     let Some(observations) = core.groups.get_mut(name) else {
@@ -29,7 +29,7 @@ pub(super) fn decide(
     let Some(run_id) = wanted(group, observations, now, wall) else {
         return;
     };
-    if run_id == group.lineage.parked || observations.proposing.busy(now).is_some() {
+    if run_id == group.lineage.parked || observations.proposing.busy_until(now).is_some() {
         return;
     }
     let command = Command::Park {

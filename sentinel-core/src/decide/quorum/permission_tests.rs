@@ -79,7 +79,7 @@ fn exhaustive_a_failover_opens_only_if_enabled_and_its_leader_monitors_the_maste
             let why = crate::commit::disabled::disabled_reason(&world.state, &name());
             if observations.odown.since().is_some() {
                 assert_eq!(
-                    observations.hold,
+                    observations.delay,
                     why.map(Delay::NotEnabled),
                     "{membership:?} {watchers:?}"
                 );
@@ -95,8 +95,8 @@ fn opinions_of_non_members_and_non_monitoring_members_are_discarded() {
     monitored_by(&mut world.state, &[1, 2]);
     world.adopt();
     world.see_master_down();
-    for stranger in [3, 9, 1] {
-        world.hear(stranger, |o| o.promotable_replicas = 9);
+    for outsider in [3, 9, 1] {
+        world.hear(outsider, |o| o.promotable_replicas = 9);
     }
     let heard: Vec<NodeId> = world.core.groups()[&name()].opinions.keys().copied().collect();
     assert_eq!(heard, [NodeId(1)]);
@@ -176,7 +176,7 @@ fn an_unjoined_node_records_replicas_but_opens_no_failover() {
     assert!(world.opened().is_empty());
     let observations = &world.core.groups()[&name()];
     assert_eq!(
-        observations.hold,
+        observations.delay,
         Some(Delay::NotEnabled(DisabledReason::Unjoined))
     );
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 1/1"]);
@@ -187,7 +187,7 @@ fn enabling_failover_clears_the_delay_and_fails_over_a_down_master() {
     let mut world = World::new();
     Arc::make_mut(&mut world.state.membership).enabled = Default::default();
     world.everybody_sees_it_down();
-    let hold = |world: &World| world.core.groups()[&name()].hold.clone();
+    let hold = |world: &World| world.core.groups()[&name()].delay.clone();
     assert_eq!(hold(&world), Some(Delay::NotEnabled(DisabledReason::NotEnabled)));
     apply(&mut world.state, 6, &Command::EnableFailover { master: name() });
     let mut follower = World::new();
@@ -269,12 +269,12 @@ fn changing_cluster_keeps_facts_and_drops_opinions() {
         );
         assert_eq!(observations.opinions.keys().copied().collect::<Vec<_>>(), [me]);
         let ended: Vec<String> = world.events();
-        let said = if same {
+        let expected = if same {
             vec!["-odown master m 127.0.0.1 6379".to_owned()]
         } else {
             vec![]
         };
-        assert_eq!(ended, said);
+        assert_eq!(ended, expected);
         // The members of the new cluster can reach ODOWN again, and open a failover.
         world.input(GroupsInput::Raft {
             raft_leader: Some(me),

@@ -12,9 +12,9 @@ use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
 
 /// Changes that are not urgent are batched for this long.
-const GATHER_MS: u64 = 1_000;
+const BATCH_MS: u64 = 1_000;
 /// A replica is no longer in sync once the master has served without it for this long.
-const LEAVE_MS: u64 = 10_000;
+const UNLINKED_MS: u64 = 10_000;
 
 /// Proposes what the Raft log lacks. While the master is down, only forks are recorded.
 pub(super) fn record(
@@ -24,17 +24,20 @@ pub(super) fn record(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let records = core.records(name) && !group.is_replacing_master();
+    let records = core.is_recorder(name) && !group.is_replacing_master();
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    let master = observations.instances.get(&group.address).filter(|m| m.is_well());
+    let master = observations
+        .instances
+        .get(&group.address)
+        .filter(|m| m.is_healthy());
     let serves =
         observations.odown.since().is_none() && master.and_then(|m| m.role()) == Some(ReportedRole::Master);
     note_unreachable(group, observations, records && serves, now);
     let since = observations.recording.behind_since.take().unwrap_or(now);
     // A failover that is about to be proposed goes first.
-    if !records || observations.odown.since().is_some() && observations.hold.is_none() {
+    if !records || observations.odown.since().is_some() && observations.delay.is_none() {
         return;
     }
     let view = observations.view(group, now, wall);
@@ -55,7 +58,7 @@ pub(super) fn record(
     let is_progress =
         |(server, record): &(HostPort, Record)| before(server).is_some_and(|before| !differs(before, record));
     if branches.is_empty()
-        && core.state.understood >= POSITIONS_SINCE
+        && core.state.log_version >= POSITIONS_SINCE
         && servers.iter().all(is_progress)
         && let Some(positions) = Positions::of(group, &servers, timestamp(&view))
     {
@@ -66,9 +69,9 @@ pub(super) fn record(
         None => record.was_master,
     };
     let is_urgent =
-        !group.lineage.line.is_empty() && (!branches.is_empty() || servers.iter().any(changes_role));
+        !group.lineage.chain.is_empty() && (!branches.is_empty() || servers.iter().any(changes_role));
     observations.recording.behind_since = Some(since);
-    if observations.proposing.busy(now).is_none() && (is_urgent || now.ms_since(since) >= GATHER_MS) {
+    if observations.proposing.busy_until(now).is_none() && (is_urgent || now.ms_since(since) >= BATCH_MS) {
         observations.recording.behind_since = Some(now);
         let (master, address) = (name.clone(), group.address.clone());
         observations.propose(
@@ -95,7 +98,7 @@ fn out_of_sync(
         .recording
         .unlinked
         .iter()
-        .filter(move |(_, since)| now.ms_since(**since) >= LEAVE_MS);
+        .filter(move |(_, since)| now.ms_since(**since) >= UNLINKED_MS);
     left.filter_map(|(server, _)| {
         let mut record = group.lineage.servers.get(server)?.clone();
         record.in_sync = false;
@@ -108,12 +111,12 @@ pub(super) fn next_due(observations: &GroupObservations) -> Option<MonoTime> {
     let batch_due = observations
         .recording
         .behind_since
-        .map(|since| since.plus(GATHER_MS));
+        .map(|since| since.plus(BATCH_MS));
     let left = observations
         .recording
         .unlinked
         .values()
-        .map(|since| since.plus(LEAVE_MS));
+        .map(|since| since.plus(UNLINKED_MS));
     batch_due
         .into_iter()
         .chain(left)

@@ -16,7 +16,7 @@ fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&m
         };
         let text = format!("run_id:{run}\nrole:{role}\nconfig_file:/m\nexecutable:/redis\n{lines}");
         let mut seen = snapshot(&text, follows.map(at));
-        (seen.at, seen.all_at) = (facts.last_ok, facts.last_ok);
+        (seen.at, seen.full_info_at) = (facts.last_ok, facts.last_ok);
         facts.run_id = run.into();
         facts.snapshot = Some(Arc::new(seen));
         facts.has_current_snapshot = true;
@@ -26,14 +26,14 @@ fn showing(run: &'static str, lines: String, follows: Option<u16>) -> impl Fn(&m
     }
 }
 
-fn place(id: &str, offset: u64, keys: u64) -> String {
+fn position(id: &str, offset: u64, keys: u64) -> String {
     format!("master_replid:{id}\nmaster_repl_offset:{offset}\nslave_repl_offset:{offset}\nkeys:{keys}")
 }
 
 fn known() -> World {
     let mut world = World::new();
-    world.see(6379, showing("m", place("aaaa", 100, 5), None));
-    world.see(6380, showing("r", place("aaaa", 100, 5), Some(6379)));
+    world.see(6379, showing("m", position("aaaa", 100, 5), None));
+    world.see(6380, showing("r", position("aaaa", 100, 5), Some(6379)));
     world
 }
 
@@ -65,7 +65,7 @@ fn recorded(world: &mut World) -> Option<Unrecorded> {
     let command = world.proposals().into_iter().last().cloned()?;
     let index = world.state.last_applied + 1;
     assert_eq!(apply(&mut world.state, index, &command).0, Outcome::Done);
-    world.input(GroupsInput::Proposed(name(), Proposer::Judge, Some(index)));
+    world.input(GroupsInput::Proposed(name(), Proposer::Decide, Some(index)));
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     world.effects.clear();
     match command {
@@ -83,11 +83,11 @@ fn changes_are_batched_into_one_entry() {
     world.pass(1_000);
     let (branches, servers) = recorded(&mut world).unwrap();
     assert_eq!(branches, [branch("aaaa", None)]);
-    let told: Vec<_> = servers
+    let actual: Vec<_> = servers
         .iter()
         .map(|(a, r)| (a.port, r.in_sync, r.run_id.as_str(), r.keys))
         .collect();
-    assert_eq!(told, [(6379, true, "m", 5), (6380, true, "r", 5)]);
+    assert_eq!(actual, [(6379, true, "m", 5), (6380, true, "r", 5)]);
     assert!(servers[0].1.was_master && !servers[1].1.was_master);
     world.pass(5_000);
     assert_eq!(world.proposals(), Vec::<&Command>::new(), "nothing is new");
@@ -98,10 +98,10 @@ fn offsets_are_recorded_after_writes_but_not_after_pings() {
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();
-    world.see(6379, showing("m", place("aaaa", 142, 5), None));
+    world.see(6379, showing("m", position("aaaa", 142, 5), None));
     pass(&mut world, 31_000);
     assert_eq!(world.proposals(), Vec::<&Command>::new(), "three PINGs");
-    world.see(6379, showing("m", place("aaaa", 999, 6), None));
+    world.see(6379, showing("m", position("aaaa", 999, 6), None));
     pass(&mut world, 2_000);
     let (_, servers) = recorded(&mut world).unwrap();
     let master = &servers[0].1;
@@ -114,21 +114,21 @@ fn offsets_are_recorded_after_writes_but_not_after_pings() {
 /// Advances to half a minute after the first record, in a cluster that supports `RecordPositions`, and returns that entry.
 fn advanced() -> (World, Command) {
     let mut world = known();
-    world.state.understood = sentinel_proto::peer::POSITIONS_SINCE;
+    world.state.log_version = sentinel_proto::peer::POSITIONS_SINCE;
     world.pass(1_000);
     recorded(&mut world).unwrap();
     pass(&mut world, 31_000);
-    world.see(6379, showing("m", place("aaaa", 999, 6), None));
+    world.see(6379, showing("m", position("aaaa", 999, 6), None));
     pass(&mut world, 2_000);
     assert_eq!(world.proposals(), Vec::<&Command>::new());
     let note = world.effects.iter().find_map(|effect| match effect {
-        GroupsEffect::Note(command) => Some(command.clone()),
+        GroupsEffect::ProposeUntracked(command) => Some(command.clone()),
         _ => None,
     });
     (world, note.unwrap())
 }
 
-fn recorded_place(state: &State) -> (u64, u64) {
+fn recorded_position(state: &State) -> (u64, u64) {
     let record = state.groups[&name()].lineage.servers.get(&at(6379)).unwrap();
     (record.position.as_ref().unwrap().offset, record.keys)
 }
@@ -137,7 +137,7 @@ fn recorded_place(state: &State) -> (u64, u64) {
 fn offsets_use_the_compact_entry_if_all_members_support_it() {
     let (mut world, note) = advanced();
     assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
-    assert_eq!(recorded_place(&world.state), (999, 6));
+    assert_eq!(recorded_position(&world.state), (999, 6));
 }
 
 #[test]
@@ -154,7 +154,7 @@ fn late_offsets_do_not_overwrite_a_newer_record() {
         change(group, &mut record);
         Arc::make_mut(&mut group.lineage).servers.insert(at(6379), record);
         assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
-        assert_eq!(recorded_place(&world.state), (100, 5), "change {number}");
+        assert_eq!(recorded_position(&world.state), (100, 5), "change {number}");
     }
 }
 
@@ -163,9 +163,9 @@ fn the_id_of_a_promotion_is_recorded_at_once() {
     let mut world = known();
     world.pass(1_000);
     recorded(&mut world).unwrap();
-    let heir =
+    let promoted =
         "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:91\nmaster_repl_offset:120\nkeys:5";
-    world.see(6379, showing("m", heir.to_owned(), None));
+    world.see(6379, showing("m", promoted.to_owned(), None));
     let (branches, _) = recorded(&mut world).unwrap();
     assert_eq!(branches, [branch("bbbb", Some(("aaaa", 90)))]);
 }
@@ -205,8 +205,8 @@ fn a_server_leaves_the_set_when_the_master_has_served_without_it() {
     assert_eq!(world.proposals(), Vec::<&Command>::new());
     pass(&mut world, 2_500);
     let (_, servers) = recorded(&mut world).unwrap();
-    let told: Vec<_> = servers.iter().map(|(a, r)| (a.port, r.in_sync)).collect();
-    assert_eq!(told, [(6380, false)]);
+    let actual: Vec<_> = servers.iter().map(|(a, r)| (a.port, r.in_sync)).collect();
+    assert_eq!(actual, [(6380, false)]);
 }
 
 #[test]
@@ -216,18 +216,18 @@ fn an_unrelated_server_at_the_masters_address_is_down_if_a_replica_has_the_data(
         world.pass(1_000);
         recorded(&mut world).unwrap();
         let (run, id) = if down { ("r", "aaaa") } else { ("r2", "gggg") };
-        world.see(6380, showing(run, place(id, 100, keys), None));
+        world.see(6380, showing(run, position(id, 100, keys), None));
         world.effects.clear();
         world.see(6379, |f| {
-            showing("x", place("ffff", 900, 7), None)(f);
+            showing("x", position("ffff", 900, 7), None)(f);
             Arc::make_mut(f.snapshot.as_mut().unwrap()).loaded_snapshot = true;
         });
-        let told = world.effects.iter().find_map(|e| match e {
+        let actual = world.effects.iter().find_map(|e| match e {
             GroupsEffect::Broadcast(all) => all.iter().find(|o| o.down).map(|o| (o.down, o.class)),
             _ => None,
         });
         assert_eq!(
-            told,
+            actual,
             down.then_some((true, EvidenceClass::Foreign)),
             "{keys} keys"
         );
@@ -244,7 +244,7 @@ fn a_restart_from_a_snapshot_marks_the_end_of_the_old_id() {
         recorded(&mut world).unwrap();
         let older =
             "master_replid:bbbb\nmaster_replid2:aaaa\nsecond_repl_offset:61\nmaster_repl_offset:60\nkeys:4";
-        let copied = place("bbbb", 60, 4);
+        let copied = position("bbbb", 60, 4);
         world.see(6380, showing("r", copied, Some(6379)));
         world.see(6379, showing("m2", format!("{older}\naof_enabled:{aof}"), None));
         pass(&mut world, 1_500);
@@ -254,7 +254,7 @@ fn a_restart_from_a_snapshot_marks_the_end_of_the_old_id() {
             is_noted,
             "{branches:?}"
         );
-        let known = &world.state.groups[&name()].lineage.line;
+        let known = &world.state.groups[&name()].lineage.chain;
         assert!(known.ids().all(|id| id.len() == 4), "it is no id");
     }
 }
@@ -266,7 +266,7 @@ fn without_odown_a_restarted_master_is_recorded_after_data_grace() {
     world.pass(1_000);
     recorded(&mut world).unwrap();
     let manually = |facts: &mut InstanceFacts| {
-        showing("r", place("aaaa", 9_001, 50), None)(facts);
+        showing("r", position("aaaa", 9_001, 50), None)(facts);
         facts.report.as_mut().unwrap().role = ReportedRole::Master;
     };
     let older =
@@ -292,7 +292,7 @@ fn a_switch_that_a_redis_sentinel_announces_is_judged_without_a_timer() {
     world.pass(1_000);
     recorded(&mut world).unwrap();
     let fork = "\nmaster_replid2:aaaa\nsecond_repl_offset:101";
-    world.see(6380, showing("r", place("bbbb", 100, 5) + fork, None));
+    world.see(6380, showing("r", position("bbbb", 100, 5) + fork, None));
     for (port, config_epoch, is_replaced) in [(6379, 0, false), (6381, 9, false), (6380, 9, true)] {
         let hello = format!(
             "10.0.0.7,26379,{},9,m,127.0.0.1,{port},{config_epoch}",

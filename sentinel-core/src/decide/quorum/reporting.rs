@@ -10,12 +10,12 @@ use crate::time::MonoTime;
 
 /// Publishes the event for a delay, once for each ODOWN and reason.
 pub(super) fn announce(
-    hold: &Delay,
+    delay: &Delay,
     observations: &mut GroupObservations,
     group: &Group,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    match hold {
+    match delay {
         Delay::NoGoodReplica | Delay::ReplicaInDowntime(_) | Delay::Unproven(_) => {
             announce_no_good_replica(observations, &group.name, group, effects)
         }
@@ -54,7 +54,7 @@ pub(super) fn evidence(
             observer,
             class: match opinion.class {
                 // This sentinel reaches the master, and only its replicas do not. Its replies must not pass for a recovery.
-                EvidenceClass::Unreachable if opinion.is_calm() => EvidenceClass::Alive,
+                EvidenceClass::Unreachable if opinion.is_healthy() => EvidenceClass::Alive,
                 class => class,
             },
             age_ms,

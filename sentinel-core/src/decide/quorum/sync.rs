@@ -9,12 +9,12 @@ use crate::commit::Group;
 use crate::decide::data::{GroupView, sync};
 use crate::decide::groups::{Delay, GroupObservations, GroupsEffect};
 use crate::model::durability::{Blocker, Ledger};
-use crate::observe::delegation::{counts, sentinel_with_most_candidates};
+use crate::observe::delegation::{is_counted, sentinel_with_most_candidates};
 use crate::observe::preflight::Finding;
 use crate::observe::preflight::sync::{DEGRADED, NO_CONNECTION, SILENT_S, UNCONFIRMED, weakness};
 use crate::time::MonoTime;
 
-use super::open::{Decision, Sentinels, heed_witnesses, is_just_back};
+use super::open::{Decision, Sentinels, check_witnesses, just_recovered};
 
 /// A master that cannot confirm writes is not replaced this soon after a failover, since its replacement may be cut off too.
 const UNCONFIRMED_BACKOFF_MS: u64 = 30_000;
@@ -95,8 +95,8 @@ pub(crate) fn decide(
 ) -> Result<Decision, Delay> {
     let view = observations.view(group, now, wall);
     if !sync::is_deposed(&view, ledger) && !cannot_confirm(group, observations, now, wall) {
-        heed_witnesses(group, observations, sentinels, odown_since, now)?;
-        if is_just_back(group, observations, now) {
+        check_witnesses(group, observations, sentinels, odown_since, now)?;
+        if just_recovered(group, observations, now) {
             return Err(Delay::Reports);
         }
     }
@@ -112,7 +112,7 @@ pub(crate) fn decide(
         is_informed
             && node != sentinels.me
             && sentinels.connected.contains(&node)
-            && counts(sentinels.state, sentinels.me, node, &group.name)
+            && is_counted(sentinels.state, sentinels.me, node, &group.name)
     };
     let other = sentinel_with_most_candidates(&observations.opinions, is_eligible)
         .filter(|(_, candidates)| *candidates > 0);

@@ -97,7 +97,7 @@ impl World {
             refused_count: 0,
             silent_ms: Some(1_000),
             promotable_replicas: 2,
-            holds_candidate: false,
+            delays_promotion: false,
         };
         change(&mut opinion);
         self.input(GroupsInput::Opinions(NodeId(from), vec![opinion]));
@@ -106,7 +106,7 @@ impl World {
     fn proposals(&self) -> Vec<&Command> {
         let mut commands = Vec::new();
         for effect in &self.effects {
-            if let GroupsEffect::Propose(_, Proposer::Judge, command) = effect {
+            if let GroupsEffect::Propose(_, Proposer::Decide, command) = effect {
                 commands.push(command);
             }
         }
@@ -225,7 +225,7 @@ fn a_node_that_sees_the_master_alone_is_outvoted_after_a_while() {
         world.proposals().len(),
         1,
         "{:?}",
-        world.core.groups()[&name()].hold
+        world.core.groups()[&name()].delay
     );
 }
 
@@ -247,7 +247,7 @@ fn a_majority_that_is_cut_off_from_the_master_opens_no_failover() {
             world.pass(300);
         }
         assert!(world.proposals().is_empty(), "{late_ms:?}");
-        let hold = world.core.groups()[&name()].hold.clone();
+        let hold = world.core.groups()[&name()].delay.clone();
         assert!(matches!(hold, Some(Delay::Witness(_))), "{late_ms:?}: {hold:?}");
     }
     // This node is cut off too, but the third sentinel still gets replies from the master.
@@ -267,7 +267,7 @@ fn a_majority_that_is_cut_off_from_the_master_opens_no_failover() {
     third.see_master_down();
     third.hear(2, |_| {});
     assert!(third.proposals().is_empty(), "{:?}", third.proposals());
-    assert_eq!(cut_off.core.groups()[&name()].hold, None, "nobody hears it");
+    assert_eq!(cut_off.core.groups()[&name()].delay, None, "nobody hears it");
 }
 
 #[test]
@@ -334,7 +334,7 @@ fn a_replica_that_still_receives_data_blocks_the_failover() {
     });
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Witness(at(6380))));
+    assert_eq!(world.core.groups()[&name()].delay, Some(Delay::Witness(at(6380))));
 }
 
 /// The replica has not yet read what the master sent during the stall.
@@ -350,7 +350,7 @@ fn a_failover_waits_for_a_replica_that_has_just_resumed() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Reports));
+    assert_eq!(world.core.groups()[&name()].delay, Some(Delay::Reports));
 }
 
 #[test]
@@ -382,7 +382,7 @@ fn a_second_master_delays_the_failover_of_a_new_group() {
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
     assert_eq!(
-        world.core.groups()[&name()].hold,
+        world.core.groups()[&name()].delay,
         Some(Delay::AnotherMaster(at(6380)))
     );
     for _ in 0..10 {
@@ -424,14 +424,14 @@ fn a_second_master_causes_no_delay_if_the_old_one_replicates_from_it() {
     });
     world.hear(2, |_| {});
     assert_ne!(
-        world.core.groups()[&name()].hold,
+        world.core.groups()[&name()].delay,
         Some(Delay::AnotherMaster(at(6380)))
     );
     assert_eq!(
         world.proposals().len(),
         1,
         "{:?}",
-        world.core.groups()[&name()].hold
+        world.core.groups()[&name()].delay
     );
 }
 
@@ -473,7 +473,7 @@ fn replicas_that_the_log_does_not_know_are_proposed_until_it_does() {
     assert!(
         matches!(world.proposals()[..], [Command::AddReplicas { replicas, .. }] if *replicas == vec![at(6399)])
     );
-    world.input(GroupsInput::Proposed(name(), Proposer::Judge, None));
+    world.input(GroupsInput::Proposed(name(), Proposer::Decide, None));
     world.pass(100);
     assert_eq!(world.proposals().len(), 2, "tried again");
 }
@@ -504,12 +504,12 @@ fn a_long_unreachable_replica_is_forgotten_unless_the_master_lists_it() {
             world.proposals().iter().filter(|c| forgets(c)).count(),
             usize::from(!listed)
         );
-        let told = world
+        let published = world
             .events()
             .iter()
             .filter(|e| e.starts_with("+replica-forgotten slave"))
             .count();
-        assert_eq!(told, usize::from(!listed));
+        assert_eq!(published, usize::from(!listed));
     }
 }
 
@@ -522,7 +522,7 @@ fn without_auto_failover_only_an_operator_replaces_a_master() {
     world.see_master_down();
     world.hear(2, |_| {});
     assert!(world.proposals().is_empty());
-    assert_eq!(world.core.groups()[&name()].hold, Some(Delay::Manual));
+    assert_eq!(world.core.groups()[&name()].delay, Some(Delay::Manual));
 }
 
 #[test]
@@ -538,7 +538,7 @@ fn the_removal_of_an_alias_is_proposed_once() {
     assert!(matches!(&forget, Command::ForgetAliases { aliases, .. } if *aliases == [at(6381)]));
     let index = world.state.last_applied + 1;
     apply(&mut world.state, index, &forget);
-    world.input(GroupsInput::Proposed(name(), Proposer::Judge, Some(index)));
+    world.input(GroupsInput::Proposed(name(), Proposer::Decide, Some(index)));
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     world.pass(100);
     assert_eq!(world.proposals(), [&forget]);
@@ -586,7 +586,7 @@ fn a_proposal_is_not_repeated_while_its_state_is_pending() {
     let add = world.proposals()[0].clone();
     let (index, before) = (world.state.last_applied + 1, world.state.clone());
     apply(&mut world.state, index, &add);
-    world.input(GroupsInput::Proposed(name(), Proposer::Judge, Some(index)));
+    world.input(GroupsInput::Proposed(name(), Proposer::Decide, Some(index)));
     world.pass(100);
     world.input(GroupsInput::State(Arc::new(before)));
     assert_eq!(world.proposals(), [&add], "its state is still on the way");
@@ -656,10 +656,10 @@ fn a_long_gap_is_tilt_and_nothing_is_opened_in_it() {
     assert_eq!(world.events()[0], "+tilt #tilt mode entered");
     assert!(world.proposals().is_empty());
     assert!(!world.events().iter().any(|e| e.starts_with("+odown")));
-    let told_down =
+    let sent_down =
         |e: &GroupsEffect| matches!(e, GroupsEffect::Broadcast(all) if all.iter().any(|o| o.down));
     assert!(
-        !world.effects.iter().any(told_down),
+        !world.effects.iter().any(sent_down),
         "a stalled node finds nothing down"
     );
     for step in 0..50 {

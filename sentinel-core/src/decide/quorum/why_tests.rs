@@ -199,7 +199,10 @@ fn a_follower_names_what_holds_the_raft_leader_back() {
     });
     let explained = world.explain();
     assert_eq!(explained.stage, Stage::Down);
-    assert_eq!(explained.obstacle, Some(Obstacle::Held(Delay::Witness(at(6380)))));
+    assert_eq!(
+        explained.obstacle,
+        Some(Obstacle::Delayed(Delay::Witness(at(6380))))
+    );
     assert!(explained.summary().ends_with(
         "is down. No failover is possible: replica 127.0.0.1:6380 still receives data from the master."
     ));
@@ -212,7 +215,7 @@ fn a_timed_delay_reports_its_remaining_time() {
     world.hear(2, |_| {});
     let observations = world.core.core.groups.get_mut(&name()).unwrap();
     observations.backoff.delay_until(world.now.plus(700));
-    observations.hold = Some(Delay::Backoff);
+    observations.delay = Some(Delay::Backoff);
     let explained = world.explain();
     assert_eq!(explained.until_ms, Some(700));
     assert!(
@@ -232,7 +235,7 @@ fn disabled_reasons_have_distinct_names() {
         DisabledReason::Paused,
     ];
     let named: BTreeSet<&str> = all
-        .map(|why| Obstacle::Held(Delay::NotEnabled(why)).name())
+        .map(|why| Obstacle::Delayed(Delay::NotEnabled(why)).name())
         .into();
     assert_eq!(named.len(), all.len());
 }
@@ -254,9 +257,9 @@ fn a_cleared_suspicion_does_not_start_the_next_timeline() {
 fn zero_loss_is_forecast_only_if_the_master_replies() {
     let mut world = World::new();
     world.see(6379, |_| {});
-    assert_eq!(world.explain().loss_if_asked(None, false), Some(0));
+    assert_eq!(world.explain().loss_if_requested(None, false), Some(0));
     let since = MonoTime(world.now.0 - 1_001);
     world.see(6379, |f| f.silent_since = Some(since));
     assert_eq!(world.explain().stage, Stage::Healthy);
-    assert_eq!(world.explain().loss_if_asked(None, false), None);
+    assert_eq!(world.explain().loss_if_requested(None, false), None);
 }

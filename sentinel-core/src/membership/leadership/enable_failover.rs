@@ -19,7 +19,7 @@ use crate::membership::output::Output;
 use crate::membership::presence::Absences;
 use crate::membership::reasons::Reason;
 use crate::membership::types::{Dialled, Topic};
-use crate::membership::{MAX_VOTERS, PATIENCE_MS};
+use crate::membership::{MAX_VOTERS, OUTSIDER_WAIT_MS};
 use crate::observe::repair_delay::ABSENT_MS;
 use crate::time::MonoTime;
 
@@ -93,22 +93,22 @@ impl EnableWaits {
         let is_retired = |node: &NodeId| {
             raft.enable_in_log && !raft.config.is_voter(*node) && absences.since(*node).is_some()
         };
-        let watchers: BTreeSet<NodeId> = raft
+        let members: BTreeSet<NodeId> = raft
             .state
-            .watchers(name)
+            .monitoring_members(name)
             .filter(|node| !is_retired(node))
             .collect();
-        let connected = &watchers & &reports.connected;
+        let connected = &members & &reports.connected;
         check_odown_quorum(known, group.options.odown_quorum, &connected, report)?;
         let (expected, redis_sentinel) = (still_expected(known, name, report), report.redis_sentinel.len());
-        let unreachable = known.addresses(watchers.difference(&connected));
+        let unreachable = known.addresses(members.difference(&connected));
         let outsiders = outsiders(known, name, unreachable.iter().chain(&expected), now);
-        let all = watchers.len() + expected.len() + redis_sentinel + outsiders.len();
+        let all = members.len() + expected.len() + redis_sentinel + outsiders.len();
         if connected.len().saturating_mul(2) <= all {
             if !outsiders.is_empty() {
                 return Err(quiet
                     .err()
-                    .filter(|reason| *reason != Reason::Quiet)
+                    .filter(|reason| *reason != Reason::AwaitingStability)
                     .unwrap_or(Reason::UnjoinedNode));
             }
             return Err(Reason::NoMajorityOfSentinels {
@@ -125,7 +125,7 @@ impl EnableWaits {
         };
         let importing: Vec<&NodeId> = connected.iter().filter(is_importing).collect();
         if !importing.is_empty() && !known.mutants.has(Mutant::EnableUnread) {
-            return Err(Reason::LinesUnread(known.addresses(importing.into_iter())));
+            return Err(Reason::FilesNotImported(known.addresses(importing.into_iter())));
         }
         self.check_rival(known, group, expected, now)?;
         quiet
@@ -140,8 +140,9 @@ impl EnableWaits {
         expected: Vec<HostPort>,
         now: MonoTime,
     ) -> Result<(), Reason> {
-        let mut masters = known.masters.get(&group.name).into_iter().flatten();
-        let Some(address) = masters.find(|address| known.names.same(&group.address, address) == Some(false))
+        let mut masters = known.reported_masters.get(&group.name).into_iter().flatten();
+        let Some(address) =
+            masters.find(|address| known.hostnames.same(&group.address, address) == Some(false))
         else {
             self.rivals.remove(&group.name);
             return Ok(());
@@ -159,7 +160,7 @@ impl EnableWaits {
         }
         // The last sentinel to arrive needs a moment to propose its file.
         match now.ms_since(rival.waited_at) < QUIET_MS {
-            true => Err(Reason::Quiet),
+            true => Err(Reason::AwaitingStability),
             false => Ok(()),
         }
     }
@@ -174,47 +175,47 @@ impl EnableWaits {
         reports: &Reports,
         now: MonoTime,
     ) -> Result<(), Reason> {
-        let listens = !known.mutants.has(Mutant::EnableDeaf);
+        let heeds_outsiders = !known.mutants.has(Mutant::EnableDeaf);
         let others = || {
             reports
                 .clusters
                 .iter()
-                .filter_map(|other| Some((other.cluster_id, *other.names.get(name)?)))
+                .filter_map(|other| Some((other.cluster_id, *other.masters.get(name)?)))
         };
         let manager = others()
             .find(|(_, is_enabled)| *is_enabled)
             .map(|(cluster_id, _)| cluster_id);
-        let is_managed = listens && (report.hears_other_cluster || manager.is_some());
+        let is_managed = heeds_outsiders && (report.hears_other_cluster || manager.is_some());
         let awaits_outsider = (report.has_outsider || others().next().is_some()) && {
             let (since, last) = self.outsiders.entry(name.clone()).or_insert((now, now));
             *last = now;
-            now.ms_since(*since) < PATIENCE_MS - QUIET_MS
+            now.ms_since(*since) < OUTSIDER_WAIT_MS - QUIET_MS
         };
         let is_sole_voter = known.raft.config.voters().len() == 1;
         let is_joining = report.has_newcomer || awaits_outsider;
         let is_disturbed = known.config_age_ms(now) < NEW_CONFIG_MS
             || is_managed
-            || listens && (is_joining || is_sole_voter && report.hears_anybody);
+            || heeds_outsiders && (is_joining || is_sole_voter && report.hears_anybody);
         let disturbed_at = self.disturbed_at.entry(name.clone()).or_insert(now);
         if is_disturbed {
             *disturbed_at = now;
         }
         let other = others()
             .next()
-            .filter(|_| listens && awaits_outsider)
+            .filter(|_| heeds_outsiders && awaits_outsider)
             .map(|(cluster_id, _)| cluster_id);
         if is_managed || other.is_some() {
             Err(Reason::OtherCluster {
                 cluster_id: manager.or(other),
             })
         } else if now.ms_since(*disturbed_at) >= QUIET_MS
-            || reports.is_complete && !report.has_newcomer && !report.has_outsider
+            || reports.all_expected_connected && !report.has_newcomer && !report.has_outsider
         {
             Ok(())
         } else if is_joining {
             Err(Reason::UnjoinedNode)
         } else {
-            Err(Reason::Quiet)
+            Err(Reason::AwaitingStability)
         }
     }
 }
@@ -233,7 +234,7 @@ fn outsiders<'a>(
         let is_refused =
             !known.raft.config.has(statement.raft_id) && objection(known, *key, peer, now).is_some();
         (statement.cluster_id != own || is_refused)
-            && statement.names.get(name).is_some_and(|about| about.monitored)
+            && statement.masters.get(name).is_some_and(|about| about.monitored)
             && !known.is_other_deployment(statement, now)
     });
     let connected = connected.map(|(key, peer)| (key.fingerprint(), &peer.address));
@@ -244,7 +245,7 @@ fn outsiders<'a>(
         .collect();
     for address in counted {
         let answers = |key: &KeyHash| matches!(known.peers.dialled(address), Some(Dialled::Key(found)) if found.fingerprint() == *key);
-        all.retain(|key, at| !answers(key) && known.names.same(at, address) != Some(true));
+        all.retain(|key, at| !answers(key) && known.hostnames.same(at, address) != Some(true));
     }
     all.into_keys()
         .filter(|_| !known.mutants.has(Mutant::EnableDeaf))
@@ -265,11 +266,11 @@ fn check_odown_quorum(
         usize::try_from(odown_quorum).unwrap_or(usize::MAX),
     );
     if have < needed {
-        let deaf = known.addresses(connected.iter().filter(|node| !hears(node)));
-        return Err(match deaf.is_empty() {
-            true => Reason::TooFewWatchers { have, odown_quorum },
-            false => Reason::NotHeard {
-                deaf,
+        let without_echo = known.addresses(connected.iter().filter(|node| !hears(node)));
+        return Err(match without_echo.is_empty() {
+            true => Reason::TooFewSentinels { have, odown_quorum },
+            false => Reason::HellosNotEchoed {
+                without_echo,
                 have,
                 odown_quorum,
             },
@@ -288,7 +289,7 @@ fn still_expected(known: &Knowledge, name: &MasterName, report: &MasterReport) -
         report
             .redis_sentinel
             .iter()
-            .any(|(id, address)| expected.is_met_by(id, address))
+            .any(|(id, address)| expected.matches(id, address))
     };
     let expected = known.raft.state.membership.expected_for(name);
     let missing = expected.filter(|expected| !known.has_arrived(expected) && !is_redis_sentinel(expected));

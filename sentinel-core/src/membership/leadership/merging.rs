@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{LeftBecause, MERGE_SINCE, Statement};
+use sentinel_proto::peer::{LeaveReason, MERGE_SINCE, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use crate::commit::merge::MergeStep;
 use crate::commit::{Attribution, Author, Command, FOR_MERGE, State};
 use crate::membership::MERGE_MS;
 use crate::membership::knowledge::Knowledge;
-use crate::membership::merge::{Sides, removed_there};
+use crate::membership::merge::{MasterMerge, removed_there};
 use crate::membership::mutants::Mutant;
 use crate::membership::offer::Offer;
 use crate::membership::output::Output;
@@ -23,7 +23,7 @@ use crate::membership::types::{Effect, Topic};
 use crate::time::{MonoTime, WallTime};
 
 /// A server that has not answered after this long is unreachable.
-const SERVERS_MS: u64 = 4_000;
+const ROLE_TIMEOUT_MS: u64 = 4_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Merging {
@@ -38,8 +38,8 @@ pub(super) struct Merging {
 impl Merging {
     pub(super) fn step(&mut self, known: &Knowledge, out: &mut Output<'_>) {
         let now = out.now;
-        if known.raft.state.understood >= MERGE_SINCE && !known.mutants.has(Mutant::MergeWithoutHold) {
-            self.hold(known, out);
+        if known.raft.state.log_version >= MERGE_SINCE && !known.mutants.has(Mutant::MergeWithoutHold) {
+            self.suspend_disputed(known, out);
         }
         let offer = known
             .trusted(now)
@@ -48,7 +48,7 @@ impl Merging {
             && !out.is_proposing(&Topic::Merge)
             && !out.is_proposing(&Topic::Merged(key, received.offer.part))
         {
-            take(
+            merge_offer(
                 known,
                 (key, peer),
                 &received.offer,
@@ -58,7 +58,7 @@ impl Merging {
         }
     }
 
-    fn hold(&mut self, known: &Knowledge, out: &mut Output<'_>) {
+    fn suspend_disputed(&mut self, known: &Knowledge, out: &mut Output<'_>) {
         let (state, now) = (&known.raft.state, out.now);
         let mut disputed = BTreeSet::new();
         for (key, peer) in known.trusted(now) {
@@ -78,10 +78,18 @@ impl Merging {
             .map(|name| (*name).clone())
             .collect();
         if !active.is_empty() {
-            out.propose(Topic::Hold, vec![step(MergeStep::Hold(active))]);
+            out.propose(
+                Topic::SuspendForMerge,
+                vec![merge_command(MergeStep::Suspend(active))],
+            );
         }
-        if !state.membership.suspended.values().any(|held| *held == FOR_MERGE) {
-            if disputed.is_empty() && !out.is_proposing(&Topic::Hold) {
+        if !state
+            .membership
+            .suspended
+            .values()
+            .any(|suspended_for| *suspended_for == FOR_MERGE)
+        {
+            if disputed.is_empty() && !out.is_proposing(&Topic::SuspendForMerge) {
                 self.awaited.clear();
             }
             self.since = None;
@@ -101,7 +109,7 @@ impl Merging {
             self.given_up.extend(self.awaited.values());
         }
         if is_merged || has_run_out {
-            out.propose(Topic::Hold, vec![step(MergeStep::Release)]);
+            out.propose(Topic::SuspendForMerge, vec![merge_command(MergeStep::Resume)]);
         }
     }
 }
@@ -114,9 +122,9 @@ fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
     }
     if statement.cluster_id == 0 {
         let left = statement
-            .left
+            .former_memberships
             .last()
-            .filter(|left| left.why == LeftBecause::SuccessorSeen);
+            .filter(|left| left.why == LeaveReason::SuccessorSeen);
         return left.map(|left| left.cluster_id);
     }
     let yields =
@@ -128,7 +136,7 @@ fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
 /// address, and needs ten seconds to leave. It counts only if its master runs.
 fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Iterator<Item = &'a MasterName> {
     let is_remnant = statement.cluster_id != 0 && !has_leader(statement);
-    statement.names.iter().filter_map(move |(name, about)| {
+    statement.masters.iter().filter_map(move |(name, about)| {
         let group = known
             .raft
             .state
@@ -136,7 +144,7 @@ fn disputed_by<'a>(known: &'a Knowledge, statement: &'a Statement) -> impl Itera
             .get(name)
             .filter(|group| group.ledger.is_none())?;
         let runs = known
-            .masters
+            .reported_masters
             .get(name)
             .is_some_and(|masters| masters.contains(&about.address));
         (group.address != about.address && (runs || !is_remnant)).then_some(name)
@@ -151,12 +159,12 @@ fn is_relative(state: &State, cluster_id: u64) -> bool {
     is_ancestor(state, cluster_id) || state.provenance.included.contains_key(&cluster_id)
 }
 
-fn step(step: MergeStep) -> Command {
+fn merge_command(step: MergeStep) -> Command {
     Command::Merge(Box::new(step))
 }
 
 /// Proposes what is still to be done about one part of an offer.
-fn take(
+fn merge_offer(
     known: &Knowledge,
     (key, peer): (PublicKey, &Peer),
     offer: &Offer,
@@ -176,7 +184,7 @@ fn take(
     let Some(departure) = departure else {
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     };
-    if ours.understood < MERGE_SINCE {
+    if ours.log_version < MERGE_SINCE {
         out.log(format!(
             "The state of cluster {:016x} is not merged, because a member runs an earlier release. Its changes since the two parted are lost",
             departure.cluster_id
@@ -184,20 +192,20 @@ fn take(
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     }
     let by = attribution(known);
-    let sides: Vec<Sides<'_>> = (theirs.groups.values())
-        .filter(|other| !departure.own.contains(&other.name))
-        .map(|other| Sides {
+    let sides: Vec<MasterMerge<'_>> = (theirs.groups.values())
+        .filter(|other| !departure.file_masters.contains(&other.name))
+        .map(|their_group| MasterMerge {
             ours,
             theirs,
-            other,
-            is_serving: (peer.statement.names.get(&other.name))
-                .is_some_and(|about| about.is_master && about.address == other.address),
+            their_group,
+            is_serving: (peer.statement.masters.get(&their_group.name))
+                .is_some_and(|about| about.is_master && about.address == their_group.address),
             mutants: known.mutants,
         })
         .collect();
     if is_merged {
         let protections = sides.iter().filter_map(|master| master.late_protection(&by));
-        let commands = protections.map(|merged| step(MergeStep::Master(Box::new(merged))));
+        let commands = protections.map(|merged| merge_command(MergeStep::Master(Box::new(merged))));
         return out.propose(Topic::Merged(key, offer.part), commands.collect());
     }
     let Some(commands) = changes(known, &sides, waited_ms, &by, out) else {
@@ -214,24 +222,29 @@ fn take(
 fn conclusion(
     ours: &State,
     (peer, offer): (&Peer, &Offer),
-    sides: &[Sides<'_>],
+    sides: &[MasterMerge<'_>],
     by: &Attribution,
     out: &mut Output<'_>,
 ) -> Vec<Command> {
     let theirs = &*offer.state;
     let mut lost: Vec<(&MasterName, String)> = Vec::new();
     for master in sides {
-        lost.extend(master.lost().into_iter().map(|what| (&master.other.name, what)));
+        lost.extend(
+            master
+                .lost()
+                .into_iter()
+                .map(|summary| (&master.their_group.name, summary)),
+        );
     }
     if offer.is_last {
-        let removed = removed_there(ours, theirs, |name| peer.statement.names.contains_key(name));
+        let removed = removed_there(ours, theirs, |name| peer.statement.masters.contains_key(name));
         lost.extend(removed.map(|name| (name, format!("lost in a merge: SENTINEL REMOVE {name}"))));
     }
     lost.iter()
-        .for_each(|(_, what)| out.push(Effect::Log(what.clone())));
+        .for_each(|(_, summary)| out.push(Effect::Log(summary.clone())));
     let lost = lost
         .into_iter()
-        .map(|(name, what)| MergeStep::Lost(by.clone(), name.clone(), what));
+        .map(|(name, summary)| MergeStep::Lost(by.clone(), name.clone(), summary));
     let departure = theirs.provenance.departure.as_ref().filter(|_| offer.is_last);
     let done = departure.map(|departure| MergeStep::Done {
         by: by.clone(),
@@ -239,26 +252,29 @@ fn conclusion(
         included: theirs.provenance.included.clone(),
         current_epoch: theirs.current_epoch,
     });
-    lost.chain(done).map(step).collect()
+    lost.chain(done).map(merge_command).collect()
 }
 
 /// `None` while the servers of a disputed master have not reported, or a failover under `durability sync` is under way.
 fn changes(
     known: &Knowledge,
-    sides: &[Sides<'_>],
+    sides: &[MasterMerge<'_>],
     waited_ms: u64,
     by: &Attribution,
     out: &mut Output<'_>,
 ) -> Option<Vec<Command>> {
     let (none, mut commands, mut is_waiting) = (Roles::new(), Vec::new(), false);
     for master in sides {
-        let (other, own) = (master.other, master.ours.groups.get(&master.other.name));
+        let (other, own) = (
+            master.their_group,
+            master.ours.groups.get(&master.their_group.name),
+        );
         let roles = known.roles.get(&other.name).unwrap_or(&none);
         match own {
             Some(own) if own.ledger.is_some() && own.plan.is_some() => is_waiting = true,
             Some(own)
                 if master.is_disputed()
-                    && waited_ms < SERVERS_MS
+                    && waited_ms < ROLE_TIMEOUT_MS
                     && !own.has_server(&other.address)
                     && own.ledger.is_none() =>
             {
@@ -272,7 +288,7 @@ fn changes(
             }
             Some(own)
                 if master.is_disputed()
-                    && waited_ms < SERVERS_MS
+                    && waited_ms < ROLE_TIMEOUT_MS
                     && !own.servers().all(|server| roles.contains_key(server)) =>
             {
                 is_waiting = true;
@@ -280,7 +296,7 @@ fn changes(
             _ => {
                 if let Some(merged) = master.changes(roles, by) {
                     out.log(merged.to_string());
-                    commands.push(step(MergeStep::Master(Box::new(merged))));
+                    commands.push(merge_command(MergeStep::Master(Box::new(merged))));
                 }
             }
         }

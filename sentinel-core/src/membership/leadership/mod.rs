@@ -71,8 +71,8 @@ fn confirm_sync(raft: &RaftFacts, out: &mut Output<'_>) {
 
 /// An older member cannot store entries that it does not know, so all members must be connected and report the new version.
 fn raise_log_version(known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
-    let version = known.understood_by_all(out.now);
-    if known.raft.state.understood < version && known.raft.config.members().is_subset(&reports.connected) {
+    let version = known.common_log_version(out.now);
+    if known.raft.state.log_version < version && known.raft.config.members().is_subset(&reports.connected) {
         out.propose(Topic::RaiseLogVersion, vec![Command::RaiseLogVersion { version }]);
     }
 }

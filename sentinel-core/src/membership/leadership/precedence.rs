@@ -20,7 +20,7 @@ pub(super) fn dissolve(known: &Knowledge, reports: &Reports, out: &mut Output<'_
         return false;
     }
     let target = reports.clusters.iter().find(|other| {
-        let is_enabled = other.names.values().any(|enabled| *enabled) && !raft.enable_in_log;
+        let is_enabled = other.masters.values().any(|enabled| *enabled) && !raft.enable_in_log;
         // If no member could join the other cluster, the same nodes would bootstrap and dissolve forever.
         let is_joinable = other.joinable || known.mutants.has(Mutant::YieldsInVain);
         is_joinable && shares_a_master(known, other) && (is_enabled || has_precedence(known, other))
@@ -46,7 +46,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
         membership
             .suspended
             .get(*name)
-            .is_none_or(|held| *held == FOR_MERGE)
+            .is_none_or(|suspended_for| *suspended_for == FOR_MERGE)
     };
     for master in membership.enabled.iter().filter(is_active) {
         if let Some(other) = manager(known, reports, master) {
@@ -62,7 +62,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
 /// The cluster with precedence that manages a master.
 fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> Option<&'a KnownCluster> {
     let mut clusters = reports.clusters.iter();
-    clusters.find(|other| other.names.get(master) == Some(&true) && has_precedence(known, other))
+    clusters.find(|other| other.masters.get(master) == Some(&true) && has_precedence(known, other))
 }
 
 /// R8: ends the suspensions whose cause has been gone for ten seconds.
@@ -107,12 +107,14 @@ fn has_precedence(known: &Knowledge, other: &KnownCluster) -> bool {
 
 /// A cluster without masters was related by its `peer` lines.
 fn shares_a_master(known: &Knowledge, other: &KnownCluster) -> bool {
-    let mut names = known
+    let mut masters = known
         .raft
         .state
         .groups
         .keys()
         .chain(&*known.local.monitors)
         .peekable();
-    other.names.is_empty() || names.peek().is_none() || names.any(|name| other.names.contains_key(name))
+    other.masters.is_empty()
+        || masters.peek().is_none()
+        || masters.any(|name| other.masters.contains_key(name))
 }

@@ -59,7 +59,7 @@ fn voter_to_demote(known: &Knowledge, absences: &Absences, now: MonoTime) -> Opt
         .members
         .get(&voter)
         .and_then(|member| known.peers.dialled(&member.address));
-    (matches!(dialled, Some(Dialled::Nobody(_))) || now.ms_since(absences.since(voter)?) >= DEMOTE_MS)
+    (matches!(dialled, Some(Dialled::Failed(_))) || now.ms_since(absences.since(voter)?) >= DEMOTE_MS)
         .then_some(voter)
 }
 
@@ -76,7 +76,7 @@ fn newcomer(known: &Knowledge, now: MonoTime) -> Option<(PublicKey, &Peer)> {
             && node != raft.raft_id
             && !(raft.config.has(node) && record.is_some())
             // An older release could not read the log.
-            && statement.version >= raft.state.understood
+            && statement.version >= raft.state.log_version
             // A peer can claim to have entered without being admitted, or claim another member's Raft ID.
             && admission::objection(known, *key, peer, now).is_none()
             && record.is_none_or(|member| member.key == *key)
@@ -89,7 +89,7 @@ fn admit(known: &Knowledge, key: PublicKey, peer: &Peer, out: &mut Output<'_>) -
     if known.raft.state.members.contains_key(&node) {
         return Some(ConfigChange::AddLearner(node));
     }
-    let monitored = statement.names.iter().filter(|(_, about)| about.monitored);
+    let monitored = statement.masters.iter().filter(|(_, about)| about.monitored);
     let member = Box::new(Member {
         myid: statement.myid.clone(),
         address: peer.address.clone(),
@@ -110,7 +110,7 @@ fn change_for(
     let raft = &known.raft;
     // A learner without a record cannot be reached. If it still runs, it joins again.
     let is_wanted = |member: &&Member| {
-        known.gone(learner, now).is_none() && !is_to_forget(known, absences.since(learner), member, now)
+        known.gone(learner, now).is_none() && !should_forget(known, absences.since(learner), member, now)
     };
     let Some(member) = raft.state.members.get(&learner).filter(is_wanted) else {
         return Some(ConfigChange::RemoveLearner(learner));
@@ -123,18 +123,18 @@ fn change_for(
             || *at >= raft.config.index && at.saturating_add(IN_FLIGHT_ENTRIES) >= raft.committed
     };
     // The sentinel that it was to replace has answered again, so the two files share a `myid`.
-    let is_namesake = |voter: &Member| {
+    let has_same_myid = |voter: &Member| {
         voter.myid == member.myid
             && voter.key != member.key
             && (voter.key == known.local.key || known.peers.contains(&voter.key))
     };
-    let has_namesake = raft
+    let has_duplicate_id = raft
         .config
         .new
         .iter()
         .filter_map(|node| raft.state.members.get(node))
-        .any(is_namesake);
-    if !is_stable || has_namesake || !raft.matched.get(&learner).is_some_and(is_caught_up) {
+        .any(has_same_myid);
+    if !is_stable || has_duplicate_id || !raft.matched.get(&learner).is_some_and(is_caught_up) {
         return None;
     }
     let (replaced, doubtful) = predecessors(known, member, now);
@@ -150,7 +150,7 @@ fn change_for(
 }
 
 /// Whether an absent learner has been absent for an hour, has a successor, or takes the last free place.
-fn is_to_forget(known: &Knowledge, absent_since: Option<MonoTime>, learner: &Member, now: MonoTime) -> bool {
+fn should_forget(known: &Knowledge, absent_since: Option<MonoTime>, learner: &Member, now: MonoTime) -> bool {
     let members = &known.raft.state.members;
     absent_since.is_some_and(|since| {
         let mut present = known
@@ -174,13 +174,13 @@ fn predecessors(known: &Knowledge, newcomer: &Member, now: MonoTime) -> (BTreeSe
     let (mut replaced, mut doubtful) = (BTreeSet::new(), BTreeSet::new());
     let voters = raft.config.new.iter().filter(|node| **node != raft.raft_id);
     for (node, voter) in voters.filter_map(|node| Some((*node, raft.state.members.get(node)?))) {
-        let has_its_place = voter.address == newcomer.address || voter.myid == newcomer.myid;
+        let shares_identity = voter.address == newcomer.address || voter.myid == newcomer.myid;
         let silent_ms = known.silent_ms(voter.key, now);
         let answers_for_it = voter.myid == newcomer.myid
             || known.peers.dialled(&voter.address) == Some(&Dialled::Key(newcomer.key));
         if voter.key == newcomer.key {
             replaced.insert(node);
-        } else if has_its_place && !known.peers.contains(&voter.key) {
+        } else if shares_identity && !known.peers.contains(&voter.key) {
             match silent_ms >= GONE_MS || answers_for_it && silent_ms >= REPLACE_MS {
                 true => replaced.insert(node),
                 false => doubtful.insert(node),

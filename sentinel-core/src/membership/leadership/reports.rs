@@ -23,7 +23,7 @@ pub(super) struct Reports {
     /// One report for each master whose failover is not enabled yet.
     pub(super) masters: BTreeMap<MasterName, MasterReport>,
     /// All expected sentinels are connected and expect the same set (R13 in docs/dev/MEMBERSHIP.md).
-    pub(super) is_complete: bool,
+    pub(super) all_expected_connected: bool,
 }
 
 #[derive(Debug, Default, Clone)]
@@ -47,7 +47,7 @@ impl Reports {
         let raft = &known.raft;
         let mut reports = Self {
             connected: known.connected_members(),
-            is_complete: known.is_complete(now),
+            all_expected_connected: known.all_expected_connected(now),
             ..Self::default()
         };
         reports.add(known, own, true);
@@ -82,7 +82,7 @@ impl Reports {
             let is_new =
                 statement.cluster_id == known.raft.cluster_id && !known.raft.config.has(statement.raft_id);
             if is_new && now.ms_since(peer.since) < ABSENT_MS && objection(known, key, peer, now).is_none() {
-                for (name, _) in statement.names.iter().filter(|(_, about)| about.monitored) {
+                for (name, _) in statement.masters.iter().filter(|(_, about)| about.monitored) {
                     self.masters.entry(name.clone()).or_default().has_newcomer = true;
                 }
             }
@@ -90,22 +90,26 @@ impl Reports {
     }
 
     fn add(&mut self, known: &Knowledge, statement: &Statement, is_own: bool) {
-        if !statement.lines_applied {
+        if !statement.config_applied {
             self.not_imported.insert(statement.raft_id);
         }
         let counts = is_own || !known.mutants.has(Mutant::OwnReportsOnly);
-        if let Some(cluster) = statement.group.as_ref().filter(|_| counts) {
-            self.clusters.extend(cluster.met.iter().cloned());
+        if let Some(cluster) = statement.cluster.as_ref().filter(|_| counts) {
+            self.clusters.extend(cluster.known_clusters.iter().cloned());
         }
-        for (name, about) in statement.names.iter().filter(|(name, _)| !known.is_enabled(name)) {
+        for (name, about) in statement
+            .masters
+            .iter()
+            .filter(|(name, _)| !known.is_enabled(name))
+        {
             let report = self.masters.entry(name.clone()).or_default();
             if counts {
-                report.has_outsider |= about.meets_unjoined;
-                report.hears_other_cluster |= about.hears_cluster;
-                report.redis_sentinel.extend(about.redis_sentinel.clone());
+                report.has_outsider |= about.knows_unjoined;
+                report.hears_other_cluster |= about.hears_other_cluster;
+                report.redis_sentinel.extend(about.redis_sentinels.clone());
             }
-            report.hears_anybody |= is_own && about.hears_anybody;
-            if about.hears_itself {
+            report.hears_anybody |= is_own && about.hears_other_sentinels;
+            if about.hears_own_hellos {
                 report.hear_themselves.insert(statement.raft_id);
             }
         }

@@ -1,7 +1,7 @@
 //! The phase of a voter or learner that has the cluster's log. It checks whether to leave or recover, imports its configuration file,
 //! and runs the Raft leader's duties while it leads.
 
-use sentinel_proto::peer::{LeftBecause, Statement};
+use sentinel_proto::peer::{LeaveReason, Statement};
 
 use super::Transition;
 use super::joining::Joining;
@@ -59,7 +59,7 @@ impl Joined {
             return Some(Transition::Recover);
         }
         self.absences.update(known, now);
-        let transition = departure::on_notice(known, now)
+        let transition = departure::if_ended_or_removed(known, now)
             .or_else(|| self.leave_if_dissolved(&known.raft, now))
             .or_else(|| departure::if_partner_is_gone(known, now))
             .or_else(|| self.succession.step(known, now))
@@ -87,10 +87,11 @@ impl Joined {
             .members()
             .into_iter()
             .filter(|node| *node != raft.raft_id);
-        let all_have_it = others.all(|node| raft.matched.get(&node).is_some_and(|at| *at >= raft.last.1));
+        let all_have_it =
+            others.all(|node| raft.matched.get(&node).is_some_and(|at| *at >= raft.last_entry.1));
         let is_done = !raft.leads
             || (waited_ms >= DISSOLVE_LINGER_MS && all_have_it)
             || waited_ms >= DISSOLVE_DEADLINE_MS;
-        is_done.then_some(Transition::Leave(LeftBecause::Dissolved))
+        is_done.then_some(Transition::Leave(LeaveReason::Dissolved))
     }
 }

@@ -23,7 +23,7 @@ impl Joining {
 
     pub(super) fn step(&mut self, known: &Knowledge, out: &mut Output<'_>) -> Option<Transition> {
         self.request.ask_again(known, out);
-        let transition = departure::on_notice(known, out.now)
+        let transition = departure::if_ended_or_removed(known, out.now)
             .or_else(|| departure::if_half_formed(known, &mut self.stalemate, out.now));
         if transition.is_none() {
             explain::member(known, out);

@@ -6,7 +6,7 @@ mod unjoined;
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{LeftBecause, Statement};
+use sentinel_proto::peer::{LeaveReason, Statement};
 use sentinel_proto::types::HostPort;
 
 use super::join_request::JoinRequest;
@@ -45,13 +45,13 @@ pub(super) enum Transition {
         cluster_id: u64,
         rank: u64,
     },
-    Leave(LeftBecause),
+    Leave(LeaveReason),
     /// R10: the other of two voters, which was at this address, is gone.
     Rebuild(HostPort),
     /// R17: an operator ran `recover`.
     Recover,
     /// R18: automatic recovery.
-    Succeed,
+    AutoRecover,
 }
 
 impl Default for Phase {
@@ -112,7 +112,7 @@ impl Phase {
         let (effect, has_file) = match transition {
             Transition::Bootstrap(by) => {
                 let base = Box::new(State {
-                    understood: known.understood_by_all(now),
+                    log_version: known.common_log_version(now),
                     ..State::clone(&known.raft.state)
                 });
                 (Effect::Bootstrap { by, base, member }, true)
@@ -135,7 +135,7 @@ impl Phase {
                 },
                 has_file,
             ),
-            Transition::Succeed => (
+            Transition::AutoRecover => (
                 Effect::Rebuild {
                     member,
                     others,
@@ -199,11 +199,11 @@ fn other_members(known: &Knowledge, request: &JoinRequest) -> Vec<HostPort> {
         .iter()
         .filter(|(node, _)| **node != raft.raft_id);
     let mut others: BTreeSet<&HostPort> = members.map(|(_, member)| &member.address).collect();
-    let fellows = known
+    let connected = known
         .peers
         .iter()
         .filter(|(_, peer)| peer.statement.cluster_id == raft.cluster_id);
-    others.extend(fellows.map(|(_, peer)| &peer.address));
+    others.extend(connected.map(|(_, peer)| &peer.address));
     others.extend(request.admitted_by.iter().map(|(address, _)| address));
     others.remove(&known.address);
     others.into_iter().cloned().collect()

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use sentinel_proto::peer::{Left, LeftBecause, Statement};
+use sentinel_proto::peer::{FormerMembership, LeaveReason, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use super::Transition;
@@ -13,7 +13,7 @@ use crate::membership::mutants::Mutant;
 use crate::membership::offer::Offering;
 use crate::membership::output::Output;
 use crate::membership::types::{BootstrapCause, Request};
-use crate::membership::{ECHO_GAP_MS, HEARD_MS, PATIENCE_MS, explain};
+use crate::membership::{ECHO_GAP_MS, HELLO_TTL_MS, OUTSIDER_WAIT_MS, explain};
 use crate::time::MonoTime;
 
 /// The set of unjoined peers must be stable for this long before one of them bootstraps.
@@ -73,14 +73,14 @@ impl Unjoined {
         // An untrusted peer is disconnected from time to time, and dials again.
         let has_survivor = self
             .survivor_seen_at
-            .is_some_and(|at| now.ms_since(at) < HEARD_MS);
-        let listens = !known.mutants.has(Mutant::BootstrapBesideCluster);
+            .is_some_and(|at| now.ms_since(at) < HELLO_TTL_MS);
+        let heeds_clusters = !known.mutants.has(Mutant::BootstrapBesideCluster);
         if may_only_join(&known.raft.left)
-            || listens && (has_survivor || hears_of_an_enabled_cluster(known, now))
+            || heeds_clusters && (has_survivor || hears_of_an_enabled_cluster(known, now))
         {
             return None;
         }
-        let hears_of_a_cluster = listens && hears_of_a_cluster(known, now);
+        let hears_of_a_cluster = heeds_clusters && hears_of_a_cluster(known, now);
         // An existing cluster goes first. Otherwise a wrong `alone` line would bootstrap and dissolve forever.
         if known.local.alone {
             return (!hears_of_a_cluster).then_some(BootstrapCause::Operator);
@@ -90,18 +90,22 @@ impl Unjoined {
         };
         // The key decides between copied files with the same `myid`.
         let rivals = known.unjoined_peers(now).filter(|(key, peer)| {
-            !may_only_join(&peer.statement.left)
+            !may_only_join(&peer.statement.former_memberships)
                 && (&peer.statement.myid, *key) < (&known.local.myid, known.local.key)
         });
         // A cluster that does not admit this node, and each node that should have bootstrapped, is waited for once.
         let turns = rivals.count() as u64 + u64::from(hears_of_a_cluster);
         if turns > 0 {
-            let has_waited = now.ms_since(waiting_since) >= turns * PATIENCE_MS;
+            let has_waited = now.ms_since(waiting_since) >= turns * OUTSIDER_WAIT_MS;
             has_waited.then_some(BootstrapCause::Meeting)
-        } else if now.ms_since(self.peers_since) >= STABLE_MS || now.ms_since(waiting_since) >= PATIENCE_MS {
+        } else if now.ms_since(self.peers_since) >= STABLE_MS
+            || now.ms_since(waiting_since) >= OUTSIDER_WAIT_MS
+        {
             Some(BootstrapCause::Meeting)
         } else {
-            known.is_complete(now).then_some(BootstrapCause::Complete)
+            known
+                .all_expected_connected(now)
+                .then_some(BootstrapCause::Complete)
         }
     }
 }
@@ -110,15 +114,15 @@ impl Unjoined {
 fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
     let may_act = |statement: &Statement| {
         statement
-            .group
+            .cluster
             .as_ref()
             .is_some_and(|cluster| cluster.enable_in_log)
             && !known.refusals.is_refused_by(statement.cluster_id, now)
             || statement.cluster_id == 0
                 && statement
-                    .names
+                    .masters
                     .iter()
-                    .any(|(name, about)| about.hears_cluster && known.monitors(name))
+                    .any(|(name, about)| about.hears_other_cluster && known.monitors(name))
     };
     known
         .hellos
@@ -133,7 +137,7 @@ fn hears_of_an_enabled_cluster(known: &Knowledge, now: MonoTime) -> bool {
 fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
     let is_survivor = |statement: &Statement| {
         statement
-            .names
+            .masters
             .iter()
             .any(|(name, about)| about.enabled && known.monitors(name))
     };
@@ -150,19 +154,22 @@ fn hears_of_a_cluster(known: &Knowledge, now: MonoTime) -> bool {
 /// Whether a master has quorum 1, and no other sentinel is heard or expected.
 fn is_sole_sentinel(known: &Knowledge, now: MonoTime) -> bool {
     // A quorum that was lowered at run time does not show that no other sentinel will start.
-    let file_agrees =
-        |name: &MasterName| !known.local.monitors.contains(name) || known.local.enough.contains(name);
+    let file_agrees = |name: &MasterName| {
+        !known.local.monitors.contains(name) || known.local.quorum_one_masters.contains(name)
+    };
     let is_silent = |name: &MasterName| {
         known.hellos.echoed_within(name, ECHO_GAP_MS, now)
             && !known.hellos.hears_anybody(name, SILENCE_MS, now)
     };
     let mut groups = known.raft.state.groups.values();
     groups.any(|group| group.options.odown_quorum == 1 && file_agrees(&group.name) && is_silent(&group.name))
-        && known.expected_addresses().all(|address| known.is_own(&address))
+        && known
+            .expected_addresses()
+            .all(|address| known.is_own_address(&address))
         && now.ms_since(known.started) >= SILENCE_MS
 }
 
 /// R16: a sentinel that was removed from a cluster, or lost log entries, never bootstraps a second one by itself.
-pub(in crate::membership) fn may_only_join(left: &[Left]) -> bool {
-    left.last().is_some_and(|left| left.why == LeftBecause::Removed)
+pub(in crate::membership) fn may_only_join(left: &[FormerMembership]) -> bool {
+    left.last().is_some_and(|left| left.why == LeaveReason::Removed)
 }

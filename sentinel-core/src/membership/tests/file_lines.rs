@@ -21,7 +21,7 @@ fn proposed(replicas: &[u16]) -> Vec<Command> {
         state: Arc::new(state),
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
     node.wait(3_000, &[]);
     let commands = node.effects.into_iter().filter_map(|effect| match effect {
         Effect::Propose(Topic::File, commands) => Some(commands),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The number of masters in addition to the one that every test node has.
-const NAMES: usize = crate::commit::limits::MAX_GROUPS - 1;
+const MASTERS: usize = crate::commit::limits::MAX_GROUPS - 1;
 
 fn numbered(number: usize) -> MasterName {
     MasterName::new(format!("m{number:04}")).unwrap()
@@ -13,7 +13,7 @@ fn numbered(number: usize) -> MasterName {
 fn crowded() -> Node {
     let mut raft = Node::leading(&[6]).core.known.raft;
     let state = Arc::make_mut(&mut raft.state);
-    for (index, number) in (10..).zip(0..NAMES) {
+    for (index, number) in (10..).zip(0..MASTERS) {
         let monitor = Command::Monitor {
             master: numbered(number),
             address: at(6379),
@@ -32,7 +32,7 @@ fn crowded() -> Node {
     Node::of(raft, false)
 }
 
-fn spoken_of(node: &mut Node) -> Vec<MasterName> {
+fn take_hellos(node: &mut Node) -> Vec<MasterName> {
     let name = |effect| match effect {
         Effect::Publish { hello, .. } => Some(hello.master_name),
         _ => None,
@@ -42,37 +42,37 @@ fn spoken_of(node: &mut Node) -> Vec<MasterName> {
 
 fn tick(node: &mut Node) -> Vec<MasterName> {
     node.now = node.now.plus(TICK_MS);
-    node.tell(Input::Tick);
-    spoken_of(node)
+    node.step(Input::Tick);
+    take_hellos(node)
 }
 
 #[test]
 fn hellos_cover_every_master_and_are_spread_over_ticks() {
     let mut node = crowded();
-    spoken_of(&mut node);
+    take_hellos(&mut node);
     for _round in 0..3 {
         let mut names = BTreeSet::new();
         for _ in 0..=4_000 / TICK_MS {
-            let said = tick(&mut node);
-            assert!(said.len() <= 100, "{}", said.len());
-            names.extend(said);
+            let published = tick(&mut node);
+            assert!(published.len() <= 100, "{}", published.len());
+            names.extend(published);
         }
-        assert!((0..NAMES).all(|number| names.contains(&numbered(number))));
+        assert!((0..MASTERS).all(|number| names.contains(&numbered(number))));
     }
 }
 
 #[test]
 fn a_hello_from_a_member_triggers_one_hello_for_the_same_master() {
     let mut node = crowded();
-    spoken_of(&mut node);
-    let last = numbered(NAMES - 1);
+    take_hellos(&mut node);
+    let last = numbered(MASTERS - 1);
     for expected in [vec![last.clone()], Vec::new()] {
         let hello = ClusterHello {
             master_name: last.clone(),
             ..hello(6, 50)
         };
-        node.tell(Input::Heard(last.clone(), hello));
-        assert_eq!(spoken_of(&mut node), expected);
+        node.step(Input::Hello(last.clone(), hello));
+        assert_eq!(take_hellos(&mut node), expected);
     }
 }
 
@@ -80,7 +80,7 @@ fn a_hello_from_a_member_triggers_one_hello_for_the_same_master() {
 fn ticks_stay_frequent_enough_to_enable_failover() {
     let mut node = crowded();
     for took_ms in [0, 6, 60, 400] {
-        let period_ms = took_ms + node.core.rest(took_ms).quiet_ms;
+        let period_ms = took_ms + node.core.next_tick_delay(took_ms).quiet_ms;
         assert!(period_ms < MAX_STEP_GAP_MS, "{period_ms} ms");
     }
 }
@@ -93,40 +93,47 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
         Arc::make_mut(&mut state.membership).enabled.insert(master);
     }
     node.core.reasons.clear();
-    let rests = [(); 6].map(|()| {
-        node.core.rest(0);
-        node.core.is_resting()
+    let idle = [(); 6].map(|()| {
+        node.core.next_tick_delay(0);
+        node.core.is_idle()
     });
-    assert_eq!(rests, [false, true, true, true, false, true]);
-    assert_eq!(node.core.rest_after_input_ms(), Some(10));
-    spoken_of(&mut node);
+    assert_eq!(idle, [false, true, true, true, false, true]);
+    assert_eq!(node.core.input_delay_ms(), Some(10));
+    take_hellos(&mut node);
     node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
-    node.tell(Input::Hellos);
-    assert!(spoken_of(&mut node).len() > NAMES / 2);
+    node.step(Input::HelloTick);
+    assert!(take_hellos(&mut node).len() > MASTERS / 2);
     let mut led_by_nobody = node.core.known.raft.clone();
     led_by_nobody.raft_leader = None;
-    for (input, stirs) in [
-        (Input::Heard(name(), hello(6, 50)), false),
+    for (input, wakes) in [
+        (Input::Hello(name(), hello(6, 50)), false),
         (Input::Published(name(), Published::Sent), false),
         (Input::Raft(Box::new(node.core.known.raft.clone())), false),
-        (Input::Heard(name(), hello(7, 0)), true),
-        (Input::Lost(key(6)), true),
+        (Input::Hello(name(), hello(7, 0)), true),
+        (Input::Disconnected(key(6)), true),
         (Input::Raft(Box::new(led_by_nobody)), true),
     ] {
         node.core.reasons.clear();
-        node.core.rest(0);
-        node.tell(input);
-        assert_eq!(node.core.has_input(), stirs);
-        assert!(!stirs || node.core.rest_after_input_ms().is_none());
-        assert_eq!(node.core.rest(0).quiet_ms, if stirs { 1_000 } else { 2_500 });
+        node.core.next_tick_delay(0);
+        node.step(input);
+        assert_eq!(node.core.has_input(), wakes);
+        assert!(!wakes || node.core.input_delay_ms().is_none());
+        assert_eq!(
+            node.core.next_tick_delay(0).quiet_ms,
+            if wakes { 1_000 } else { 2_500 }
+        );
     }
-    assert_eq!(node.core.rest(0).quiet_ms, 1_000, "there is no raft_leader");
+    assert_eq!(
+        node.core.next_tick_delay(0).quiet_ms,
+        1_000,
+        "there is no raft_leader"
+    );
 }
 
 #[test]
 fn a_refreshed_snapshot_equals_a_full_one() {
     let mut node = crowded();
-    node.meet(6, true, said(6, 50));
+    node.connect(6, true, statement_of(6, 50));
     let before = node.core.snapshot(node.now);
     node.now = node.now.plus(HELLO_WHEN_ENABLED_MS);
     let again = node.core.refresh_snapshot(&before, node.now);

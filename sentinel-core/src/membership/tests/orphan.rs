@@ -8,14 +8,14 @@ use super::*;
 /// A Raft leader and its next status, in which node 8 is a learner without a record and the log is applied up to `applied`.
 fn leading_with_orphan(applied: u64) -> (Node, RaftFacts) {
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     let mut raft = node.core.raft().clone();
     let mut state = State::clone(&raft.state);
     state.last_applied = applied;
     raft.state = Arc::new(state);
     raft.config.learners.insert(NodeId(8));
     raft.config.index = 12;
-    (raft.last, raft.committed) = ((1, 12), 12);
+    (raft.last_entry, raft.committed) = ((1, 12), 12);
     (node, raft)
 }
 
@@ -26,9 +26,9 @@ fn has(node: &Node, wanted: impl Fn(&Effect) -> bool) -> bool {
 #[test]
 fn the_record_of_a_connected_learner_is_proposed_again() {
     let (mut node, raft) = leading_with_orphan(12);
-    node.meet(8, true, said(8, 50));
-    node.tell(Input::Raft(Box::new(raft)));
-    node.tell(Input::Proposed(Topic::Admit(NodeId(8)), true));
+    node.connect(8, true, statement_of(8, 50));
+    node.step(Input::Raft(Box::new(raft)));
+    node.step(Input::Proposed(Topic::Admit(NodeId(8)), true));
     node.wait(400, &[8]);
     let proposed = node
         .effects
@@ -40,7 +40,7 @@ fn the_record_of_a_connected_learner_is_proposed_again() {
 #[test]
 fn a_disconnected_learner_without_a_record_is_removed() {
     let (mut node, raft) = leading_with_orphan(12);
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
     node.wait(400, &[]);
     let removed = Effect::Change(ConfigChange::RemoveLearner(NodeId(8)), 12);
     assert!(has(&node, |e| *e == removed));
@@ -49,8 +49,8 @@ fn a_disconnected_learner_without_a_record_is_removed() {
 #[test]
 fn nothing_changes_before_the_current_configuration_is_applied() {
     let (mut node, raft) = leading_with_orphan(11);
-    node.tell(Input::Raft(Box::new(raft)));
-    node.meet(9, true, said(9, 50));
+    node.step(Input::Raft(Box::new(raft)));
+    node.connect(9, true, statement_of(9, 50));
     node.wait(400, &[]);
     assert!(!has(&node, |e| matches!(
         e,

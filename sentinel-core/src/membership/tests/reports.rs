@@ -5,13 +5,13 @@ use sentinel_proto::peer::KnownCluster;
 use super::*;
 
 /// The statement of node 3, a member of cluster 50, when it is connected to the cluster `cluster_id`.
-fn met(cluster_id: u64, enabled: bool) -> Statement {
-    let mut statement = said(3, 50);
-    if let Some(group) = &mut statement.group {
-        group.met = vec![KnownCluster {
+fn seeing_cluster(cluster_id: u64, enabled: bool) -> Statement {
+    let mut statement = statement_of(3, 50);
+    if let Some(group) = &mut statement.cluster {
+        group.known_clusters = vec![KnownCluster {
             rank: cluster_id,
             cluster_id,
-            names: BTreeMap::from([(name(), enabled)]),
+            masters: BTreeMap::from([(name(), enabled)]),
             joinable: true,
         }];
     }
@@ -31,35 +31,35 @@ fn enable_failover(node: &mut Node) {
         enable_in_log: true,
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
 }
 
 #[test]
 fn the_leader_yields_to_a_cluster_that_only_another_member_sees() {
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, met(40, false));
+    node.connect(3, true, seeing_cluster(40, false));
     assert!(proposes(&node, &Topic::Dissolve), "40 goes before 50");
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, met(60, false));
+    node.connect(3, true, seeing_cluster(60, false));
     node.wait(1_000, &[]);
     assert!(!proposes(&node, &Topic::Dissolve));
-    node.meet(3, true, met(60, true));
+    node.connect(3, true, seeing_cluster(60, true));
     assert!(proposes(&node, &Topic::Dissolve), "it has settled");
 
     let mut node = Node::leading(&[3]);
     enable_failover(&mut node);
-    node.meet(3, true, met(40, true));
+    node.connect(3, true, seeing_cluster(40, true));
     assert!(proposes(&node, &Topic::Suspend(name())));
 }
 
 #[test]
 fn the_leader_does_not_yield_to_a_cluster_that_no_member_could_join() {
-    let mut statement = met(40, false);
-    if let Some(group) = &mut statement.group {
-        group.met[0].joinable = false;
+    let mut statement = seeing_cluster(40, false);
+    if let Some(group) = &mut statement.cluster {
+        group.known_clusters[0].joinable = false;
     }
     let mut node = Node::leading(&[3]);
-    node.meet(3, true, statement);
+    node.connect(3, true, statement);
     node.wait(1_000, &[]);
     assert!(!proposes(&node, &Topic::Dissolve));
 }
@@ -68,10 +68,10 @@ fn the_leader_does_not_yield_to_a_cluster_that_no_member_could_join() {
 fn enabling_failover_waits_for_the_files_of_members() {
     let mut node = Node::leading(&[3]);
     let unread = Statement {
-        lines_applied: false,
-        ..said(3, 50)
+        config_applied: false,
+        ..statement_of(3, 50)
     };
-    node.meet(3, true, unread);
+    node.connect(3, true, unread);
     node.wait(10_000, &[]);
     assert!(!proposes(&node, &Topic::EnableFailover(name())));
     let reasons: Vec<String> = node.core.reasons().map(|(_, why)| why.to_string()).collect();
@@ -79,7 +79,7 @@ fn enabling_failover_waits_for_the_files_of_members() {
         reasons.iter().any(|why| why.contains("127.0.0.1:26383")),
         "{reasons:?}"
     );
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     node.wait(400, &[]);
     assert!(proposes(&node, &Topic::EnableFailover(name())));
 }
@@ -89,10 +89,10 @@ fn enabling_failover_waits_for_the_file_of_a_long_absent_member() {
     let mut node = Node::leading(&[3]);
     node.wait(70_000, &[]);
     let unread = Statement {
-        lines_applied: false,
-        ..said(3, 50)
+        config_applied: false,
+        ..statement_of(3, 50)
     };
-    node.meet(3, true, unread);
+    node.connect(3, true, unread);
     node.wait(10_000, &[]);
     assert!(!proposes(&node, &Topic::EnableFailover(name())));
     node.wait(60_000, &[]);
@@ -118,13 +118,13 @@ fn enabling_failover_waits_for_expected_sentinels_if_there_are_two_masters() {
         state: Arc::new(state),
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
     let masters = BTreeSet::from([at(6379), at(6380)]);
-    node.tell(Input::Masters(BTreeMap::from([(
+    node.step(Input::Masters(BTreeMap::from([(
         name(),
         Vec::from_iter(masters),
     )])));
-    node.meet(3, true, said(3, 50));
+    node.connect(3, true, statement_of(3, 50));
     node.wait(50_000, &[]);
     assert!(!proposes(&node, &Topic::EnableFailover(name())));
     let rival = |(_, why): (_, &Reason)| matches!(why, Reason::Rival { rival, .. } if *rival == at(6380));

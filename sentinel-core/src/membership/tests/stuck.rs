@@ -12,16 +12,16 @@ fn has_left(node: &Node) -> bool {
 /// Nodes 3 and 4 are connected, node 8 is not, and there is no Raft leader. `change` edits node 3's statement.
 fn leaderless(change: impl Fn(&mut Statement)) -> Node {
     let mut node = Node::leading(&[3, 4, 8]);
-    let mut third = said(3, 50);
+    let mut third = statement_of(3, 50);
     change(&mut third);
-    node.meet(3, true, third);
-    node.meet(4, true, said(4, 50));
+    node.connect(3, true, third);
+    node.connect(4, true, statement_of(4, 50));
     let raft = RaftFacts {
         leads: false,
         raft_leader: None,
         ..node.core.raft().clone()
     };
-    node.tell(Input::Raft(Box::new(raft)));
+    node.step(Input::Raft(Box::new(raft)));
     node
 }
 
@@ -36,10 +36,10 @@ fn a_member_leaves_after_a_minute() {
 
 #[test]
 fn a_member_stays_if_failover_may_have_been_enabled() {
-    let mut in_log = leaderless(|said| said.group.as_mut().unwrap().enable_in_log = true);
+    let mut in_log = leaderless(|statement| statement.cluster.as_mut().unwrap().enable_in_log = true);
     in_log.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&in_log));
-    let mut acts = leaderless(|said| said.names.get_mut(&name()).unwrap().enabled = true);
+    let mut acts = leaderless(|statement| statement.masters.get_mut(&name()).unwrap().enabled = true);
     acts.wait(2 * STALEMATE_MS, &[3, 4]);
     assert!(!has_left(&acts));
 }
@@ -56,7 +56,7 @@ fn a_local_stall_restarts_the_wait() {
 #[test]
 fn a_minority_waits_for_the_others() {
     let mut node = leaderless(|_| {});
-    node.tell(Input::Lost(key(4)));
+    node.step(Input::Disconnected(key(4)));
     node.wait(2 * STALEMATE_MS, &[3]);
     assert!(!has_left(&node));
 }

@@ -50,39 +50,35 @@ impl ChosenData {
         if master.loading == Some(true) {
             return None;
         }
-        let mut truth = Self {
+        let mut kept = Self {
             run_id,
             id: master.replid.clone().unwrap_or_default(),
             ids: BTreeSet::new(),
             processes: BTreeMap::new(),
         };
         for (address, other) in others {
-            truth.ids.extend(
-                other
-                    .replid
-                    .clone()
-                    .filter(|id| !id.is_empty() && *id != truth.id),
-            );
+            kept.ids
+                .extend(other.replid.clone().filter(|id| !id.is_empty() && *id != kept.id));
             if let Some(process) = other.run_id.clone().filter(|run_id| !run_id.is_empty()) {
-                truth.processes.insert(address.clone(), process);
+                kept.processes.insert(address.clone(), process);
             }
         }
-        Some(truth)
+        Some(kept)
     }
 }
 
 impl Lineage {
     /// Keeps the master's data and discards all other recorded history, so that no other server is protected or waited for.
-    pub fn accept_loss(&mut self, master: &HostPort, truth: &ChosenData, current_epoch: u64) {
-        let mut given_up = self.everything(master, current_epoch);
-        given_up.by.clone_from(&truth.run_id);
-        given_up.ids.extend(truth.ids.iter().cloned());
-        given_up.ids.remove(&truth.id);
-        given_up.processes.extend(truth.processes.clone());
+    pub fn accept_loss(&mut self, master: &HostPort, kept: &ChosenData, current_epoch: u64) {
+        let mut given_up = self.discard_all_except(master, current_epoch);
+        given_up.by.clone_from(&kept.run_id);
+        given_up.ids.extend(kept.ids.iter().cloned());
+        given_up.ids.remove(&kept.id);
+        given_up.processes.extend(kept.processes.clone());
         // The master's current process will be recorded afresh.
         self.servers.remove(master);
-        self.line.enter(super::Branch {
-            id: truth.id.clone(),
+        self.chain.insert(super::Branch {
+            id: kept.id.clone(),
             fork: None,
         });
         self.given_up = Some(given_up);
@@ -90,21 +86,21 @@ impl Lineage {
 
     /// Records that a failover with `ACCEPT-LOSS` has switched to `promoted`.
     pub fn accept_loss_of_others(&mut self, promoted: &HostPort, current_epoch: u64) {
-        let mut given_up = self.everything(promoted, current_epoch);
+        let mut given_up = self.discard_all_except(promoted, current_epoch);
         if let Some(record) = self.servers.get(promoted) {
             given_up.by.clone_from(&record.run_id);
         }
         self.given_up = Some(given_up);
     }
 
-    fn everything(&mut self, but: &HostPort, current_epoch: u64) -> AcceptedLoss {
+    fn discard_all_except(&mut self, kept: &HostPort, current_epoch: u64) -> AcceptedLoss {
         self.protected.clear();
         let mut given_up = AcceptedLoss {
-            ids: self.line.ids().cloned().collect(),
+            ids: self.chain.ids().cloned().collect(),
             current_epoch,
             ..AcceptedLoss::default()
         };
-        for (address, record) in self.servers.iter_mut().filter(|(address, _)| *address != but) {
+        for (address, record) in self.servers.iter_mut().filter(|(address, _)| *address != kept) {
             record.in_sync = false;
             if !record.run_id.is_empty() {
                 given_up.processes.insert(address.clone(), record.run_id.clone());
@@ -114,7 +110,7 @@ impl Lineage {
     }
 
     /// Ends the exemption of processes that are in sync again, because they now have the master's data.
-    pub(crate) fn note_followers(&mut self) {
+    pub(crate) fn forget_resynced(&mut self) {
         let Some(given_up) = &mut self.given_up else {
             return;
         };
@@ -138,7 +134,7 @@ mod tests {
     fn lineage() -> Lineage {
         let mut lineage = Lineage::default();
         for id in ["aaaa", "bbbb"] {
-            lineage.line.enter(Branch {
+            lineage.chain.insert(Branch {
                 id: id.into(),
                 fork: None,
             });
@@ -165,8 +161,8 @@ mod tests {
     fn keeps_the_masters_history_and_discards_the_rest() {
         let mut lineage = lineage();
         let other = report("other", "cccc");
-        let truth = ChosenData::of(&report("master", "bbbb"), [(&at(6380), &other)]).unwrap();
-        lineage.accept_loss(&at(6379), &truth, 7);
+        let kept = ChosenData::of(&report("master", "bbbb"), [(&at(6380), &other)]).unwrap();
+        lineage.accept_loss(&at(6379), &kept, 7);
         let given_up = lineage.given_up.as_ref().unwrap();
         assert_eq!(given_up.by, "master");
         assert_eq!(given_up.ids, ["aaaa", "cccc"].map(SmolStr::from).into());
@@ -182,10 +178,10 @@ mod tests {
     #[test]
     fn a_process_that_has_resynced_is_no_longer_discarded() {
         let mut lineage = lineage();
-        let truth = ChosenData::of(&report("master", "bbbb"), []).unwrap();
-        lineage.accept_loss(&at(6379), &truth, 7);
+        let kept = ChosenData::of(&report("master", "bbbb"), []).unwrap();
+        lineage.accept_loss(&at(6379), &kept, 7);
         lineage.servers.get_mut(&at(6380)).unwrap().in_sync = true;
-        lineage.note_followers();
+        lineage.forget_resynced();
         let left: Vec<_> = lineage.given_up.unwrap().processes.into_keys().collect();
         assert_eq!(left, [at(6381)]);
     }

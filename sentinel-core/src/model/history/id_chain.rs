@@ -174,7 +174,7 @@ impl IdChain {
     }
 
     /// Adds an ID unless it is known, and drops the oldest above the limit. Returns whether anything changed.
-    pub fn enter(&mut self, branch: Branch) -> bool {
+    pub fn insert(&mut self, branch: Branch) -> bool {
         if branch.id.is_empty() || self.knows(&branch.id) {
             return false;
         }
@@ -188,17 +188,17 @@ impl IdChain {
 
     /// The branches that `other` lacks, newest last.
     pub(crate) fn beyond(&self, other: &Self) -> Vec<Branch> {
-        let news = self.branches.iter().filter(|branch| !other.knows(&branch.id));
-        news.cloned().collect()
+        let missing = self.branches.iter().filter(|branch| !other.knows(&branch.id));
+        missing.cloned().collect()
     }
 
     /// Finds an ID, searching backwards from `below` first. A parent usually comes just before its child, so walking the whole
     /// ancestry takes linear time.
     fn index_of(&self, id: &str, below: usize) -> Option<usize> {
-        let is_it = |branch: &Branch| branch.id == id;
+        let has_id = |branch: &Branch| branch.id == id;
         let before = self.branches.get(..below).unwrap_or(&self.branches);
-        let found = before.iter().rposition(is_it);
-        found.or_else(|| self.branches.iter().rposition(is_it))
+        let found = before.iter().rposition(has_id);
+        found.or_else(|| self.branches.iter().rposition(has_id))
     }
 
     fn fork_of(&self, ancestor: &Ancestor<'_>) -> Option<&Fork> {
@@ -234,8 +234,9 @@ impl IdChain {
 
     /// The highest offset under `id` that `position` includes; `None` if `id` is not in its ancestry.
     pub(crate) fn reach(&self, position: &Position, id: &str) -> Option<u64> {
-        let mut way = self.ancestry(position);
-        way.find(|ancestor| ancestor.id == id)
+        let mut ancestors = self.ancestry(position);
+        ancestors
+            .find(|ancestor| ancestor.id == id)
             .map(|ancestor| ancestor.offset)
     }
 
@@ -294,24 +295,24 @@ mod tests {
     }
 
     /// `b` forked from `a` at 700, and `c` from `b` at 900. `k` is an inferred fork of `a` at 500 whose offset restarts at 0.
-    fn line() -> IdChain {
-        let mut line = IdChain::default();
-        assert!(line.enter(Branch {
+    fn chain() -> IdChain {
+        let mut chain = IdChain::default();
+        assert!(chain.insert(Branch {
             id: "a".into(),
             fork: None
         }));
-        assert!(line.enter(fork("b", at("a", 700), 700, false)));
-        assert!(line.enter(fork("c", at("b", 900), 900, false)));
-        assert!(line.enter(fork("k", at("a", 500), 0, true)));
-        assert!(!line.enter(fork("c", at("a", 1), 1, false)), "known");
-        line
+        assert!(chain.insert(fork("b", at("a", 700), 700, false)));
+        assert!(chain.insert(fork("c", at("b", 900), 900, false)));
+        assert!(chain.insert(fork("k", at("a", 500), 0, true)));
+        assert!(!chain.insert(fork("c", at("a", 1), 1, false)), "known");
+        chain
     }
 
     #[test]
     fn excess_is_counted_from_the_last_common_position() {
-        let line = line();
+        let chain = chain();
         let excess =
-            |of: Position, over: Position| line.excess(&of, &over, false).map(|e| (e.bytes, e.is_exact));
+            |of: Position, over: Position| chain.excess(&of, &over, false).map(|e| (e.bytes, e.is_exact));
         assert_eq!(excess(at("a", 650), at("c", 950)), Some((0, true)), "an old copy");
         assert_eq!(
             excess(at("a", 750), at("c", 950)),
@@ -336,10 +337,10 @@ mod tests {
 
     #[test]
     fn the_process_that_writes_an_id_has_all_of_it() {
-        let line = line();
-        let excess = line.excess(&at("a", 9_000), &at("a", 10), true);
+        let chain = chain();
+        let excess = chain.excess(&at("a", 9_000), &at("a", 10), true);
         assert_eq!(excess.map(|e| e.bytes), Some(0));
-        let excess = line.excess(&at("c", 950), &at("a", 10), true);
+        let excess = chain.excess(&at("c", 950), &at("a", 10), true);
         assert_eq!(
             excess.map(|e| e.bytes),
             Some(250),
@@ -349,22 +350,22 @@ mod tests {
 
     #[test]
     fn a_cyclic_chain_does_not_loop_forever() {
-        let mut line = IdChain::default();
-        line.enter(fork("a", at("b", 1), 1, false));
-        line.enter(fork("b", at("a", 1), 1, false));
-        assert!(line.excess(&at("a", 5), &at("z", 5), false).is_none());
+        let mut chain = IdChain::default();
+        chain.insert(fork("a", at("b", 1), 1, false));
+        chain.insert(fork("b", at("a", 1), 1, false));
+        assert!(chain.excess(&at("a", 5), &at("z", 5), false).is_none());
     }
 
     #[test]
     fn only_the_newest_ids_are_kept() {
-        let mut line = IdChain::default();
+        let mut chain = IdChain::default();
         for number in 0..1_000u32 {
-            line.enter(Branch {
+            chain.insert(Branch {
                 id: number.to_string().into(),
                 fork: None,
             });
         }
-        assert_eq!(line.ids().count(), MAX_IDS);
-        assert!(line.knows("999") && !line.knows("0"));
+        assert_eq!(chain.ids().count(), MAX_IDS);
+        assert!(chain.knows("999") && !chain.knows("0"));
     }
 }

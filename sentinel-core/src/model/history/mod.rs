@@ -21,7 +21,7 @@ pub use record::Record;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lineage {
     /// The group's replication IDs, and where each forked.
-    pub line: IdChain,
+    pub chain: IdChain,
     /// Each server as it was when last seen in sync.
     #[serde(with = "crate::model::small_map")]
     pub servers: LiteMap<HostPort, Record>,
@@ -66,7 +66,7 @@ impl Lineage {
     /// Whether a replication ID belongs to the group.
     #[must_use]
     pub fn knows(&self, id: &str) -> bool {
-        self.line.knows(id)
+        self.chain.knows(id)
     }
 
     /// Records that this master was replaced, so that later failovers do not wait for it.
@@ -79,7 +79,7 @@ impl Lineage {
     }
 
     /// Records that a promotion got no reply and may still take effect.
-    pub fn may_be_master(&mut self, address: &HostPort) {
+    pub fn mark_possible_master(&mut self, address: &HostPort) {
         if let Some(record) = self.servers.get_mut(address) {
             record.was_master = true;
         }

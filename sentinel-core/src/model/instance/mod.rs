@@ -194,7 +194,7 @@ impl InstanceFacts {
 
     /// Whether these facts equal `before`, apart from timestamps, offsets and key counts.
     #[must_use]
-    pub fn repeats(&self, before: &Self) -> bool {
+    pub fn is_same_as(&self, before: &Self) -> bool {
         fn evidence(f: &InstanceFacts) -> impl PartialEq + '_ {
             let failing = (f.sdown_since, f.silent_since, f.class);
             (f.connected, failing, &f.run_id)
@@ -234,7 +234,7 @@ impl InstanceFacts {
             let since = (f.class_since, f.report.as_ref().map(|r| r.role_since));
             (since, f.refused_count, f.rebooting_since, f.script_kill_sent)
         }
-        self.is_well() && self.repeats(before) && rest(self) == rest(before)
+        self.is_healthy() && self.is_same_as(before) && rest(self) == rest(before)
     }
 
     /// The fields that every probe updates.
@@ -262,7 +262,7 @@ impl InstanceFacts {
 
     /// Whether it replies normally and no failure is suspected.
     #[must_use]
-    pub fn is_well(&self) -> bool {
+    pub fn is_healthy(&self) -> bool {
         let is_suspect = self.sdown_since.is_some() || self.silent_since.is_some();
         self.connected && self.class == EvidenceClass::Alive && !is_suspect
     }
@@ -283,8 +283,8 @@ impl InstanceFacts {
 
     /// Connected, not subjectively down, and nothing pending for longer than `timeout_ms`.
     #[must_use]
-    pub fn is_reachable(&self, now: MonoTime, patience_ms: u64) -> bool {
-        self.sdown_since.is_none() && self.answers(now, patience_ms)
+    pub fn is_reachable(&self, now: MonoTime, timeout_ms: u64) -> bool {
+        self.sdown_since.is_none() && self.answers(now, timeout_ms)
     }
 
     /// Whether it answers, or may only be slow. Its probe connection may be gone: a role change closes it, and a stall replaces it.
@@ -304,9 +304,9 @@ impl InstanceFacts {
     /// Whether it is connected and no reply is overdue by more than `timeout_ms`. This ignores SDOWN, because a master that
     /// reports the replica role is SDOWN but still accepts commands.
     #[must_use]
-    pub fn answers(&self, now: MonoTime, patience_ms: u64) -> bool {
+    pub fn answers(&self, now: MonoTime, timeout_ms: u64) -> bool {
         let pending = self.silent_since.map(|since| now.ms_since(since));
-        self.connected && pending.is_none_or(|ms| ms <= patience_ms)
+        self.connected && pending.is_none_or(|ms| ms <= timeout_ms)
     }
 }
 
@@ -370,7 +370,7 @@ mod tests {
     use super::*;
     use crate::fixture::{at, snapshot};
 
-    fn seen() -> InstanceFacts {
+    fn baseline() -> InstanceFacts {
         let lines = "run_id:a\nrole:slave\nmaster_replid:aaaa\nslave_repl_offset:5\nkeys:5";
         InstanceFacts {
             connected: true,
@@ -382,7 +382,7 @@ mod tests {
     }
 
     fn changed(change: impl FnOnce(&mut InstanceFacts)) -> InstanceFacts {
-        let mut facts = seen();
+        let mut facts = baseline();
         change(&mut facts);
         facts
     }
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn only_facts_that_can_affect_an_opinion_count_as_changes() {
         let at = Some(MonoTime(2));
-        let news: [fn(&mut InstanceFacts); 7] = [
+        let changes: [fn(&mut InstanceFacts); 7] = [
             |f| f.connected = false,
             |f| f.class = EvidenceClass::Refused,
             |f| f.run_id = "b".into(),
@@ -403,15 +403,18 @@ mod tests {
             |f| f.has_current_snapshot = false,
             restarted,
         ];
-        for (number, change) in news.into_iter().enumerate() {
-            assert!(!changed(change).repeats(&seen()), "{number}");
+        for (number, change) in changes.into_iter().enumerate() {
+            assert!(!changed(change).is_same_as(&baseline()), "{number}");
         }
-        assert!(!changed(|f| f.silent_since = at).repeats(&seen()));
-        assert!(!changed(|f| f.sdown_since = at).repeats(&seen()));
+        assert!(!changed(|f| f.silent_since = at).is_same_as(&baseline()));
+        assert!(!changed(|f| f.sdown_since = at).is_same_as(&baseline()));
         let later = changed(|f| {
             f.last_ok = MonoTime(9);
             Arc::make_mut(f.snapshot.as_mut().unwrap()).offset = Some(99);
         });
-        assert!(later.repeats(&seen()), "a PONG, and more of the same stream");
+        assert!(
+            later.is_same_as(&baseline()),
+            "a PONG, and more of the same stream"
+        );
     }
 }

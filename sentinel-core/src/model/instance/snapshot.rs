@@ -74,9 +74,9 @@ pub struct ServerSnapshot {
     /// When the replication section was last read.
     pub at: MonoTime,
     /// When all sections were last read.
-    pub all_at: MonoTime,
+    pub full_info_at: MonoTime,
     /// The offset at that time.
-    pub all_offset: Option<u64>,
+    pub full_info_offset: Option<u64>,
     /// Earlier observations.
     pub memory: Memory,
 }
@@ -193,8 +193,8 @@ impl ServerSnapshot {
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
             at: same.map_or(now, |same| same.at),
-            all_at: now,
-            all_offset: None,
+            full_info_at: now,
+            full_info_offset: None,
             memory: match (same, before) {
                 (Some(same), _) => same.memory.clone(),
                 (None, Some(predecessor)) => Memory::after(predecessor, info, now),
@@ -212,7 +212,7 @@ impl ServerSnapshot {
         let marks = same.and_then(|same| same.change).zip(snapshot.change);
         memory.has_saved |= marks.is_some_and(|(before, mark)| before.saved_at != mark.saved_at);
         snapshot.update(info, follows, now);
-        snapshot.all_offset = snapshot.offset;
+        snapshot.full_info_offset = snapshot.offset;
         if snapshot.role == ReportedRole::Replica || snapshot.is_at_fork() {
             snapshot.memory.unwritten = snapshot.change;
         }
@@ -268,28 +268,28 @@ impl ServerSnapshot {
     }
 
     /// Its replication ID and offset.
-    pub(crate) fn place(&self) -> Option<Position> {
+    pub(crate) fn position(&self) -> Option<Position> {
         let (id, offset) = (self.id.clone(), self.offset?);
         (!id.is_empty()).then_some(Position { id, offset })
     }
 
     /// Its ID as a new branch of `chain`, if it forked from an ID in that chain.
-    pub(crate) fn branch(&self, line: &IdChain) -> Option<Branch> {
-        let is_new = !self.id.is_empty() && !self.is_loading && !line.knows(&self.id);
+    pub(crate) fn branch(&self, chain: &IdChain) -> Option<Branch> {
+        let is_new = !self.id.is_empty() && !self.is_loading && !chain.knows(&self.id);
         let parent = self
             .former
             .as_ref()
-            .filter(|former| is_new && line.knows(&former.id))?;
+            .filter(|former| is_new && chain.knows(&former.id))?;
         Some(Branch::forked(&self.id, parent))
     }
 
     /// Whether it is a master without a backlog, whose offset does not advance on writes.
-    pub(crate) fn is_frozen(&self) -> bool {
+    pub(crate) fn is_offset_frozen(&self) -> bool {
         self.role == ReportedRole::Master && self.has_backlog == Some(false)
     }
 
     fn is_at_fork(&self) -> bool {
-        !self.is_frozen()
+        !self.is_offset_frozen()
             && self
                 .former
                 .as_ref()
@@ -303,7 +303,7 @@ impl ServerSnapshot {
 
     /// Whether its offset has moved since its keys were counted.
     pub(crate) fn has_grown(&self) -> bool {
-        self.offset != self.all_offset
+        self.offset != self.full_info_offset
     }
 
     /// The age of the process.
@@ -311,6 +311,6 @@ impl ServerSnapshot {
         self.uptime_s
             .unwrap_or(0)
             .saturating_mul(1_000)
-            .saturating_add(now.ms_since(self.all_at))
+            .saturating_add(now.ms_since(self.full_info_at))
     }
 }

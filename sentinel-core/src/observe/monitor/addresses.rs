@@ -13,7 +13,7 @@ use crate::model::hostnames::{Canonical, Hostnames};
 
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    names: Arc<Hostnames>,
+    hostnames: Arc<Hostnames>,
     listed: Option<Box<Listing>>,
     /// The server's replicas and its master, exactly as it reports them.
     listed_raw: Vec<HostPort>,
@@ -25,8 +25,8 @@ pub(super) struct Addresses {
 }
 
 impl Addresses {
-    pub(super) fn names(&self) -> &Arc<Hostnames> {
-        &self.names
+    pub(super) fn hostnames(&self) -> &Arc<Hostnames> {
+        &self.hostnames
     }
 
     pub(super) fn followed_raw(&self) -> Option<&HostPort> {
@@ -71,13 +71,13 @@ impl Addresses {
     }
 
     /// Takes new lookup results, under which a reported address may match another server of the group.
-    pub(super) fn take_names(
+    pub(super) fn take_hostnames(
         &mut self,
         server: &mut Server,
         names: Arc<Hostnames>,
         effects: &mut Vec<MonitorEffect>,
     ) {
-        self.names = names;
+        self.hostnames = names;
         let follows = self
             .followed_raw
             .clone()
@@ -99,10 +99,10 @@ impl Addresses {
 
     /// The log's form of an address. A parked (fenced) server appears as a replica of itself, however it was parked.
     fn canonicalized(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
-        if *address == HostPort::nowhere() {
+        if *address == HostPort::parking_address() {
             return Some(server.facts.address.clone());
         }
-        match self.names.canonical(address, &*server.assignment.group) {
+        match self.hostnames.canonical(address, &*server.assignment.group) {
             Canonical::Known(known) => Some(known.clone()),
             Canonical::New => Some(address.clone()),
             Canonical::Undecided => None,
@@ -148,14 +148,14 @@ impl Addresses {
             }
             let is_known = server.assignment.group.contains(&canonicalized);
             let resolves = || {
-                self.names
+                self.hostnames
                     .ips(&canonicalized.host)
                     .is_some_and(|ips| !ips.is_empty())
             };
-            let again = listed
+            let is_duplicate = listed
                 .iter()
-                .any(|other| self.names.same(other, &canonicalized) == Some(true));
-            if !again && (is_known || resolves()) {
+                .any(|other| self.hostnames.same(other, &canonicalized) == Some(true));
+            if !is_duplicate && (is_known || resolves()) {
                 listed.push(canonicalized);
             }
         }
@@ -182,7 +182,7 @@ impl Addresses {
         replica == master
             || replica.is_loopback()
                 && replica.port == master.port
-                && self.names.ips(&master.host).is_some_and(is_elsewhere)
+                && self.hostnames.ips(&master.host).is_some_and(is_elsewhere)
     }
 
     /// The log's replicas that are aliases of this master or of another replica. Of several addresses for one replica, the one that
@@ -196,7 +196,7 @@ impl Addresses {
         for address in known {
             // Two names share an IP for a moment when containers swap addresses. Only a run ID shows them to be one server.
             let is_same = |other: &&HostPort| {
-                other.ip().or(address.ip()).is_some() && self.names.same(other, address) == Some(true)
+                other.ip().or(address.ip()).is_some() && self.hostnames.same(other, address) == Some(true)
             };
             if kept.iter().any(is_same) {
                 aliases.push(address.clone());

@@ -110,8 +110,12 @@ impl MonitorCore {
             }
             MonitorInput::LinkFailed { generation, failure } if generation == self.link.generation() => {
                 self.link.announce_failure(server, failure, effects);
-                self.link
-                    .weigh_crash(server, self.reports.addresses.lists_replicas(), failure, now);
+                self.link.update_crash_evidence(
+                    server,
+                    self.reports.addresses.lists_replicas(),
+                    failure,
+                    now,
+                );
                 self.link_failed(failure, now);
             }
             MonitorInput::Probed {
@@ -143,7 +147,7 @@ impl MonitorCore {
             }
             MonitorInput::RoleSeen(role) => self.take_role(role, now, effects),
             MonitorInput::ScriptKill(outcome) => self.script_killer.take_reply(server, outcome, now),
-            MonitorInput::Hostnames(names) => self.reports.addresses.take_names(server, names, effects),
+            MonitorInput::Hostnames(names) => self.reports.addresses.take_hostnames(server, names, effects),
             MonitorInput::LinkUp { .. }
             | MonitorInput::LinkFailed { .. }
             | MonitorInput::Probed { .. }
@@ -180,10 +184,10 @@ impl MonitorCore {
             self.reports.addresses.forget_listing();
         }
         if has_new_addresses {
-            let names = Arc::clone(self.names());
+            let names = Arc::clone(self.hostnames());
             self.reports
                 .addresses
-                .take_names(&mut self.server, names, effects);
+                .take_hostnames(&mut self.server, names, effects);
         }
     }
 
@@ -222,7 +226,7 @@ impl MonitorCore {
                 .observe(&mut self.server.facts, EvidenceClass::ErrorReply, now);
         }
         self.reports
-            .role_seen(&mut self.server, &mut self.schedule, role, now, effects);
+            .take_role(&mut self.server, &mut self.schedule, role, now, effects);
     }
 
     fn take_info(
@@ -233,8 +237,8 @@ impl MonitorCore {
         effects: &mut Vec<MonitorEffect>,
     ) {
         let (server, schedule) = (&mut self.server, &mut self.schedule);
-        server.share_texts(info);
-        self.reports.informed(server, schedule, info, now, effects);
+        server.reuse_strings(info);
+        self.reports.take_info(server, schedule, info, now, effects);
         self.reports.update_snapshot(server, schedule, info, is_full, now);
     }
 
@@ -283,7 +287,7 @@ impl MonitorCore {
         } else {
             assignment.repeat_ms()
         };
-        match self.publication.after(change, facts.is_well(), repeat_ms, now) {
+        match self.publication.after(change, facts.is_healthy(), repeat_ms, now) {
             Change::None => {}
             Change::Progress if !assignment.is_probing_fast() => effects.push(MonitorEffect::Progressed),
             Change::Progress | Change::Details | Change::Significant => effects.push(MonitorEffect::Changed),
@@ -357,14 +361,14 @@ impl MonitorCore {
 
     /// Whether the last [`MonitorEffect::Changed`] was routine: the server is still healthy, and only times and counters moved.
     #[must_use]
-    pub fn repeats_itself(&self) -> bool {
-        self.publication.repeats_itself
+    pub fn is_routine_update(&self) -> bool {
+        self.publication.was_routine
     }
 
     /// The host name lookups in use, so that the caller can detect newer ones.
     #[must_use]
-    pub fn names(&self) -> &Arc<Hostnames> {
-        self.reports.addresses.names()
+    pub fn hostnames(&self) -> &Arc<Hostnames> {
+        self.reports.addresses.hostnames()
     }
 
     /// The server's master, exactly as the server reports it.

@@ -7,14 +7,14 @@ use super::types::LinkFailure;
 
 /// The handshake's commands, in order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Greeting {
+pub enum HandshakeStep {
     /// AUTH, where a password is configured.
     Auth,
     /// CLIENT SETNAME. A user without permission for it can still probe.
     Name,
 }
 
-impl Greeting {
+impl HandshakeStep {
     /// Classifies an error, whose `code` is `None` if it did not come from Redis. Returns `None` if the connection is usable.
     #[must_use]
     pub fn failure(self, code: Option<&str>, text: &str) -> Option<LinkFailure> {

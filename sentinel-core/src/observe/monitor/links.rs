@@ -213,7 +213,7 @@ impl Link {
     }
 
     /// Our own promotion closes connections too, so a close counts only once a replica has streamed from this master.
-    pub(super) fn weigh_crash(
+    pub(super) fn update_crash_evidence(
         &mut self,
         server: &mut Server,
         lists_replicas: bool,
@@ -258,7 +258,7 @@ impl Link {
         failure: LinkFailure,
         effects: &mut Vec<MonitorEffect>,
     ) {
-        if let Some(reason) = failure.at_once().filter(|_| !self.is_failure_published) {
+        if let Some(reason) = failure.os_error_text().filter(|_| !self.is_failure_published) {
             self.is_failure_published = true;
             let event = Event::link_failed(&server.instance_ref(), false, reason);
             effects.push(MonitorEffect::Event(event));

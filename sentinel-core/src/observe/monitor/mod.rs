@@ -43,7 +43,7 @@ mod types;
 mod unanswered;
 
 pub use self::core::MonitorCore;
-pub use handshake::Greeting;
+pub use handshake::HandshakeStep;
 pub use periods::{Conditions, MANY_GROUPS, Periods, probe_pause_ms};
 pub use sdown::{Cause, Judgement, judge};
 pub use types::{

@@ -70,7 +70,7 @@ impl Conditions {
     /// Whether a hello is published on every replica, instead of on one in rotation. At a start with thousands of masters, hellos
     /// cost more than probes, and listeners subscribe on all servers anyway.
     #[must_use]
-    pub fn says_hellos_everywhere(&self) -> bool {
+    pub fn sends_hellos_everywhere(&self) -> bool {
         !self.is_throttled
     }
 }
@@ -90,7 +90,7 @@ impl Slots {
     }
 
     /// The last slot in the next `within_ms`, or the end of that interval if it has none.
-    pub(super) fn with_a_probe(self, within_ms: u64, now: MonoTime) -> MonoTime {
+    pub(super) fn last_within(self, within_ms: u64, now: MonoTime) -> MonoTime {
         let at = now.plus(within_ms);
         Some(self.until(at)).filter(|slot| *slot > now).unwrap_or(at)
     }
@@ -136,7 +136,7 @@ impl Assignment {
 
     pub(super) fn info_within(&self, ms: u64, now: MonoTime) -> MonoTime {
         match self.has_a_slot() {
-            true => self.slots().with_a_probe(ms, now),
+            true => self.slots().last_within(ms, now),
             false => now.plus(ms),
         }
     }

@@ -32,7 +32,7 @@ pub(super) struct Publication {
     /// The largest change since `at`.
     unpublished: Change,
     /// The last publication was routine.
-    pub(super) repeats_itself: bool,
+    pub(super) was_routine: bool,
 }
 
 impl Publication {
@@ -41,20 +41,26 @@ impl Publication {
         Self {
             at: now,
             unpublished: Change::None,
-            repeats_itself: false,
+            was_routine: false,
         }
     }
 
     /// Takes a step's change, and returns what to publish now, which then counts as published. Routine changes of a healthy server
     /// are published at most once in `repeat_ms`.
-    pub(super) fn after(&mut self, change: Change, is_well: bool, repeat_ms: u64, now: MonoTime) -> Change {
+    pub(super) fn after(
+        &mut self,
+        change: Change,
+        is_healthy: bool,
+        repeat_ms: u64,
+        now: MonoTime,
+    ) -> Change {
         self.unpublished = self.unpublished.max(change);
-        let is_healthy_and_unchanged = is_well && self.unpublished < Change::Significant;
+        let is_healthy_and_unchanged = is_healthy && self.unpublished < Change::Significant;
         if self.unpublished == Change::None || is_healthy_and_unchanged && now.ms_since(self.at) < repeat_ms {
             return Change::None;
         }
         let unpublished = std::mem::replace(&mut self.unpublished, Change::None);
-        let repeated = std::mem::replace(&mut self.repeats_itself, is_healthy_and_unchanged);
+        let repeated = std::mem::replace(&mut self.was_routine, is_healthy_and_unchanged);
         self.at = now;
         match (is_healthy_and_unchanged, repeated) {
             (false, _) => Change::Significant,

@@ -34,9 +34,9 @@ impl Listener {
     fn give(&mut self, input: MonitorInput) -> Option<MonitorEffect> {
         let mut effects = Vec::new();
         self.core.step(self.now, input, &mut effects);
-        let is_told =
+        let is_publication =
             |effect: &MonitorEffect| matches!(effect, MonitorEffect::Changed | MonitorEffect::Progressed);
-        let told = effects.into_iter().find(is_told)?;
+        let told = effects.into_iter().find(is_publication)?;
         match told {
             MonitorEffect::Progressed => self.known.apply_progress(self.core.facts().progress()),
             _ => self.known = self.core.facts().clone(),

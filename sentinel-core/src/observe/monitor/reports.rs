@@ -19,8 +19,8 @@ use crate::time::MonoTime;
 impl MonitorInput {
     /// What a monitor learns from the reply to an operation.
     #[must_use]
-    pub fn from_reply(what: &Operation, result: &OperationResult) -> Vec<Self> {
-        let (role, mut report) = match (what, result) {
+    pub fn from_reply(operation: &Operation, result: &OperationResult) -> Vec<Self> {
+        let (role, mut report) = match (operation, result) {
             // Its reply describes the role that the server has just left.
             (Operation::StepDown { .. }, _) => (None, None),
             (_, OperationResult::Done { role, report }) => (role.clone(), report.clone()),
@@ -28,7 +28,7 @@ impl MonitorInput {
         };
         // The process was checked on the connection that carried the operation.
         if let Some(report) = report.as_mut().filter(|report| report.run_id.is_none()) {
-            report.run_id = what.recheck().and_then(|recheck| recheck.run_id.clone());
+            report.run_id = operation.recheck().and_then(|recheck| recheck.run_id.clone());
         }
         report
             .map(Self::Info)
@@ -42,7 +42,7 @@ impl MonitorInput {
 pub(super) struct Reports {
     pub(super) addresses: Addresses,
     /// The role last reported, or assigned since. In Redis Sentinel too, a switch creates a new instance.
-    role_taken: ReportedRole,
+    last_role: ReportedRole,
     /// When the last acceptably answered probe was sent.
     answered_probe: Option<MonoTime>,
     /// The server made its last report after this time, however much later it was read.
@@ -55,7 +55,7 @@ impl Reports {
     pub(super) fn new(role: ReportedRole, now: MonoTime) -> Self {
         Self {
             addresses: Addresses::default(),
-            role_taken: role,
+            last_role: role,
             answered_probe: None,
             report_asked: now,
             no_hand_over_after: None,
@@ -80,7 +80,7 @@ impl Reports {
     }
 
     pub(super) fn role_assigned(&mut self, role: ReportedRole) {
-        self.role_taken = role;
+        self.last_role = role;
     }
 
     /// Publishes a role-change event if the role differs from the one last reported or assigned.
@@ -88,11 +88,11 @@ impl Reports {
         let Some(report) = server.facts.report.as_ref().filter(|r| r.at == now) else {
             return;
         };
-        let is = report.role;
-        if self.role_taken != is {
-            self.role_taken = is;
-            let agrees = is == server.assignment.role;
-            let event = Event::role_change(&server.instance_ref(), is, agrees);
+        let role = report.role;
+        if self.last_role != role {
+            self.last_role = role;
+            let agrees = role == server.assignment.role;
+            let event = Event::role_change(&server.instance_ref(), role, agrees);
             effects.push(MonitorEffect::Event(event));
         }
     }
@@ -111,7 +111,7 @@ impl Reports {
 
     /// The offset in a ROLE reply, if nothing else has changed and the server has its assigned role.
     fn offset_if_the_same(&self, server: &Server, role: &RoleReport) -> Option<u64> {
-        let last = self.report_in_place(server)?;
+        let last = self.steady_report(server)?;
         let (is_same, offset) = match role {
             RoleReport::Master { offset, replicas } => {
                 let is_listed = |replica| replicas.iter().any(|(address, _)| address == replica);
@@ -130,14 +130,14 @@ impl Reports {
 
     /// The last report, if receiving it again would have no effect. That excludes a report with a host name that is not in the
     /// log, which must be looked up again.
-    pub(super) fn report_in_place<'a>(&self, server: &'a Server) -> Option<&'a Report> {
+    pub(super) fn steady_report<'a>(&self, server: &'a Server) -> Option<&'a Report> {
         let last = server.facts.report.as_ref()?;
-        let is_at_rest = match last.role {
+        let is_steady = match last.role {
             ReportedRole::Master => self.addresses.lists_replicas() || self.addresses.listed_raw().is_empty(),
             ReportedRole::Replica => last.link == ReplicationLink::Up,
         };
-        let is_in_place = server.facts.is_identified() && last.role == server.assignment.role;
-        (is_at_rest && is_in_place && !self.addresses.reports_a_host()).then_some(last)
+        let has_assigned_role = server.facts.is_identified() && last.role == server.assignment.role;
+        (is_steady && has_assigned_role && !self.addresses.reports_a_host()).then_some(last)
     }
 
     /// Takes a `ROLE` reply in which only the offset has changed.
@@ -157,7 +157,7 @@ impl Reports {
     }
 
     /// Takes a `ROLE` reply.
-    pub(super) fn role_seen(
+    pub(super) fn take_role(
         &mut self,
         server: &mut Server,
         schedule: &mut Schedule,
@@ -199,7 +199,7 @@ impl Reports {
     }
 
     /// Takes an `INFO` reply.
-    pub(super) fn informed(
+    pub(super) fn take_info(
         &mut self,
         server: &mut Server,
         schedule: &mut Schedule,
@@ -231,7 +231,7 @@ impl Reports {
                     now,
                 );
             }
-            Some(ReportedRole::Replica) => self.informed_replica(server, schedule, info, now),
+            Some(ReportedRole::Replica) => self.take_replica_info(server, schedule, info, now),
             None => {}
         }
         // Any replica of the committed master may replace it, whatever role that master reports: it may have been demoted manually,
@@ -239,7 +239,7 @@ impl Reports {
         self.addresses.list(server, info.replicas.clone(), effects);
     }
 
-    fn informed_replica(
+    fn take_replica_info(
         &mut self,
         server: &mut Server,
         schedule: &mut Schedule,

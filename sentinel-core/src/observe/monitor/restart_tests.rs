@@ -128,19 +128,19 @@ fn script_kill_is_repeated_without_a_majority_a_connection_or_a_reply() {
 fn in_tilt_no_verdict_changes() {
     let mut world = World::new(assignment(1_000));
     world.run(3_000);
-    world.under(|node| node.in_tilt = true);
+    world.set_conditions(|node| node.in_tilt = true);
     world.mode = Mode::Stopped;
     world.run(5_000);
     assert_eq!(world.events, vec![]);
-    world.under(|node| node.in_tilt = false);
+    world.set_conditions(|node| node.in_tilt = false);
     assert_eq!(world.core.next_wake(), Some(world.now));
     world.give(MonitorInput::Timer);
     assert!(world.sdown_after(0).is_some());
-    world.under(|node| node.in_tilt = true);
+    world.set_conditions(|node| node.in_tilt = true);
     world.mode = Mode::Fine;
     world.run(5_000);
     assert_eq!(world.events.len(), 1, "{:?}", world.events);
-    world.under(|node| node.in_tilt = false);
+    world.set_conditions(|node| node.in_tilt = false);
     world.run(1_000);
     assert_eq!(world.events.len(), 2, "{:?}", world.events);
 }
@@ -148,15 +148,15 @@ fn in_tilt_no_verdict_changes() {
 #[test]
 fn a_refused_connection_is_reported_once_until_the_link_is_up_again() {
     let mut core = MonitorCore::new(at(6379), assignment(1_000), START);
-    let mut said = 0;
+    let mut published = 0;
     let mut give = |core: &mut MonitorCore, input: MonitorInput| {
         let mut effects = Vec::new();
         core.step(START, input, &mut effects);
-        said += effects
+        published += effects
             .iter()
             .filter(|e| matches!(e, MonitorEffect::Event(e) if e.to_string() == "-cmd-link-reconnection master m 127.0.0.1 6379 #Connection refused"))
             .count();
-        said
+        published
     };
     let generation = 0;
     let failure = LinkFailure::Refused;
@@ -182,7 +182,7 @@ fn a_late_reply_from_the_previous_process_does_not_describe_the_new_one() {
         run_id: Some("old".into()),
         condition: Condition::Strict,
     });
-    for (what, text) in [
+    for (operation, text) in [
         (Operation::ReadAll, "run_id:old\nrole:master\n"),
         (Operation::Unpark { recheck }, "role:master\n"),
     ] {
@@ -192,7 +192,7 @@ fn a_late_reply_from_the_previous_process_does_not_describe_the_new_one() {
             role: None,
             report: Some(report(text)),
         };
-        for input in MonitorInput::from_reply(&what, &result) {
+        for input in MonitorInput::from_reply(&operation, &result) {
             world.give(input);
         }
         let facts = world.core.facts();

@@ -8,9 +8,9 @@ use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
 use crate::time::MonoTime;
 
 /// INFO period of a replica whose link is down, or of an instance that refuses ROLE (Sentinel's fast INFO).
-const INFO_WATCH_PERIOD_MS: u64 = 1_000;
+const FAST_INFO_PERIOD_MS: u64 = 1_000;
 /// A throttled node requests all sections of a healthy server's INFO only after this many normal periods.
-const SPARING_INFO_PERIODS: u64 = 5;
+const THROTTLED_INFO_PERIODS: u64 = 5;
 
 #[derive(Debug)]
 pub(super) struct Schedule {
@@ -19,7 +19,7 @@ pub(super) struct Schedule {
     /// When all sections of `INFO` last arrived.
     info_at: Option<MonoTime>,
     /// The next `INFO` asks for all sections: the process may have changed, or a decision depends on this server's data.
-    wants_all: bool,
+    wants_full_info: bool,
     /// The server refuses `ROLE`, so `INFO` replaces it.
     role_refused: bool,
 }
@@ -30,7 +30,7 @@ impl Schedule {
             next_probe: now,
             next_info: now,
             info_at: None,
-            wants_all: true,
+            wants_full_info: true,
             role_refused: false,
         }
     }
@@ -56,7 +56,7 @@ impl Schedule {
     }
 
     pub(super) fn want_full_info(&mut self) {
-        self.wants_all = true;
+        self.wants_full_info = true;
     }
 
     pub(super) fn ask_info(&mut self, now: MonoTime) {
@@ -64,7 +64,7 @@ impl Schedule {
     }
 
     pub(super) fn ask_full_info(&mut self, now: MonoTime) {
-        (self.wants_all, self.next_info) = (true, now);
+        (self.wants_full_info, self.next_info) = (true, now);
     }
 
     pub(super) fn ask_everything(&mut self, now: MonoTime) {
@@ -73,7 +73,7 @@ impl Schedule {
     }
 
     pub(super) fn full_info_arrived(&mut self, now: MonoTime) {
-        (self.info_at, self.wants_all) = (Some(now), false);
+        (self.info_at, self.wants_full_info) = (Some(now), false);
     }
 
     pub(super) fn periods_changed(&mut self, server: &Server, now: MonoTime) {
@@ -97,8 +97,8 @@ impl Schedule {
         // What may be done about a promoted replica depends on whether clients write to it.
         let is_promoted = server.assignment.role == ReportedRole::Replica
             && server.facts.role() == Some(ReportedRole::Master);
-        let full = self.is_all_due(server, now)
-            || self.wants_all
+        let full = self.is_full_info_due(server, now)
+            || self.wants_full_info
             || !server.facts.is_identified()
             || is_promoted
             || server.is_new_master();
@@ -107,7 +107,7 @@ impl Schedule {
     }
 
     /// Whether a full INFO is due because of its age.
-    pub(super) fn is_all_due(&self, server: &Server, now: MonoTime) -> bool {
+    pub(super) fn is_full_info_due(&self, server: &Server, now: MonoTime) -> bool {
         let usual_ms = server.assignment.conditions.periods.info_ms;
         // Only a full INFO shows that loading has finished or that keys exist, and decisions wait for both.
         let is_filled = |snapshot: &ServerSnapshot| !snapshot.is_loading && snapshot.keys != Some(0);
@@ -121,9 +121,9 @@ impl Schedule {
             .filter(|snapshot| server.assignment.is_probing_fast() && snapshot.has_grown());
         let period_ms = match (server.assignment.is_probing_fast() || self.role_refused, can_wait) {
             _ if uncounted.is_some_and(|snapshot| !snapshot.is_linked) => return true,
-            _ if uncounted.is_some() => usual_ms.min(INFO_WATCH_PERIOD_MS),
+            _ if uncounted.is_some() => usual_ms.min(FAST_INFO_PERIOD_MS),
             (true, _) => usual_ms,
-            (false, true) => usual_ms.saturating_mul(SPARING_INFO_PERIODS),
+            (false, true) => usual_ms.saturating_mul(THROTTLED_INFO_PERIODS),
             (false, false) => return true,
         };
         self.info_at.is_none_or(|at| now.ms_since(at) >= period_ms)
@@ -134,8 +134,8 @@ impl Schedule {
         let is_recent = |report: &&Report| now.ms_since(report.at) < server.assignment.repeat_ms();
         let recent = server.facts.report.as_ref().filter(is_recent);
         let is_steady = recent.is_some_and(|report| {
-            let as_given = report.role == server.assignment.role;
-            as_given && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
+            let as_assigned = report.role == server.assignment.role;
+            as_assigned && (report.role == ReportedRole::Master || report.link == ReplicationLink::Up)
         });
         let is_calm = !server.assignment.is_probing_fast() && !is_silent && is_steady;
         !self.is_role_refused() && !is_calm
@@ -150,13 +150,13 @@ impl Schedule {
                 .as_ref()
                 .is_none_or(|r| r.link != ReplicationLink::Up);
         // An unlinked replica's offset cannot change, and ROLE shows when its link is back.
-        let has_said_where = server.facts.has_current_snapshot
+        let has_final_offset = server.facts.has_current_snapshot
             && server
                 .facts
                 .snapshot
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
-        let link_down = link_down && !(server.assignment.conditions.many_are_unreachable && has_said_where);
+        let link_down = link_down && !(server.assignment.conditions.many_are_unreachable && has_final_offset);
         if server.assignment.is_probing_fast() && replica
             || server.assignment.probe_level == ProbeLevel::Coordinated
         {
@@ -167,7 +167,7 @@ impl Schedule {
             || server.is_new_master()
             || server.is_about_to_change_its_id()
         {
-            INFO_WATCH_PERIOD_MS
+            FAST_INFO_PERIOD_MS
         } else if server.assignment.conditions.is_throttled {
             server.assignment.conditions.periods.info_ms.saturating_mul(2)
         } else {

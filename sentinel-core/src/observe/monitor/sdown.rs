@@ -9,7 +9,7 @@ use crate::model::instance::{InstanceFacts, Report};
 use crate::time::MonoTime;
 
 /// A server that replies `-BUSY` is running, so it gets at least this long: three times Redis's default busy threshold.
-const BUSY_PATIENCE_MS: u64 = 15_000;
+const BUSY_TIMEOUT_MS: u64 = 15_000;
 /// Refused connects needed for an early SDOWN.
 pub(super) const CRASH_REFUSED_COUNT: u32 = 3;
 
@@ -46,27 +46,27 @@ pub fn judge(facts: &InstanceFacts, assignment: &Assignment, own_delay_ms: u64, 
     }
     // A failure's start is known only to within one probe period, so assume the earliest if a quorum agrees, and keep to that.
     let agreed = assignment.probe_level == ProbeLevel::Agreed && assignment.role == ReportedRole::Master;
-    let joins = agreed || facts.sdown_since.is_some();
-    let unsure = |period_ms: u64| if joins { period_ms } else { 0 };
+    let assumes_earliest = agreed || facts.sdown_since.is_some();
+    let margin = |period_ms: u64| if assumes_earliest { period_ms } else { 0 };
     let [mut silence, mut crash, mut reboot, mut wrong_role] = [None; 4];
     if let Some(since) = facts.silent_since.filter(|_| facts.class != EvidenceClass::Auth) {
-        let patience = match facts.class {
-            EvidenceClass::Busy if !facts.is_unkillable => assignment.down_after_ms.max(BUSY_PATIENCE_MS),
+        let limit_ms = match facts.class {
+            EvidenceClass::Busy if !facts.is_unkillable => assignment.down_after_ms.max(BUSY_TIMEOUT_MS),
             _ if assignment.role == ReportedRole::Master => {
                 let down_after_ms = assignment.down_after_ms;
                 let half = probe_period_ms(down_after_ms) / 2;
-                down_after_ms.saturating_sub(half).saturating_sub(unsure(half))
+                down_after_ms.saturating_sub(half).saturating_sub(margin(half))
             }
             _ => assignment.down_after_ms,
         };
-        silence = Some((since.plus(patience).plus(own_delay_ms), Cause::Silence));
+        silence = Some((since.plus(limit_ms).plus(own_delay_ms), Cause::Silence));
         let crashed = facts.class == EvidenceClass::Refused && facts.refused_count >= CRASH_REFUSED_COUNT;
         if facts.has_vanished && assignment.crash_down_after_ms > 0 {
             crash = Some((since, Cause::Crash));
         } else if crashed && assignment.crash_down_after_ms > 0 {
-            let patience = assignment.crash_down_after_ms;
-            let patience = patience.saturating_sub(unsure(refusal_period_ms(patience)));
-            crash = Some((facts.class_since.plus(patience), Cause::Crash));
+            let limit_ms = assignment.crash_down_after_ms;
+            let limit_ms = limit_ms.saturating_sub(margin(refusal_period_ms(limit_ms)));
+            crash = Some((facts.class_since.plus(limit_ms), Cause::Crash));
         }
     }
     if assignment.role == ReportedRole::Master {

@@ -113,18 +113,18 @@ impl Server {
     }
 
     /// Reuses the allocations of strings that have not changed.
-    pub(super) fn share_texts(&self, info: &mut InstanceReport) {
+    pub(super) fn reuse_strings(&self, info: &mut InstanceReport) {
         let Some(snapshot) = &self.facts.snapshot else {
             return;
         };
-        for (said, known) in [
+        for (reported, known) in [
             (&mut info.run_id, &snapshot.run_id),
             (&mut info.replid, &snapshot.id),
             (&mut info.config_file, &snapshot.config_file),
             (&mut info.executable, &snapshot.executable),
         ] {
-            if let Some(said) = said.as_mut().filter(|said| *said == known) {
-                said.clone_from(known);
+            if let Some(reported) = reported.as_mut().filter(|reported| *reported == known) {
+                reported.clone_from(known);
             }
         }
     }

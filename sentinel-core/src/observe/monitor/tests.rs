@@ -75,7 +75,7 @@ impl World {
         world
     }
 
-    fn under(&mut self, change: impl FnOnce(&mut Conditions)) {
+    fn set_conditions(&mut self, change: impl FnOnce(&mut Conditions)) {
         let mut assignment = self.core.assignment().clone();
         change(&mut assignment.conditions);
         self.give(MonitorInput::Assigned(assignment));
@@ -465,12 +465,12 @@ fn only_the_timer_takes_a_late_answer_for_silence() {
     let mut world = World::new(assignment(1_000));
     world.mode = Mode::Stopped;
     world.run(900);
-    let patience = 1_000 - super::super::types::probe_period_ms(1_000) / 2;
-    let verdict_at = world.core.facts().silent_since.unwrap().plus(patience);
+    let timeout_ms = 1_000 - super::super::types::probe_period_ms(1_000) / 2;
+    let verdict_at = world.core.facts().silent_since.unwrap().plus(timeout_ms);
     world.run(verdict_at.ms_since(world.now).saturating_sub(1));
     world.now = verdict_at.plus(1);
     assert!(world.core.is_answer_overdue(world.now));
-    let names = Arc::clone(world.core.names());
+    let names = Arc::clone(world.core.hostnames());
     world.give(MonitorInput::Hostnames(names));
     assert_eq!(world.events, vec![], "the answer may be in the socket");
     assert_eq!(world.core.poll_timeout(world.now), Some(world.now));
@@ -583,7 +583,7 @@ mod told;
 fn an_overloaded_node_probes_half_as_often_and_still_detects_a_hang() {
     let probes_in_two_seconds = |is_throttled| {
         let mut world = World::new(assignment(1_200));
-        world.under(|node| node.is_throttled = is_throttled);
+        world.set_conditions(|node| node.is_throttled = is_throttled);
         world.run(1_200);
         let before = world.probes;
         world.run(2_400);
@@ -604,7 +604,7 @@ fn an_overloaded_node_probes_half_as_often_and_still_detects_a_hang() {
 fn a_mass_outage_slows_reconnects_but_not_sdown() {
     let end_of_one = |many_are_unreachable| {
         let mut world = World::new(assignment(2_000));
-        world.under(|node| node.many_are_unreachable = many_are_unreachable);
+        world.set_conditions(|node| node.many_are_unreachable = many_are_unreachable);
         world.mode = Mode::Dead;
         let generation = world.core.generation();
         let failure = LinkFailure::Closed;
@@ -652,26 +652,26 @@ fn an_overloaded_node_reads_full_info_once_a_minute_unless_the_server_is_loading
         let text = format!("run_id:a\nrole:master\nloading:{loading}\n# Keyspace\n{keys}");
         let report = sentinel_proto::info::InstanceReport::parse(text);
         world.give(MonitorInput::FullInfo(Box::new(report)));
-        let told = world.core.info_at().unwrap();
+        let info_at = world.core.info_at().unwrap();
         assert!(
             world
                 .core
                 .schedule
-                .is_all_due(&world.core.server, told.plus(10_000))
+                .is_full_info_due(&world.core.server, info_at.plus(10_000))
         );
-        world.under(|node| node.is_throttled = true);
+        world.set_conditions(|node| node.is_throttled = true);
         assert_eq!(
             world
                 .core
                 .schedule
-                .is_all_due(&world.core.server, told.plus(40_000)),
+                .is_full_info_due(&world.core.server, info_at.plus(40_000)),
             !is_spared
         );
         assert!(
             world
                 .core
                 .schedule
-                .is_all_due(&world.core.server, told.plus(59_900))
+                .is_full_info_due(&world.core.server, info_at.plus(59_900))
         );
     }
 }

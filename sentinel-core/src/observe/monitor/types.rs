@@ -126,7 +126,7 @@ impl LinkFailure {
 impl LinkFailure {
     /// The operating system's error text, for a connection that failed immediately.
     #[must_use]
-    pub fn at_once(self) -> Option<&'static str> {
+    pub fn os_error_text(self) -> Option<&'static str> {
         match self {
             Self::Refused => Some("Connection refused"),
             Self::Unreachable => Some("No route to host"),

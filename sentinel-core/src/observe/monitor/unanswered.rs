@@ -8,7 +8,7 @@ use crate::time::MonoTime;
 /// Redis Sentinel's limit per link (`SENTINEL_MAX_PENDING_COMMANDS`).
 const MAX: u32 = 100;
 /// The requests with which a new link begins.
-const GREETING: u32 = 2;
+const HANDSHAKE_REQUESTS: u32 = 2;
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Unanswered {
@@ -29,7 +29,7 @@ impl Unanswered {
 
     pub(super) fn connecting(&mut self, now: MonoTime) {
         self.since.get_or_insert(now);
-        self.count = GREETING;
+        self.count = HANDSHAKE_REQUESTS;
     }
 
     pub(super) fn connected(&mut self) {

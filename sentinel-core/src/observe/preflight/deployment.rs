@@ -8,7 +8,7 @@ use super::{Finding, Surveyed};
 use crate::commit::{Group, State};
 
 /// A normal failover finishes within this time.
-const LEAST_FAILOVER_TIMEOUT_MS: u64 = 3_000;
+const MIN_FAILOVER_TIMEOUT_MS: u64 = 3_000;
 
 pub(super) fn findings(state: &State, group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
     let found = [
@@ -17,12 +17,12 @@ pub(super) fn findings(state: &State, group: &Group, servers: &[Surveyed]) -> Ve
         quorum_out_of_reach(state, group),
         no_failure_tolerated(state, group),
         majority_on_one_host(state, group),
-        watchers_beside_master(state, group),
+        sentinels_on_master_host(state, group),
         data_on_one_host(group),
-        address_of_this_machine(group),
-        other_versions(group, servers),
+        loopback_address(group),
+        mixed_versions(group, servers),
         two_names(state, group),
-        no_time(group),
+        short_failover_timeout(group),
     ];
     found.into_iter().flatten().collect()
 }
@@ -62,7 +62,7 @@ fn no_candidate(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
 }
 
 fn quorum_out_of_reach(state: &State, group: &Group) -> Option<Finding> {
-    let watchers = state.watchers(&group.name).count();
+    let watchers = state.monitoring_members(&group.name).count();
     let odown_quorum = group.options.odown_quorum;
     let is_reachable = usize::try_from(odown_quorum).is_ok_and(|odown_quorum| odown_quorum <= watchers);
     (!is_reachable).then(|| {
@@ -137,15 +137,15 @@ fn majority_on_one_host(state: &State, group: &Group) -> Option<Finding> {
 }
 
 /// Running a sentinel on the master's host is common, and is a fault only if the others cannot reach the ODOWN quorum.
-fn watchers_beside_master(state: &State, group: &Group) -> Option<Finding> {
+fn sentinels_on_master_host(state: &State, group: &Group) -> Option<Finding> {
     let watchers = || {
         state
-            .watchers(&group.name)
+            .monitoring_members(&group.name)
             .filter_map(|node| state.members.get(&node))
     };
     let host = group.address.host.as_str();
-    let beside = *by_host(watchers().map(|member| &member.address)).get(host)?;
-    let left = watchers().count().saturating_sub(beside);
+    let colocated = *by_host(watchers().map(|member| &member.address)).get(host)?;
+    let left = watchers().count().saturating_sub(colocated);
     let needed = usize::try_from(group.options.odown_quorum).ok()?;
     (left < needed).then(|| {
         Finding::new(
@@ -176,7 +176,7 @@ fn data_on_one_host(group: &Group) -> Option<Finding> {
     })
 }
 
-fn address_of_this_machine(group: &Group) -> Option<Finding> {
+fn loopback_address(group: &Group) -> Option<Finding> {
     let servers: Vec<&HostPort> = group.servers().collect();
     let (here, elsewhere): (Vec<&HostPort>, Vec<&HostPort>) =
         servers.into_iter().partition(|address| address.is_loopback());
@@ -190,7 +190,7 @@ fn address_of_this_machine(group: &Group) -> Option<Finding> {
     ))
 }
 
-fn other_versions(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
+fn mixed_versions(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
     let major = |server: &Surveyed| {
         let mut parts = server.version.split('.');
         Some(format!("{}.{}", parts.next()?, parts.next()?))
@@ -224,9 +224,9 @@ fn two_names(state: &State, group: &Group) -> Option<Finding> {
     ))
 }
 
-fn no_time(group: &Group) -> Option<Finding> {
+fn short_failover_timeout(group: &Group) -> Option<Finding> {
     let timeout = group.options.failover_timeout_ms;
-    (timeout < LEAST_FAILOVER_TIMEOUT_MS).then(|| {
+    (timeout < MIN_FAILOVER_TIMEOUT_MS).then(|| {
         Finding::new(
             "failover-timeout",
             &group.name,

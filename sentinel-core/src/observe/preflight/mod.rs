@@ -46,7 +46,7 @@ pub struct Surveyed {
     /// The results of `CONFIG GET`, if that is permitted.
     pub config: BTreeMap<String, String>,
     /// The ACL permissions that the check itself lacks.
-    pub withheld: Vec<&'static str>,
+    pub missing_permissions: Vec<&'static str>,
     /// `redis_version` or `valkey_version`; empty if unknown.
     pub version: String,
     /// It was started with a configuration file, which `CONFIG REWRITE` needs.
@@ -54,7 +54,7 @@ pub struct Surveyed {
     /// An estimate of the writes that it receives, in bytes a second.
     pub received_per_s: u64,
     /// How far its clock is ahead of this node's; negative if it is behind.
-    pub clock_off_ms: i64,
+    pub clock_skew_ms: i64,
     /// Its `INFO`.
     pub report: sentinel_proto::info::InstanceReport,
 }
@@ -84,16 +84,16 @@ impl Surveyed {
             access,
             refused: Vec::new(),
             config: BTreeMap::new(),
-            withheld: Vec::new(),
+            missing_permissions: Vec::new(),
             version: String::new(),
             has_config_file: true,
             received_per_s: 0,
-            clock_off_ms: 0,
+            clock_skew_ms: 0,
             report: Default::default(),
         }
     }
 
-    fn is(&self, option: &str, value: &str) -> bool {
+    fn has_config(&self, option: &str, value: &str) -> bool {
         self.config.get(option).is_some_and(|own| own == value)
     }
 

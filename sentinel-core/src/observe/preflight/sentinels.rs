@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use sentinel_proto::EvidenceClass;
-use sentinel_proto::peer::{Reachability, Seen};
+use sentinel_proto::peer::{Reachability, TargetStatus};
 use sentinel_proto::types::{HostPort, WallTime};
 
-use super::servers::CLOCK_OFF_MS;
+use super::servers::MAX_CLOCK_SKEW_MS;
 use super::{Access, Finding, Surveyed};
 
 /// The report of one member, which may be this node. The optional fields are `None` if it did not reply.
@@ -23,12 +23,12 @@ pub struct Observer {
 /// `surveyed` has the servers' replies to this node, and `now` is when the replies arrived.
 pub(super) fn findings(observers: &[Observer], surveyed: &[&Surveyed], now: WallTime) -> Vec<Finding> {
     // A server or sentinel that this node cannot reach either has its own finding.
-    let serves = |seen: &&Seen| {
+    let serves = |seen: &&TargetStatus| {
         surveyed
             .iter()
             .any(|s| s.address == seen.address && s.access == Access::Open)
     };
-    let runs = |seen: &&Seen| {
+    let runs = |seen: &&TargetStatus| {
         observers
             .iter()
             .any(|o| o.address == seen.address && o.servers.is_some())
@@ -41,24 +41,24 @@ pub(super) fn findings(observers: &[Observer], surveyed: &[&Surveyed], now: Wall
             continue;
         };
         let missed = servers
-            .seen
+            .results
             .iter()
-            .filter(|seen| seen.sdown_ms.is_some() && is_missed(seen));
-        findings.extend(missed.filter(serves).map(|seen| server_missed(from, seen)));
-        let others = observer.sentinels.iter().flat_map(|sight| &sight.seen);
+            .filter(|seen| seen.sdown_ms.is_some() && is_unreachable(seen));
+        findings.extend(missed.filter(serves).map(|seen| server_unreachable(from, seen)));
+        let others = observer.sentinels.iter().flat_map(|report| &report.results);
         findings.extend(
             others
-                .filter(is_missed)
+                .filter(is_unreachable)
                 .filter(runs)
-                .map(|seen| sentinel_missed(from, seen)),
+                .map(|seen| sentinel_unreachable(from, seen)),
         );
-        findings.extend(other_clock(from, servers.at, now));
+        findings.extend(clock_skew(from, servers.at, now));
     }
-    findings.extend(other_versions(observers));
+    findings.extend(mixed_versions(observers));
     findings
 }
 
-fn is_missed(seen: &&Seen) -> bool {
+fn is_unreachable(seen: &&TargetStatus) -> bool {
     seen.class != EvidenceClass::Alive
 }
 
@@ -72,7 +72,7 @@ fn silent(sentinel: &HostPort) -> Finding {
     )
 }
 
-fn server_missed(from: &HostPort, seen: &Seen) -> Finding {
+fn server_unreachable(from: &HostPort, seen: &TargetStatus) -> Finding {
     Finding::new(
         "unreachable-from",
         &seen.address,
@@ -85,7 +85,7 @@ fn server_missed(from: &HostPort, seen: &Seen) -> Finding {
     )
 }
 
-fn sentinel_missed(from: &HostPort, seen: &Seen) -> Finding {
+fn sentinel_unreachable(from: &HostPort, seen: &TargetStatus) -> Finding {
     Finding::new(
         "announced-address",
         &seen.address,
@@ -95,9 +95,9 @@ fn sentinel_missed(from: &HostPort, seen: &Seen) -> Finding {
     )
 }
 
-fn other_clock(sentinel: &HostPort, at: WallTime, now: WallTime) -> Option<Finding> {
+fn clock_skew(sentinel: &HostPort, at: WallTime, now: WallTime) -> Option<Finding> {
     let off_ms = at.0.abs_diff(now.0);
-    (off_ms > CLOCK_OFF_MS).then(|| {
+    (off_ms > MAX_CLOCK_SKEW_MS).then(|| {
         Finding::new(
             "sentinel-clock",
             sentinel,
@@ -108,9 +108,9 @@ fn other_clock(sentinel: &HostPort, at: WallTime, now: WallTime) -> Option<Findi
     })
 }
 
-fn other_versions(observers: &[Observer]) -> Option<Finding> {
-    let sights = observers.iter().filter_map(|observer| observer.servers.as_ref());
-    let versions: BTreeSet<&str> = sights.map(|sight| sight.version.as_str()).collect();
+fn mixed_versions(observers: &[Observer]) -> Option<Finding> {
+    let reports = observers.iter().filter_map(|observer| observer.servers.as_ref());
+    let versions: BTreeSet<&str> = reports.map(|report| report.version.as_str()).collect();
     (versions.len() > 1).then(|| {
         Finding::new(
             "sentinel-versions",
@@ -130,12 +130,12 @@ mod tests {
     use super::*;
     use crate::fixture::at;
 
-    fn sight(port: u16, class: EvidenceClass) -> Option<Reachability> {
+    fn reachability(port: u16, class: EvidenceClass) -> Option<Reachability> {
         let sdown_ms = (class != EvidenceClass::Alive).then_some(5);
         Some(Reachability {
             at: WallTime(1),
             version: "1".to_owned(),
-            seen: vec![Seen {
+            results: vec![TargetStatus {
                 address: at(port),
                 class,
                 sdown_ms,
@@ -146,8 +146,8 @@ mod tests {
     fn found(access: Access, change: impl FnOnce(&mut [Observer; 2])) -> Vec<&'static str> {
         let mut observers = [(1, 2), (2, 1)].map(|(own, other)| Observer {
             address: at(own),
-            servers: sight(6379, EvidenceClass::Alive),
-            sentinels: sight(other, EvidenceClass::Alive),
+            servers: reachability(6379, EvidenceClass::Alive),
+            sentinels: reachability(other, EvidenceClass::Alive),
         });
         change(&mut observers);
         let found = findings(&observers, &[&Surveyed::new(at(6379), access)], WallTime(1));
@@ -158,19 +158,20 @@ mod tests {
     fn clock_skew_and_differing_versions_are_found() {
         assert_eq!(found(Access::Open, |_| {}), [""; 0]);
         let both = found(Access::Open, |[_, other]| {
-            let sight = other.servers.as_mut().unwrap();
-            (sight.at, sight.version) = (WallTime(60_000), "2".to_owned());
+            let report = other.servers.as_mut().unwrap();
+            (report.at, report.version) = (WallTime(60_000), "2".to_owned());
         });
         assert_eq!(both, ["sentinel-clock", "sentinel-versions"]);
     }
 
     #[test]
     fn a_dead_process_is_not_reported_as_a_network_fault() {
-        let missed = |[_, other]: &mut [Observer; 2]| other.servers = sight(6379, EvidenceClass::Refused);
+        let missed =
+            |[_, other]: &mut [Observer; 2]| other.servers = reachability(6379, EvidenceClass::Refused);
         assert_eq!(found(Access::Open, missed), ["unreachable-from"]);
         assert_eq!(found(Access::Failed(String::new()), missed), [""; 0]);
         let unreachable = found(Access::Open, |[own, other]| {
-            own.sentinels = sight(2, EvidenceClass::Unreachable);
+            own.sentinels = reachability(2, EvidenceClass::Unreachable);
             (other.servers, other.sentinels) = (None, None);
         });
         assert_eq!(unreachable, ["sentinel-silent"]);

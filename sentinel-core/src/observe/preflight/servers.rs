@@ -7,7 +7,7 @@ use crate::commit::Group;
 const RESTART_S: u64 = 60;
 /// The tolerated clock skew. It is harmless for the ages of evidence, and for the two-minute margin by which
 /// `crate::decide::data` detects unrelated servers.
-pub(super) const CLOCK_OFF_MS: u64 = 10_000;
+pub(super) const MAX_CLOCK_SKEW_MS: u64 = 10_000;
 
 /// Checks one server for one fault. The slice has all servers of the group.
 type Check = fn(&Group, &Surveyed, &[Surveyed]) -> Option<Finding>;
@@ -48,15 +48,15 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
     }
     let checks: [Check; 11] = [
         exits_during_a_copy,
-        is_not_looked_at,
+        has_skipped_checks,
         forgets_its_role,
         comes_back_empty,
         has_a_small_backlog,
-        cannot_follow,
+        lacks_masterauth,
         stops_writes,
         takes_writes,
         times_out_when_idle,
-        has_another_clock,
+        has_clock_skew,
         has_less_memory,
     ];
     let refused = server
@@ -68,12 +68,12 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
 }
 
 fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Finding {
-    let what = format!("it refuses {command}: {error}");
+    let problem = format!("it refuses {command}: {error}");
     if error.starts_with("NOPERM") {
         return Finding::new(
             "no-right",
             &server.address,
-            what,
+            problem,
             "a failover needs this command",
             format!(
                 "ACL SETUSER <auth-user> +{}",
@@ -96,7 +96,7 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
         return Finding::new(
             "server-error",
             &server.address,
-            what,
+            problem,
             "a failover may fail while this lasts",
             remedy,
         );
@@ -105,7 +105,7 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
     Finding::new(
         "renamed-command",
         &server.address,
-        what,
+        problem,
         "a failover needs this command",
         format!(
             "if it was renamed: SENTINEL SET {} rename-command {first} <its name>",
@@ -115,8 +115,8 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
 }
 
 /// Reports skipped checks, so that they are not mistaken for passed ones.
-fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    let rights = server.withheld.join(" +");
+fn has_skipped_checks(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let rights = server.missing_permissions.join(" +");
     (!rights.is_empty()).then(|| {
         Finding::new(
             "not-looked-at",
@@ -129,7 +129,7 @@ fn is_not_looked_at(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
 }
 
 fn exits_during_a_copy(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    (group.options.is_sync && server.is("dual-channel-replication-enabled", "yes")).then(|| {
+    (group.options.is_sync && server.has_config("dual-channel-replication-enabled", "yes")).then(|| {
         Finding::new(
             "dual-channel",
             &server.address,
@@ -154,7 +154,7 @@ fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
 
 fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
     let is_master = server.address == group.address && !group.replicas.is_empty();
-    let keeps_nothing = server.is("save", "") && server.is("appendonly", "no");
+    let keeps_nothing = server.has_config("save", "") && server.has_config("appendonly", "no");
     (is_master && keeps_nothing).then(|| {
         Finding::new(
             "keeps-nothing",
@@ -186,14 +186,14 @@ fn has_a_small_backlog(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Op
     })
 }
 
-fn cannot_follow(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
+fn lacks_masterauth(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
     let mut others = all.iter().filter(|other| other.address != server.address);
-    let asks = others.find(|other| other.config.get("requirepass").is_some_and(|own| !own.is_empty()))?;
-    server.is("masterauth", "").then(|| {
+    let secured = others.find(|other| other.config.get("requirepass").is_some_and(|own| !own.is_empty()))?;
+    server.has_config("masterauth", "").then(|| {
         Finding::new(
             "no-masterauth",
             &server.address,
-            format!("it has no password for {}, which requires one", asks.address),
+            format!("it has no password for {}, which requires one", secured.address),
             "it cannot replicate from that server after a failover",
             "CONFIG SET masterauth <password> (and masteruser), then CONFIG REWRITE, on all servers",
         )
@@ -204,7 +204,7 @@ fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
     let needed = server.number("min-replicas-to-write")?;
     // After a failover, the old master is down and one replica has been promoted.
     let left = u64::try_from(group.replicas.len().saturating_sub(1)).unwrap_or(u64::MAX);
-    let is_on = !server.is("min-replicas-max-lag", "0");
+    let is_on = !server.has_config("min-replicas-max-lag", "0");
     (is_on && needed > left && needed > 0).then(|| {
         Finding::new(
             "min-replicas",
@@ -219,7 +219,7 @@ fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
 }
 
 fn takes_writes(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    server.is("replica-read-only", "no").then(|| {
+    server.has_config("replica-read-only", "no").then(|| {
         Finding::new(
             "writable-replica",
             &server.address,
@@ -248,9 +248,9 @@ fn times_out_when_idle(_: &Group, server: &Surveyed, all: &[Surveyed]) -> Option
     })
 }
 
-fn has_another_clock(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
-    let off = server.clock_off_ms;
-    (off.unsigned_abs() > CLOCK_OFF_MS).then(|| {
+fn has_clock_skew(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    let off = server.clock_skew_ms;
+    (off.unsigned_abs() > MAX_CLOCK_SKEW_MS).then(|| {
         let way = if off > 0 { "ahead of" } else { "behind" };
         Finding::new(
             "clock",
@@ -268,8 +268,8 @@ fn has_another_clock(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Fin
 fn has_less_memory(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Option<Finding> {
     let own = server.number("maxmemory").filter(|own| *own > 0)?;
     let master = all.iter().find(|other| other.address == group.address)?;
-    let most = master.number("maxmemory")?;
-    (most == 0 || most > own).then(|| {
+    let master_limit = master.number("maxmemory")?;
+    (master_limit == 0 || master_limit > own).then(|| {
         Finding::new(
             "less-memory",
             &server.address,

@@ -10,7 +10,7 @@ use crate::model::fitness::Defects;
 
 use super::{Access, Finding, Surveyed};
 
-const NEEDED: [&str; 6] = [
+const REQUIRED_COMMANDS: [&str; 6] = [
     "MULTI",
     "SLAVEOF",
     "INFO",
@@ -51,7 +51,7 @@ pub fn faults(group: &Group, servers: &[Surveyed]) -> Vec<Finding> {
         for (command, error) in server
             .refused
             .iter()
-            .filter(|(command, _)| NEEDED.contains(&command.as_str()))
+            .filter(|(command, _)| REQUIRED_COMMANDS.contains(&command.as_str()))
         {
             if error.starts_with("NOPERM") || error.starts_with("ERR") {
                 add(
@@ -210,7 +210,7 @@ fn cannot_confirm(group: &Group, servers: &[Surveyed]) -> bool {
 ///
 /// # Errors
 /// Everything that makes the group unsuitable.
-pub fn enable(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Result<Ledger, Vec<Finding>> {
+pub fn enable(group: &Group, servers: &[Surveyed], min_replicas: usize) -> Result<Ledger, Vec<Finding>> {
     let name = &group.name;
     let (mut found, mut receipts) = (faults(group, servers), Receipts::new());
     let master = servers
@@ -218,7 +218,7 @@ pub fn enable(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Res
         .find(|server| server.address == group.address)
         .map(|server| &server.report)
         .filter(|master| master.role == Some(ReportedRole::Master));
-    if group.replicas.len() < least_replicas {
+    if group.replicas.len() < min_replicas {
         found.push(finding(
             name,
             "it has fewer than two replicas",
@@ -248,7 +248,7 @@ pub fn enable(group: &Group, servers: &[Surveyed], least_replicas: usize) -> Res
                 "ACL SETUSER <auth-user> +config|get",
             );
         }
-        if server.is("replica-priority", "0") {
+        if server.has_config("replica-priority", "0") {
             add("it has priority 0", "CONFIG SET replica-priority 100");
         }
         if *address == group.address {

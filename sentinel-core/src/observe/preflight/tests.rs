@@ -104,7 +104,7 @@ fn each_fault_is_found_and_nothing_else() {
         (|w| w.set(1, "min-replicas-to-write", "2"), "min-replicas"),
         (|w| w.set(1, "replica-read-only", "no"), "writable-replica"),
         (|w| w.set(1, "repl-timeout", "5"), "repl-timeout"),
-        (|w| w.servers[1].clock_off_ms = -60_000, "clock"),
+        (|w| w.servers[1].clock_skew_ms = -60_000, "clock"),
         (|w| w.set(1, "maxmemory", "1000"), "less-memory"),
         (
             |w| (1..3).for_each(|server| w.set(server, "replica-priority", "0")),

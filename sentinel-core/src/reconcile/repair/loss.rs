@@ -35,7 +35,7 @@ pub(super) fn count(cx: &mut Context<'_>, reply: &Reply<'_>) {
             .filter(|plan| plan.old_address == *reply.server)
         && let Some(bytes) = lost_bytes(cx, before)
     {
-        cx.work.repairs.counted = Some((plan.failover_epoch, bytes));
+        cx.work.repairs.unrecorded_loss = Some((plan.failover_epoch, bytes));
     }
 }
 
@@ -93,7 +93,7 @@ pub(crate) fn at_close(cx: &Context<'_>, plan: &Plan, bound: &LossBound) -> Opti
             (!facts.has_current_snapshot || facts.silent_since.is_some())
                 && (facts.run_id != *run_id || recorded.is_some_and(|record| record.run_id != *run_id))
         });
-    match cx.work.repairs.counted {
+    match cx.work.repairs.unrecorded_loss {
         Some((failover_epoch, bytes)) if failover_epoch == plan.failover_epoch => Some(bytes),
         _ => bound.bytes.filter(|_| !may_take_writes && !is_void),
     }
@@ -101,7 +101,7 @@ pub(crate) fn at_close(cx: &Context<'_>, plan: &Plan, bound: &LossBound) -> Opti
 
 /// Commits a loss that was counted after its plan had closed.
 pub(super) fn record(cx: &mut Context<'_>) {
-    let Some((failover_epoch, bytes)) = cx.work.repairs.counted else {
+    let Some((failover_epoch, bytes)) = cx.work.repairs.unrecorded_loss else {
         return;
     };
     let closed = cx
@@ -116,6 +116,6 @@ pub(super) fn record(cx: &mut Context<'_>) {
             bytes,
         });
     } else {
-        cx.work.repairs.counted = None;
+        cx.work.repairs.unrecorded_loss = None;
     }
 }

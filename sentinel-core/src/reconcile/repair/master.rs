@@ -6,10 +6,10 @@
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
-use super::repeat;
+use super::send_throttled;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::restart::{Verdict, verdict};
-use crate::decide::data::selection::is_to_serve_again;
+use crate::decide::data::selection::should_restore_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::model::instance::ReplicationLink;
 use crate::reconcile::context::Context;
@@ -20,11 +20,11 @@ const REPORT_WITHIN_MS: u64 = 10_000;
 
 pub(super) fn step(cx: &mut Context<'_>) {
     if let Some(change) = change(cx) {
-        let again = repeat(cx, &cx.group.address, change);
+        let again = send_throttled(cx, &cx.group.address, change);
         cx.wake_at(again);
     }
-    for replica in exposed(cx) {
-        repeat(cx, replica, RoleChange::Park);
+    for replica in replicas_at_risk(cx) {
+        send_throttled(cx, replica, RoleChange::Park);
     }
 }
 
@@ -44,7 +44,7 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
         .filter(|report| report.role == ReportedRole::Replica)
         && (cx.now.ms_since(report.role_since) >= REPORT_WITHIN_MS
             || all_have_reported(cx, report.role_since))
-        && is_to_serve_again(&cx.view(), &cx.select(&[], report.role_since))
+        && should_restore_master(&cx.view(), &cx.select(&[], report.role_since))
     {
         return Some(RoleChange::StepUp);
     }
@@ -79,7 +79,7 @@ fn all_have_reported(cx: &Context<'_>, since: MonoTime) -> bool {
 
 /// Replicas with data that are not promoted yet, because an unreachable server may have more. They try to reach the master once a
 /// second, and would copy it before any sentinel could see that it came back with less.
-fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
+fn replicas_at_risk<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
     if !cx.group.options.data_park || cx.observations.odown.since().is_none() {
         return Vec::new();
     }
@@ -91,10 +91,10 @@ fn exposed<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
             && view.has_data(replica)
             && report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Down)
     };
-    let exposed: Vec<&HostPort> = cx.group.replicas.keys().filter(seeks_master).collect();
-    if exposed.is_empty() || cx.select(&[], cx.now).awaited.is_empty() {
+    let at_risk: Vec<&HostPort> = cx.group.replicas.keys().filter(seeks_master).collect();
+    if at_risk.is_empty() || cx.select(&[], cx.now).awaited.is_empty() {
         Vec::new()
     } else {
-        exposed
+        at_risk
     }
 }

@@ -35,9 +35,9 @@ pub(super) struct Repairs {
     /// Replicas that show a `reconf` flag.
     flagged: BTreeSet<HostPort>,
     /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
-    held: BTreeMap<HostPort, Option<MonoTime>>,
+    data_held: BTreeMap<HostPort, Option<MonoTime>>,
     /// The failover epoch and the bytes of a loss that the log does not have yet.
-    counted: Option<(u64, u64)>,
+    unrecorded_loss: Option<(u64, u64)>,
 }
 
 /// The attempts to reconfigure one server.
@@ -57,8 +57,11 @@ impl Attempt {
 }
 
 impl Repairs {
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.attempts.is_empty() && !self.is_needed && self.held.is_empty() && self.counted.is_none()
+    pub(super) fn is_idle(&self) -> bool {
+        self.attempts.is_empty()
+            && !self.is_needed
+            && self.data_held.is_empty()
+            && self.unrecorded_loss.is_none()
     }
 }
 
@@ -80,27 +83,30 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     };
     if !cx.group.replicas.keys().any(is_wrong) {
         cx.work.repairs.attempts.clear();
-        return cx.work.repairs.held.clear();
+        return cx.work.repairs.data_held.clear();
     }
     let since = *cx.work.repairs.neglected_since.insert(since.unwrap_or(cx.now));
-    if cx.not_before(Some(since.plus(cx.allow(NEGLECTED_MS)))).is_ok() {
+    if cx
+        .not_before(Some(since.plus(cx.with_slack(NEGLECTED_MS))))
+        .is_ok()
+    {
         sync::maintain(cx);
         replicas::step(cx);
     }
 }
 
 /// Handles every reply whose guard holds, including those during a failover.
-pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
-    sync::take(cx, reply);
+pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
+    sync::on_reply(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {
         loss::count(cx, reply);
-        replicas::take(cx, reply);
+        replicas::on_reply(cx, reply);
     }
 }
 
 /// Sends a role change, unless the server got one a moment ago. Returns when it may get the next.
-fn repeat(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
-    let again = cx.now.plus(cx.allow(REPEAT_MS));
+fn send_throttled(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
+    let again = cx.now.plus(cx.with_slack(REPEAT_MS));
     let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
     if let Some(at) = attempt.not_before.filter(|at| *at > cx.now) {
         return at;

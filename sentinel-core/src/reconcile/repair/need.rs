@@ -15,7 +15,7 @@ pub(crate) enum Need {
     /// It replicates from the master, and its link is up.
     Nothing,
     /// Its link to the master is not up yet.
-    Patience,
+    AwaitLink,
     /// It is a master.
     Demotion,
     /// It replicates from another master.
@@ -27,7 +27,7 @@ pub(crate) enum Need {
     /// It is an unrelated server, and is left alone.
     Foreign,
     /// It would lose data that the master lacks, and is left alone until an operator decides.
-    Held(&'static str),
+    DataHeld(&'static str),
 }
 
 /// What each replica needs, restricted to what the data safety rules allow.
@@ -36,11 +36,11 @@ pub(crate) fn needs(cx: &Context<'_>) -> Vec<(HostPort, Need)> {
     let mut view = None;
     let mut permitted = |replica: &HostPort, need: Need| match &cx.group.ledger {
         Some(ledger) => super::sync::need(cx, ledger, replica, need),
-        None if !matches!(need, Need::Demotion | Need::Correction | Need::Patience) => need,
+        None if !matches!(need, Need::Demotion | Need::Correction | Need::AwaitLink) => need,
         None => match overwrite(view.get_or_insert_with(|| cx.view()), replica) {
-            Overwrite::Wait if need != Need::Patience => Need::Unknown,
+            Overwrite::Wait if need != Need::AwaitLink => Need::Unknown,
             Overwrite::Unrelated => Need::Foreign,
-            other => other.held().map_or(need, Need::Held),
+            other => other.protection_text().map_or(need, Need::DataHeld),
         },
     };
     let replicas = cx.group.replicas.keys();
@@ -92,7 +92,7 @@ pub(crate) fn reported(
         (Some(followed), _) if followed != master => Need::Correction,
         (Some(_), ReplicationLink::Up) => return Need::Nothing,
         // It is not connected yet, or its master's name is being resolved.
-        _ => return Need::Patience,
+        _ => return Need::AwaitLink,
     };
     if facts.class == EvidenceClass::Loading {
         Need::Loading

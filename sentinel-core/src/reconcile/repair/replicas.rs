@@ -7,12 +7,12 @@ use sentinel_proto::peer::PROTECTION_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::{Need, needs};
-use super::{Attempt, repeat, sync};
+use super::{Attempt, send_throttled, sync};
 use crate::commit::Command;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::protection::{Overwrite, left_alone_until, overwrite};
 use crate::decide::groups::{GroupsEffect, Reconf};
-use crate::observe::repair_delay::{enabled_at, is_followed};
+use crate::observe::repair_delay::{enabled_at, has_linked_replica};
 use crate::operation::OperationResult;
 use crate::reconcile::context::{Context, Flow, Reply};
 
@@ -40,13 +40,13 @@ pub(super) fn step(cx: &mut Context<'_>) {
         return sync::attach(cx, &needs);
     }
     for (replica, need) in &needs {
-        if matches!(need, Need::Held(_)) || cx.group.lineage.protected.contains_key(replica) {
+        if matches!(need, Need::DataHeld(_)) || cx.group.lineage.protected.contains_key(replica) {
             protect(cx, replica);
         } else if *need == Need::Nothing {
             cx.work.repairs.attempts.remove(replica);
         } else if matches!(need, Need::Demotion | Need::Correction) && await_grace(cx, replica, *need).is_ok()
         {
-            follow(cx, replica, *need, false);
+            send_replicaof(cx, replica, *need, false);
         }
     }
 }
@@ -60,7 +60,7 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
         _ => Some(replica),
     };
     // The file of a sentinel that has not joined yet may name a newer master, unless these sentinels have seen the replica in sync.
-    let has_rival = rival.is_some_and(|rival| is_followed(rival, cx.observations.instances.values()));
+    let has_rival = rival.is_some_and(|rival| has_linked_replica(rival, cx.observations.instances.values()));
     if has_rival || !cx.group.lineage.servers.contains_key(replica) {
         cx.not_before(enabled_at(
             cx.group,
@@ -91,7 +91,7 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
 }
 
 /// Sends `REPLICAOF <master>`, with `CLIENT UNPAUSE` if `resume_writes`.
-pub(crate) fn follow(cx: &mut Context<'_>, replica: &HostPort, need: Need, resume_writes: bool) {
+pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Need, resume_writes: bool) {
     let not_before = cx
         .work
         .repairs
@@ -109,7 +109,7 @@ pub(crate) fn follow(cx: &mut Context<'_>, replica: &HostPort, need: Need, resum
     );
     attempt.not_before = Some(
         cx.now
-            .plus(doubled(RETRY_MS, attempt, RETRY_MAX_MS).saturating_add(cx.slack_ms)),
+            .plus(backoff_ms(RETRY_MS, attempt, RETRY_MAX_MS).saturating_add(cx.slack_ms)),
     );
     attempt.tries = attempt.tries.saturating_add(1);
     if in_plan && attempt.stage.is_none() {
@@ -124,12 +124,12 @@ pub(crate) fn follow(cx: &mut Context<'_>, replica: &HostPort, need: Need, resum
     cx.publish(name, replica);
 }
 
-fn doubled(ms: u64, attempt: &Attempt, max_ms: u64) -> u64 {
+fn backoff_ms(ms: u64, attempt: &Attempt, max_ms: u64) -> u64 {
     ms.saturating_mul(1 << attempt.tries.min(6)).min(max_ms)
 }
 
 /// Handles the reply to `REPLICAOF`.
-pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let attempt = cx.work.repairs.attempts.entry(reply.server.clone()).or_default();
     // The replica is not synchronising, so it does not count against `parallel-syncs`.
     if !matches!(
@@ -140,10 +140,10 @@ pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
     }
     let delay_ms = match reply.result {
         OperationResult::Refused(text) if text.starts_with("ERR ") || text.starts_with("NOPERM") => {
-            doubled(RETRY_MS, attempt, REFUSED_RETRY_MAX_MS)
+            backoff_ms(RETRY_MS, attempt, REFUSED_RETRY_MAX_MS)
         }
         result if result.is_answer() => return,
-        _ => doubled(100, attempt, RETRY_MAX_MS),
+        _ => backoff_ms(100, attempt, RETRY_MAX_MS),
     };
     attempt.not_before = Some(cx.now.plus(delay_ms));
 }
@@ -169,7 +169,7 @@ pub(crate) fn clear_flags(cx: &mut Context<'_>) {
 fn protect(cx: &mut Context<'_>, server: &HostPort) {
     let view = cx.view();
     let protection = match overwrite(&view, server) {
-        _ if cx.node.state.understood < PROTECTION_SINCE => return,
+        _ if cx.node.state.log_version < PROTECTION_SINCE => return,
         Overwrite::Protect(protection) => Some(protection),
         Overwrite::Allowed => None,
         Overwrite::Wait | Overwrite::Unrelated | Overwrite::Disputed => return,
@@ -185,16 +185,16 @@ fn protect(cx: &mut Context<'_>, server: &HostPort) {
             protection,
         });
     } else if protection.is_some() && !view.is_fenced(server) {
-        repeat(cx, server, RoleChange::Protect);
+        send_throttled(cx, server, RoleChange::Protect);
     }
 }
 
 /// Publishes `+data-held` and `-data-held`.
 pub(crate) fn announce_held(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     for (replica, need) in needs {
-        let held = &mut cx.work.repairs.held;
+        let held = &mut cx.work.repairs.data_held;
         match need {
-            Need::Held(why) => {
+            Need::DataHeld(why) => {
                 let due = held
                     .entry(replica.clone())
                     .or_insert(Some(cx.now.plus(HELD_GRACE_MS)));

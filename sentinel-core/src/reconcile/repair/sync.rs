@@ -52,7 +52,7 @@ pub(crate) struct LedgerWork {
 
 impl LedgerWork {
     /// Discards the replies when the scope changes.
-    pub(crate) fn follow(work: &mut Option<Box<Self>>, group: &Group) {
+    pub(crate) fn follow_log(work: &mut Option<Box<Self>>, group: &Group) {
         let scope = group.ledger.as_ref().map(|ledger| {
             match group.plan.as_deref().filter(|_| group.is_replacing_master()) {
                 Some(plan) => Scope::Plan {
@@ -121,7 +121,7 @@ pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
 pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     for (replica, need) in needs {
         if matches!(need, Need::Demotion | Need::Correction) {
-            replicas::follow(cx, replica, *need, false);
+            replicas::send_replicaof(cx, replica, *need, false);
         } else if matches!(need, Need::Nothing | Need::Foreign) && cx.group.plan.is_none() {
             cx.work.repairs.attempts.remove(replica);
         }
@@ -132,7 +132,7 @@ pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
 /// sentinel supports them, even if a failover begins before the committed ledger does.
 pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
     let mut ledger = ledger.clone();
-    if cx.node.state.understood >= STRAYS_SINCE {
+    if cx.node.state.log_version >= STRAYS_SINCE {
         ledger.strays.get_or_insert_default();
     }
     ledger
@@ -211,7 +211,7 @@ pub(super) fn need(cx: &Context<'_>, ledger: &Ledger, replica: &HostPort, report
     }
 }
 
-pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let Some(work) = &mut cx.work.ledger else { return };
     let (server, report) = (reply.server, reply.report());
     let delay_ms = match reply.parts() {

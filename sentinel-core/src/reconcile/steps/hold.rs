@@ -33,7 +33,7 @@ pub(crate) fn step(cx: &mut Context<'_>) -> Flow {
         let grace_ms = GRACE_MS.min(cx.group.options.failover_timeout_ms / 10);
         cx.not_before(Some(cx.work.term.started.plus(grace_ms)))?;
     }
-    let (failover_epoch, _) = cx.work.term.of;
+    let (failover_epoch, _) = cx.work.term.id;
     if cx
         .work
         .hold

@@ -19,9 +19,9 @@ pub(crate) const LONGEST_PAUSE_MS: u64 = 4_500;
 /// Offsets are compared this often while writes are paused.
 pub(crate) const OFFSET_POLL_MS: u64 = 3;
 /// An earlier pause up to this age is continued.
-const JOIN_WITHIN_MS: u64 = 2_000;
+const CONTINUE_WITHIN_MS: u64 = 2_000;
 /// An earlier pause that cannot be ended is waited out for this long.
-const REST_MS: u64 = 5_000;
+const WAIT_OUT_MS: u64 = 5_000;
 /// A shorter pause is not worth starting.
 const SHORTEST_PAUSE_MS: u64 = 2_000;
 
@@ -56,13 +56,15 @@ enum Next {
 
 fn next(earlier: Earlier, longest_ms: u64, now: MonoTime) -> Next {
     match earlier {
-        Earlier::Since(since) if now.ms_since(since) <= JOIN_WITHIN_MS => Next::PauseFor(
+        Earlier::Since(since) if now.ms_since(since) <= CONTINUE_WITHIN_MS => Next::PauseFor(
             longest_ms
                 .saturating_sub(now.ms_since(since))
                 .max(SHORTEST_PAUSE_MS.min(longest_ms)),
         ),
         Earlier::Possible | Earlier::Since(_) => Next::EndFirst,
-        Earlier::Stuck(since) if now.ms_since(since) < REST_MS => Next::WaitUntil(since.plus(REST_MS)),
+        Earlier::Stuck(since) if now.ms_since(since) < WAIT_OUT_MS => {
+            Next::WaitUntil(since.plus(WAIT_OUT_MS))
+        }
         Earlier::None | Earlier::Stuck(_) => Next::PauseFor(longest_ms),
     }
 }
@@ -114,7 +116,7 @@ impl Pause {
     }
 
     /// Returns the catch-up that a new pause begins, if the master has reported its offset.
-    pub(crate) fn take(&mut self, cx: &Context<'_>, reply: &Reply<'_>) -> Option<CatchUp> {
+    pub(crate) fn on_reply(&mut self, cx: &Context<'_>, reply: &Reply<'_>) -> Option<CatchUp> {
         use OperationResult::{Denied, Done, Refused, Unanswered, Unreachable};
         match reply.parts() {
             (Operation::PauseWrites { ms, .. }, Done { .. }) => {
@@ -190,7 +192,7 @@ impl CatchUp {
     }
 
     /// Handles a replica's reply to ROLE or INFO.
-    pub(crate) fn take(&mut self, reply: &Reply<'_>) -> Progress {
+    pub(crate) fn on_reply(&mut self, reply: &Reply<'_>) -> Progress {
         let progress = self.progress(reply.role(), reply.report());
         if progress == Progress::Reached && !self.is_reached_by(reply.server) {
             self.reached_by.push(reply.server.clone());
@@ -271,9 +273,11 @@ mod tests {
             for age in 0..20_000 {
                 let is_stuck = matches!(earlier, Earlier::Stuck(_));
                 match at(age, earlier) {
-                    Next::PauseFor(ms) => assert!(age + ms <= LONGEST_PAUSE_MS || is_stuck && age >= REST_MS),
+                    Next::PauseFor(ms) => {
+                        assert!(age + ms <= LONGEST_PAUSE_MS || is_stuck && age >= WAIT_OUT_MS)
+                    }
                     Next::EndFirst => assert!(!is_stuck),
-                    Next::WaitUntil(time) => assert_eq!((time, is_stuck), (since.plus(REST_MS), true)),
+                    Next::WaitUntil(time) => assert_eq!((time, is_stuck), (since.plus(WAIT_OUT_MS), true)),
                 }
             }
         }

@@ -21,7 +21,7 @@ use crate::time::MonoTime;
 /// An unreachable replica is given up after this long, if there is another.
 const GIVE_UP_MS: u64 = 500;
 /// A promotion that could not be sent for this long is considered again, because other replicas may have more by then.
-const COMMAND_STANDS_MS: u64 = 500;
+const COMMAND_VALID_MS: u64 = 500;
 /// A server that has reconnected reports its `run_id` within this time.
 const IDENTIFY_MS: u64 = 2_500;
 
@@ -201,7 +201,7 @@ impl Promotion {
             && facts.is_some_and(|f| {
                 !f.has_current_snapshot
                     && f.connected
-                    && cx.now.ms_since(f.class_since) < cx.allow(IDENTIFY_MS)
+                    && cx.now.ms_since(f.class_since) < cx.with_slack(IDENTIFY_MS)
             })
         {
             return cx.wait(REEVALUATE_MS);
@@ -226,7 +226,7 @@ impl Promotion {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         // Paused clients do not wait for a replica that refuses.
-        if self.objection == Some(Objection::Refused) && plan.cause.revokes()
+        if self.objection == Some(Objection::Refused) && plan.cause.is_forced()
             || cx.now.ms_since(started) > cx.group.options.failover_timeout_ms
         {
             return Err(Stop::Abort(PlanOutcome::ReplicaTimeout));
@@ -257,7 +257,7 @@ impl Promotion {
         };
         let not_after = comparison
             .valid_until
-            .or_else(|| may_choose(plan).then(|| cx.now.plus(cx.allow(COMMAND_STANDS_MS))));
+            .or_else(|| may_choose(plan).then(|| cx.now.plus(cx.with_slack(COMMAND_VALID_MS))));
         if cx.change_role(&self.replica, change, not_after) {
             self.status_before = std::mem::replace(&mut self.status, Status::Unknown);
             announce(cx, &self.replica);
@@ -267,7 +267,7 @@ impl Promotion {
 
     /// Handles any reply before the switch. A read that finds a master counts as a promotion only if `trusts_reads`; otherwise the
     /// monitor, which also knows the process, decides.
-    pub(crate) fn take(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, trusts_reads: bool) {
+    pub(crate) fn on_reply(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>, trusts_reads: bool) {
         use OperationResult::{Denied, Done, Refused, Unanswered};
         let (operation, result) = reply.parts();
         if matches!(result, Unanswered(_))
@@ -279,7 +279,7 @@ impl Promotion {
         match (operation, result) {
             (Operation::ReadAll, _) => {}
             (_, Denied(_)) => self.backoff.retry(cx.now),
-            (Operation::Promote { .. }, _) => self.take_promotion(cx, reply),
+            (Operation::Promote { .. }, _) => self.on_promote_reply(cx, reply),
             (Operation::CutConnections { .. }, _) if reply.is_lost() => self.backoff.fail(cx.now),
             (Operation::PauseWrites { .. } | Operation::ResumeWrites, _) if reply.is_lost() => {
                 self.backoff.retry(cx.now)
@@ -316,7 +316,7 @@ impl Promotion {
         }
     }
 
-    fn take_promotion(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
+    fn on_promote_reply(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {
         if !self.is_promoted() {
             self.status = match reply.result {
                 OperationResult::Unanswered(_) => Status::Unknown,

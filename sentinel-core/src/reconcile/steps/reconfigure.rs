@@ -18,7 +18,7 @@ use crate::reconcile::repair::{loss, replicas, sync};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` also closes the monitor's connection, so a replica may appear unreachable for this long afterwards.
-const RECONNECT_PATIENCE_MS: u64 = 1_500;
+const RECONNECT_TIMEOUT_MS: u64 = 1_500;
 /// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
 const RESTART_MS: u64 = 50;
 const RELEASE_RETRY_MS: u64 = 200;
@@ -58,7 +58,7 @@ impl Reconfiguration {
         let is_hopeless = || {
             cx.facts(&cx.group.address)
                 .is_some_and(|facts| facts.sdown_since.is_some())
-                || verdict(&cx.view()).is_some_and(Verdict::replaces)
+                || verdict(&cx.view()).is_some_and(Verdict::needs_failover)
                 || cx.now.ms_since(self.since) > cx.group.options.failover_timeout_ms
         };
         let outcome = match is_releasing || needs.iter().any(|(replica, need)| is_awaited(cx, replica, *need))
@@ -77,9 +77,9 @@ impl Reconfiguration {
         );
     }
 
-    pub(crate) fn take(&mut self, cx: &Context<'_>, plan: &Plan, reply: &Reply<'_>) {
+    pub(crate) fn on_reply(&mut self, cx: &Context<'_>, plan: &Plan, reply: &Reply<'_>) {
         match (&reply.command.operation, &mut self.releases) {
-            (Operation::Release { .. }, Some(releases)) => releases.take(cx, reply),
+            (Operation::Release { .. }, Some(releases)) => releases.on_reply(cx, reply),
             (Operation::Follow { .. }, _)
                 if *reply.server == plan.old_address && loss::voids_estimate(cx, reply) =>
             {
@@ -108,7 +108,7 @@ impl Reconfiguration {
             };
             let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
             if is_due && cx.cancel_late_commands(plan, replica).is_ok() {
-                replicas::follow(cx, replica, need, is_paused);
+                replicas::send_replicaof(cx, replica, need, is_paused);
             }
         }
     }
@@ -144,10 +144,10 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
     let attempt = cx.work.repairs.attempts.get(replica);
     let is_given_up = attempt.is_some_and(|attempt| attempt.stage == Some(Reconf::Done));
     let is_reconnecting = attempt.is_some_and(|attempt| {
-        attempt.stage.is_some() && cx.now.ms_since(attempt.sent_at) < cx.allow(RECONNECT_PATIENCE_MS)
+        attempt.stage.is_some() && cx.now.ms_since(attempt.sent_at) < cx.with_slack(RECONNECT_TIMEOUT_MS)
     });
     match need {
-        Need::Nothing | Need::Loading | Need::Foreign | Need::Held(_) => false,
+        Need::Nothing | Need::Loading | Need::Foreign | Need::DataHeld(_) => false,
         Need::Unknown => {
             !is_given_up
                 && (is_reconnecting
@@ -155,7 +155,7 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
                         .facts(replica)
                         .is_some_and(|facts| facts.is_reachable(cx.now, 1_000)))
         }
-        Need::Patience => !is_given_up,
+        Need::AwaitLink => !is_given_up,
         Need::Demotion | Need::Correction => true,
     }
 }
@@ -164,7 +164,7 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
 fn announce_progress(cx: &mut Context<'_>, replica: &HostPort, need: Need) {
     while let Some(attempt) = cx.work.repairs.attempts.get_mut(replica) {
         let (name, stage) = match (attempt.stage, need) {
-            (Some(Reconf::Sent), Need::Patience | Need::Nothing) => {
+            (Some(Reconf::Sent), Need::AwaitLink | Need::Nothing) => {
                 (EventName::SlaveReconfInprog, Reconf::InProgress)
             }
             (Some(Reconf::InProgress), Need::Nothing) => (EventName::SlaveReconfDone, Reconf::Done),
@@ -222,7 +222,7 @@ impl Releases {
     }
 
     /// An old master that refuses because it is still a master is demoted like any other.
-    pub(crate) fn take(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
+    pub(crate) fn on_reply(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
         match reply.result.is_answer() {
             true => self.skip(reply.server),
             false => self.not_before = Some(cx.now.plus(RELEASE_RETRY_MS)),

@@ -72,7 +72,7 @@ fn percent(catch_up: &CatchUp, percent: u64) -> u64 {
 
 fn deadline(cx: &Context<'_>, catch_up: &CatchUp, share: u64) -> MonoTime {
     catch_up.answered.plus(
-        cx.allow(percent(catch_up, share))
+        cx.with_slack(percent(catch_up, share))
             .min(percent(catch_up, CERTAIN_PERCENT)),
     )
 }
@@ -301,7 +301,7 @@ impl Revocation {
     }
 
     /// Handles a reply, and passes it to the promotion. `rollback` is the outcome of a rollback in progress; returns its new value.
-    pub(crate) fn take(
+    pub(crate) fn on_reply(
         &mut self,
         cx: &mut Context<'_>,
         promotion: &mut Promotion,
@@ -309,12 +309,12 @@ impl Revocation {
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
         use OperationResult::{Denied, Done, Refused, Unfit, Unreachable};
-        promotion.take(
+        promotion.on_reply(
             cx,
             reply,
             rollback.is_some() || matches!(self.stage, Stage::Comparing(_)),
         );
-        let paused = self.pause.take(cx, reply);
+        let paused = self.pause.on_reply(cx, reply);
         if let (Operation::PauseWrites { disk_test, .. }, result) = reply.parts() {
             promotion.is_disk_tested =
                 matches!(result, Done { .. }) && disk_test.as_ref() == Some(&promotion.replica);
@@ -369,7 +369,7 @@ impl Revocation {
     /// Records the replica's position. Once it is final, the promotion need not wait.
     fn compare(&mut self, promotion: &mut Promotion, reply: &Reply<'_>) {
         if let Stage::Comparing(catch_up) = &mut self.stage
-            && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.take(reply)
+            && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.on_reply(reply)
         {
             promotion.has_diverged |= progress == Progress::Diverged;
             promotion.backoff.not_before = None;

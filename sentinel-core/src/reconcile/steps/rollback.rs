@@ -16,7 +16,7 @@ use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, WAIT};
 use crate::time::MonoTime;
 
 /// A promoted replica whose data cannot be compared for this long stays a master.
-const COMPARE_PATIENCE_MS: u64 = 3_000;
+const COMPARE_TIMEOUT_MS: u64 = 3_000;
 
 /// The progress in making a promoted replica a replica again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -94,7 +94,7 @@ fn demote_replica(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) 
     promotion.demotion = Demotion::Since(since);
     match overwrite(&cx.view(), replica) {
         Overwrite::Allowed => cx.change_role(replica, RoleChange::TakeBack, None),
-        Overwrite::Wait if cx.now.ms_since(since) < cx.allow(COMPARE_PATIENCE_MS) => {
+        Overwrite::Wait if cx.now.ms_since(since) < cx.with_slack(COMPARE_TIMEOUT_MS) => {
             cx.send(replica, Operation::ReadAll)
         }
         _ => {

@@ -24,9 +24,9 @@ use crate::time::MonoTime;
 /// On a local network, a choice waits this long for a replica's reply if another replica qualifies.
 const REPLY_WITHIN_MS: u64 = 200;
 /// The plan is closed if no replica qualifies for this long.
-const NO_REPLICA_PATIENCE_MS: u64 = 1_000;
+const NO_REPLICA_TIMEOUT_MS: u64 = 1_000;
 /// A choice that is older than this is checked again.
-const CHOICE_STANDS_MS: u64 = 300;
+const CHOICE_FRESH_MS: u64 = 300;
 /// A sentinel that has just started waits this long for each replica's first report.
 const FIRST_REPORT_MS: u64 = 1_000;
 
@@ -136,28 +136,28 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
     let untouched = replaced
         .filter(|_| is_own && !cx.work.term.has_sent() && failed.is_some_and(|failed| !failed.is_unfit()));
     for Refusal { replica, reason } in &mut selection.refused {
-        let was_untouched = plan.failed.contains(replica) && !plan.may_have_sent(replica);
+        let was_untouched = plan.failed.contains(replica) && !plan.may_have_promoted(replica);
         if *reason == RefusalReason::PromotionFailed && (was_untouched || untouched == Some(replica)) {
             *reason = RefusalReason::RankedLower;
         }
     }
     let waited_ms = cx.now.ms_since(started);
-    let patience_ms = match cx.has_slow_candidate(&selection) {
+    let timeout_ms = match cx.has_slow_candidate(&selection) {
         true => silence_ms(cx.group.options.down_after_ms),
-        false => NO_REPLICA_PATIENCE_MS,
+        false => NO_REPLICA_TIMEOUT_MS,
     };
     if selection
         .refused
         .iter()
         .any(|r| r.reason == RefusalReason::StaleReport)
         && waited_ms < reply_within_ms(cx)
-        || selection.chosen.is_none() && waited_ms < cx.allow(patience_ms)
-        || selection.is_early(&cx.view())
+        || selection.chosen.is_none() && waited_ms < cx.with_slack(timeout_ms)
+        || selection.awaits_report(&cx.view())
     {
         cx.wake_in(REEVALUATE_MS);
         return false;
     }
-    let Some((replica, refused)) = cx.observations.for_the_plan(cx.group, selection) else {
+    let Some((replica, refused)) = cx.observations.plan_choice(cx.group, selection) else {
         cx.close(plan, PlanOutcome::NoGoodReplica);
         return false;
     };
@@ -178,9 +178,9 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
 
 /// Whether the choice is recent enough to need no recheck. An inherited one never is, because the old master may have accepted
 /// writes while the plan had no leader.
-fn choice_stands(cx: &Context<'_>, plan: &Plan) -> bool {
+fn is_choice_fresh(cx: &Context<'_>, plan: &Plan) -> bool {
     let chosen = plan.timeline.iter().rfind(|(step, _)| *step == Step::Chosen);
-    chosen.is_some_and(|(_, at)| cx.wall.0.abs_diff(at.0) <= CHOICE_STANDS_MS) && !cx.work.term.is_inherited
+    chosen.is_some_and(|(_, at)| cx.wall.0.abs_diff(at.0) <= CHOICE_FRESH_MS) && !cx.work.term.is_inherited
 }
 
 /// Replaces a promoted replica that no client has written to, if the old master has meanwhile given more to another replica and
@@ -193,7 +193,7 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
     let is_untried = |f: &InstanceFacts| {
         f.snapshot.is_none() && matches!(f.class, EvidenceClass::Unknown | EvidenceClass::Alive)
     };
-    if cx.now.ms_since(cx.node.started) < cx.allow(FIRST_REPORT_MS)
+    if cx.now.ms_since(cx.node.started) < cx.with_slack(FIRST_REPORT_MS)
         && replicas().any(|other| cx.facts(other).is_none_or(is_untried))
     {
         return cx.wait(ASK_AGAIN_MS);
@@ -204,7 +204,7 @@ pub(crate) fn confirm(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promoti
             && cx.facts(other).is_some_and(|facts| facts.priority > 0)
             && trails(&view, replica, other)
     };
-    let is_overtaken = !choice_stands(cx, plan)
+    let is_overtaken = !is_choice_fresh(cx, plan)
         && cx.facts(replica).and_then(InstanceFacts::role) == Some(ReportedRole::Master)
         && view.snapshot(&plan.old_address).is_none()
         && view
@@ -239,7 +239,7 @@ pub(super) fn reselect(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promot
     if needs_new_plan(cx, plan, replica) {
         return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
     }
-    if choice_stands(cx, plan) {
+    if is_choice_fresh(cx, plan) {
         return Ok(());
     }
     refresh_reports(cx)?;
@@ -275,15 +275,15 @@ fn keep_or_replace(
                 && view.snapshot(replica).is_some()
                 && view.loss(replica, other) != Loss::None
     };
-    let is_held_with_more = |r: &Refusal| r.reason == Awaiting && trails(&view, replica, &r.replica);
+    let is_waiting_with_more = |r: &Refusal| r.reason == Awaiting && trails(&view, replica, &r.replica);
     // Without a known run ID, the promotion would apply to any process at that address, whatever its data.
     let is_unknown = is_silent && cx.work.candidates.run_id(replica).is_none() && !view.are_rules_off();
     match &selection.chosen {
         Some(best) if best != replica && is_better(best) => replace(cx, plan, promotion),
-        None if selection.refused.iter().any(is_held_with_more) => {
+        None if selection.refused.iter().any(is_waiting_with_more) => {
             Err(Stop::Abort(PlanOutcome::NoGoodReplica))
         }
-        _ if is_unknown || selection.is_early_for(replica, &view) => cx.wait(ASK_AGAIN_MS),
+        _ if is_unknown || selection.awaits_report_for(replica, &view) => cx.wait(ASK_AGAIN_MS),
         _ => Ok(()),
     }
 }

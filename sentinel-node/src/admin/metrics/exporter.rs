@@ -8,7 +8,12 @@ use crate::clients::info;
 use crate::views::instances::Reader;
 
 pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
-    page.single("masters", "gauge", "Monitored masters.", reader.listed().count());
+    page.single(
+        "masters",
+        "gauge",
+        "Monitored masters.",
+        reader.monitored_groups().count(),
+    );
     page.single("tilt", "gauge", "In TILT mode.", u8::from(reader.view.in_tilt()));
     page.single(
         "scripts_queue_length",
@@ -17,7 +22,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         reader.view.scripts.load().len(),
     );
     let all: Vec<_> = reader
-        .listed()
+        .monitored_groups()
         .map(|group| (group, reader.announced(&group.address).to_string()))
         .collect();
     page.family("master_status", "gauge", "1 = ok.");

@@ -24,7 +24,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     );
     for explained in all {
         let reason = explained.obstacle.as_ref().map(Obstacle::name);
-        unless(
+        sample_with_reason(
             page,
             "master_can_failover",
             &[("master", explained.master.as_str())],
@@ -50,7 +50,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
         });
         for (replica, reason) in forecast.target.iter().map(|target| (target, None)).chain(refused) {
             let labels = [("master", master.as_str()), ("server", &replica.to_string())];
-            unless(page, "replica_eligible", &labels, reason);
+            sample_with_reason(page, "replica_eligible", &labels, reason);
         }
     }
     page.family(
@@ -74,7 +74,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
         }
     }
     durability(page, all);
-    last(page, reader);
+    last_failover(page, reader);
 }
 
 fn durability(page: &mut Page, all: &[Explanation]) {
@@ -118,14 +118,14 @@ fn durability(page: &mut Page, all: &[Explanation]) {
 }
 
 /// Writes 1 if there is no `reason`, and otherwise 0 with the reason as a label.
-fn unless(page: &mut Page, name: &str, labels: &[(&str, &str)], reason: Option<&str>) {
+fn sample_with_reason(page: &mut Page, name: &str, labels: &[(&str, &str)], reason: Option<&str>) {
     match reason {
         None => page.sample(name, labels, 1),
         Some(reason) => page.sample(name, &[labels, &[("reason", reason)]].concat(), 0),
     }
 }
 
-fn last(page: &mut Page, reader: &Reader<'_>) {
+fn last_failover(page: &mut Page, reader: &Reader<'_>) {
     let switched = || {
         reader.state.groups.values().filter_map(|group| {
             let closed = group.history.iter().rfind(|closed| closed.outcome.switched())?;

@@ -18,7 +18,7 @@ impl Page {
     }
 
     /// Sets the name prefix for subsequent metrics.
-    pub(super) fn under(&mut self, prefix: &'static str) -> &mut Self {
+    pub(super) fn with_prefix(&mut self, prefix: &'static str) -> &mut Self {
         self.prefix = prefix;
         self
     }

@@ -12,8 +12,8 @@ pub(super) fn write(page: &mut Page) {
     if let Ok(open) = std::fs::read_dir("/dev/fd") {
         page.single("open_fds", "gauge", "Open descriptors.", open.count());
     }
-    if let Some(most) = getrlimit(Resource::Nofile).current {
-        page.single("max_fds", "gauge", "Limit of open descriptors.", most);
+    if let Some(limit) = getrlimit(Resource::Nofile).current {
+        page.single("max_fds", "gauge", "Limit of open descriptors.", limit);
     }
     if let Some(bytes) = resident_bytes() {
         page.single("resident_memory_bytes", "gauge", "Resident memory.", bytes);

@@ -26,7 +26,7 @@ fn servers<'a>(reader: &Reader<'_>, group: &'a Group) -> Vec<Server<'a>> {
         let follows = view
             .follows
             .as_ref()
-            .is_some_and(|of| reader.view.names.same(of, &group.address));
+            .is_some_and(|of| reader.view.resolver.same(of, &group.address));
         let master = master.as_ref().filter(|_| follows && is_up(&view));
         Some(Server {
             group,
@@ -73,9 +73,9 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         }
     }
     let up = |s: &Server<'_>| Some(u8::from(is_up(&s.view)));
-    each(page, &all, "server_up", "The server answers this sentinel.", up);
+    gauge_per_server(page, &all, "server_up", "The server answers this sentinel.", up);
     let offset = |s: &Server<'_>| Some(s.view.offset());
-    each(
+    gauge_per_server(
         page,
         &all,
         "server_offset_bytes",
@@ -83,14 +83,14 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         offset,
     );
     let trip = |s: &Server<'_>| s.view.round_trip_ms().filter(|_| is_up(&s.view)).map(seconds);
-    each(
+    gauge_per_server(
         page,
         &all,
         "server_probe_seconds",
         "Round trip of the last probe.",
         trip,
     );
-    each(
+    gauge_per_server(
         page,
         &all,
         "replica_applied_lag_bytes",
@@ -98,7 +98,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
         |s| s.lag,
     );
     let received = |s: &Server<'_>| Some(s.lag?.saturating_sub(unapplied(&s.view)?));
-    each(
+    gauge_per_server(
         page,
         &all,
         "replica_received_lag_bytes",
@@ -107,7 +107,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>) {
     );
 }
 
-fn each<V: Display>(
+fn gauge_per_server<V: Display>(
     page: &mut Page,
     all: &[Server<'_>],
     name: &str,

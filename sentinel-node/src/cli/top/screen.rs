@@ -11,11 +11,11 @@ use crate::admin::model::{Event, Members};
 use crate::admin::why::Why;
 use sentinel_core::commit::RefusalReason;
 
-use super::super::events::clock;
+use super::super::events::time_of_day;
 
 /// The responses of one poll.
 #[derive(Debug, Clone)]
-pub(super) struct Seen {
+pub(super) struct Snapshot {
     pub(super) admin: String,
     pub(super) masters: Vec<Why>,
     pub(super) members: Members,
@@ -24,7 +24,7 @@ pub(super) struct Seen {
 
 /// A command that a key sends to the sentinel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum Action {
     Failover,
     Pause,
     Resume,
@@ -33,111 +33,112 @@ pub(super) enum Asked {
 /// What the caller should do after a key press.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Next {
-    End,
+    Quit,
     Refresh,
-    Ask(Asked, String),
+    Send(Action, String),
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Screen {
-    seen: Option<Seen>,
+    snapshot: Option<Snapshot>,
     /// The selected master, by name, so that the cursor follows it when the rows are reordered.
-    chosen: Option<String>,
+    selected: Option<String>,
     /// The command that awaits confirmation with `y`.
-    waiting: Option<(Asked, String)>,
+    unconfirmed: Option<(Action, String)>,
     /// The result of the last command, for the status line.
-    said: Option<String>,
+    message: Option<String>,
     /// The error of the last poll. While it is set, the data on screen is stale.
-    away: Option<String>,
+    poll_error: Option<String>,
 }
 
 const KEYS: &str = "up/down: select   f: switch over   p: pause   r: resume   q: quit";
 
 impl Screen {
     /// Records a poll. After a failure, the previous data stays on screen with the error.
-    pub(super) fn see(&mut self, seen: Result<Seen, String>) {
-        match seen {
-            Ok(mut seen) => {
-                seen.masters
+    pub(super) fn update(&mut self, snapshot: Result<Snapshot, String>) {
+        match snapshot {
+            Ok(mut snapshot) => {
+                snapshot
+                    .masters
                     .sort_by_key(|why| (why.can_fail_over, why.state == "healthy"));
-                let is_there = |name: &String| seen.masters.iter().any(|why| why.master == *name);
-                if !self.chosen.as_ref().is_some_and(is_there) {
-                    self.chosen = seen.masters.first().map(|why| why.master.clone());
+                let is_there = |name: &String| snapshot.masters.iter().any(|why| why.master == *name);
+                if !self.selected.as_ref().is_some_and(is_there) {
+                    self.selected = snapshot.masters.first().map(|why| why.master.clone());
                 }
-                (self.seen, self.away) = (Some(seen), None);
+                (self.snapshot, self.poll_error) = (Some(snapshot), None);
             }
-            Err(text) => self.away = Some(text),
+            Err(text) => self.poll_error = Some(text),
         }
     }
 
     /// Records the result of a command.
-    pub(super) fn told(&mut self, result: Result<String, String>) {
-        self.said = Some(result.unwrap_or_else(|error| error));
+    pub(super) fn show_result(&mut self, result: Result<String, String>) {
+        self.message = Some(result.unwrap_or_else(|error| error));
     }
 
     fn masters(&self) -> &[Why] {
-        self.seen.as_ref().map_or(&[], |seen| &seen.masters)
+        self.snapshot.as_ref().map_or(&[], |snapshot| &snapshot.masters)
     }
 
-    fn place(&self) -> Option<usize> {
-        let chosen = self.chosen.as_ref()?;
+    fn selected_row(&self) -> Option<usize> {
+        let chosen = self.selected.as_ref()?;
         self.masters().iter().position(|why| why.master == *chosen)
     }
 
-    fn choose(&mut self, place: usize) {
+    fn select(&mut self, row: usize) {
         let last = self.masters().len().saturating_sub(1);
-        let master = self.masters().get(place.min(last));
-        self.chosen = master.map(|why| why.master.clone());
+        let master = self.masters().get(row.min(last));
+        self.selected = master.map(|why| why.master.clone());
     }
 
     pub(super) fn press(&mut self, key: KeyEvent) -> Next {
-        let waiting = self.waiting.take();
-        self.said = None;
+        let waiting = self.unconfirmed.take();
+        self.message = None;
         let interrupted = key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
-        let place = self.place().unwrap_or(0);
+        let row = self.selected_row().unwrap_or(0);
         match (key.code, waiting) {
-            _ if interrupted => return Next::End,
-            (KeyCode::Char('y'), Some((asked, master))) => return Next::Ask(asked, master),
-            (_, Some(_)) => self.said = Some("Nothing was done.".to_owned()),
-            (KeyCode::Char('q') | KeyCode::Esc, _) => return Next::End,
-            (KeyCode::Up | KeyCode::Char('k'), _) => self.choose(place.saturating_sub(1)),
-            (KeyCode::Down | KeyCode::Char('j'), _) => self.choose(place.saturating_add(1)),
-            (KeyCode::Char('f'), _) => self.ask(Asked::Failover),
-            (KeyCode::Char('p'), _) => self.ask(Asked::Pause),
-            (KeyCode::Char('r'), _) => self.ask(Asked::Resume),
+            _ if interrupted => return Next::Quit,
+            (KeyCode::Char('y'), Some((action, master))) => return Next::Send(action, master),
+            (_, Some(_)) => self.message = Some("Nothing was done.".to_owned()),
+            (KeyCode::Char('q') | KeyCode::Esc, _) => return Next::Quit,
+            (KeyCode::Up | KeyCode::Char('k'), _) => self.select(row.saturating_sub(1)),
+            (KeyCode::Down | KeyCode::Char('j'), _) => self.select(row.saturating_add(1)),
+            (KeyCode::Char('f'), _) => self.prompt(Action::Failover),
+            (KeyCode::Char('p'), _) => self.prompt(Action::Pause),
+            (KeyCode::Char('r'), _) => self.prompt(Action::Resume),
             _ => {}
         }
         Next::Refresh
     }
 
-    fn ask(&mut self, asked: Asked) {
-        self.waiting = self.chosen.clone().map(|master| (asked, master));
+    fn prompt(&mut self, action: Action) {
+        self.unconfirmed = self.selected.clone().map(|master| (action, master));
     }
 
     /// The status line: a confirmation prompt, a polling error, a command's result or the key help, in that priority.
-    fn line(&self) -> String {
-        if let Some((asked, master)) = &self.waiting {
+    fn status_line(&self) -> String {
+        if let Some((action, master)) = &self.unconfirmed {
             let why = self.masters().iter().find(|why| why.master == *master);
             let successor = why.and_then(|why| why.forecast.target.clone());
-            return match asked {
-                Asked::Failover => format!(
+            return match action {
+                Action::Failover => format!(
                     "Replace the master of {master} with {}? y: yes, any other key: no",
                     successor.unwrap_or_else(|| "the best replica".to_owned())
                 ),
-                Asked::Pause => format!("Pause failover for {master}? y: yes, any other key: no"),
-                Asked::Resume => format!("Resume failover for {master}? y: yes, any other key: no"),
+                Action::Pause => format!("Pause failover for {master}? y: yes, any other key: no"),
+                Action::Resume => format!("Resume failover for {master}? y: yes, any other key: no"),
             };
         }
-        let said = self.away.as_ref().or(self.said.as_ref());
-        said.cloned().unwrap_or_else(|| KEYS.to_owned())
+        let message = self.poll_error.as_ref().or(self.message.as_ref());
+        message.cloned().unwrap_or_else(|| KEYS.to_owned())
     }
 
     pub(super) fn draw(&self, frame: &mut Frame<'_>) {
-        let Some(seen) = &self.seen else { return };
-        let last = self.line();
+        let Some(snapshot) = &self.snapshot else { return };
+        let last = self.status_line();
         // A refusal ends with its remedy, so it is shown whole.
         let fits = last.chars().count() <= usize::from(frame.area().width);
-        let [head, masters, words, events, foot] = Layout::vertical([
+        let [head, masters, details, events, foot] = Layout::vertical([
             Constraint::Length(1),
             Constraint::Fill(2),
             Constraint::Length(5),
@@ -145,16 +146,16 @@ impl Screen {
             Constraint::Length(if fits { 1 } else { 3 }),
         ])
         .areas(frame.area());
-        frame.render_widget(head_line(seen), head);
-        let mut state = TableState::new().with_selected(self.place());
-        frame.render_stateful_widget(table(&seen.masters), masters, &mut state);
-        let chosen = self.place().and_then(|place| seen.masters.get(place));
-        let text = chosen.map_or_else(String::new, told_of);
+        frame.render_widget(head_line(snapshot), head);
+        let mut state = TableState::new().with_selected(self.selected_row());
+        frame.render_stateful_widget(table(&snapshot.masters), masters, &mut state);
+        let chosen = self.selected_row().and_then(|row| snapshot.masters.get(row));
+        let text = chosen.map_or_else(String::new, explanation);
         let block = |title| Block::bordered().title(title);
         let paragraph = Paragraph::new(text).wrap(Wrap { trim: true });
-        frame.render_widget(paragraph.block(block("Why")), words);
-        let room = usize::from(events.height.saturating_sub(2));
-        let latest = seen.events.iter().rev().take(room);
+        frame.render_widget(paragraph.block(block("Why")), details);
+        let visible_rows = usize::from(events.height.saturating_sub(2));
+        let latest = snapshot.events.iter().rev().take(visible_rows);
         let lines: Vec<Line<'_>> = latest.map(event_line).collect();
         frame.render_widget(Paragraph::new(lines).block(block("Events, newest first")), events);
         let style = Style::new().add_modifier(Modifier::REVERSED);
@@ -162,15 +163,15 @@ impl Screen {
     }
 }
 
-fn head_line(seen: &Seen) -> Line<'_> {
-    let voters = seen.members.members.iter();
+fn head_line(snapshot: &Snapshot) -> Line<'_> {
+    let voters = snapshot.members.members.iter();
     let healthy = voters.clone().filter(|member| member.healthy).count();
     let text = format!(
         "{}: masters: {}; {healthy} of {} sentinels are up, {} more may fail",
-        seen.admin,
-        seen.masters.len(),
+        snapshot.admin,
+        snapshot.masters.len(),
         voters.count(),
-        seen.members.failures_tolerated,
+        snapshot.members.failures_tolerated,
     );
     Line::styled(text, Style::new().add_modifier(Modifier::BOLD))
 }
@@ -220,7 +221,7 @@ fn table(masters: &[Why]) -> Table<'_> {
         .highlight_symbol("> ")
 }
 
-fn told_of(why: &Why) -> String {
+fn explanation(why: &Why) -> String {
     let remedy = why
         .obstacle
         .as_ref()
@@ -233,7 +234,12 @@ fn told_of(why: &Why) -> String {
 }
 
 fn event_line(event: &Event) -> Line<'_> {
-    Line::raw(format!("{} {} {}", clock(event.at), event.name, event.payload))
+    Line::raw(format!(
+        "{} {} {}",
+        time_of_day(event.at),
+        event.name,
+        event.payload
+    ))
 }
 
 #[cfg(test)]

@@ -15,10 +15,10 @@ fn why(master: &str, state: &str, obstacle: Option<&str>) -> Why {
     .unwrap()
 }
 
-fn seen(masters: Vec<Why>) -> Seen {
+fn snapshot(masters: Vec<Why>) -> Snapshot {
     let members = json!({"gid": "1", "names": [], "failures_tolerated": 1, "reason": null, "members": []});
     let event = json!({"index": 1, "at": 0, "name": "+sdown", "payload": "master a", "level": "warning"});
-    Seen {
+    Snapshot {
         admin: "127.0.0.1:27379".to_owned(),
         masters,
         members: serde_json::from_value(members).unwrap(),
@@ -26,7 +26,7 @@ fn seen(masters: Vec<Why>) -> Seen {
     }
 }
 
-fn shown(screen: &Screen) -> String {
+fn rendered(screen: &Screen) -> String {
     let mut terminal = Terminal::new(TestBackend::new(100, 20)).unwrap();
     terminal.draw(|frame| screen.draw(frame)).unwrap();
     let lines = terminal.backend().buffer().content.chunks(100);
@@ -41,11 +41,11 @@ fn press(screen: &mut Screen, key: char) -> Next {
 #[test]
 fn blocked_masters_sort_first_and_the_cursor_follows_its_master() {
     let mut screen = Screen::default();
-    screen.see(Ok(seen(vec![
+    screen.update(Ok(snapshot(vec![
         why("calm", "healthy", None),
         why("ill", "healthy", Some("no-replica")),
     ])));
-    let text = shown(&screen);
+    let text = rendered(&screen);
     assert!(text.find("ill ") < text.find("calm "), "{text}");
     for part in [
         "blocked: no-replica",
@@ -57,34 +57,34 @@ fn blocked_masters_sort_first_and_the_cursor_follows_its_master() {
         assert!(text.contains(part), "{part}: {text}");
     }
     assert_eq!(press(&mut screen, 'j'), Next::Refresh);
-    assert!(shown(&screen).contains("> calm"));
-    screen.see(Ok(seen(vec![
+    assert!(rendered(&screen).contains("> calm"));
+    screen.update(Ok(snapshot(vec![
         why("calm", "down", Some("backoff")),
         why("ill", "healthy", None),
     ])));
-    assert!(shown(&screen).contains("> calm"));
+    assert!(rendered(&screen).contains("> calm"));
 }
 
 #[test]
 fn commands_need_confirmation() {
     let mut screen = Screen::default();
-    screen.see(Ok(seen(vec![why("m", "healthy", None)])));
+    screen.update(Ok(snapshot(vec![why("m", "healthy", None)])));
     assert_eq!(press(&mut screen, 'f'), Next::Refresh);
-    assert!(shown(&screen).contains("Replace the master of m with 10.0.0.2:6379?"));
+    assert!(rendered(&screen).contains("Replace the master of m with 10.0.0.2:6379?"));
     assert_eq!(press(&mut screen, 'q'), Next::Refresh, "no, and not the end");
-    assert!(shown(&screen).contains("Nothing was done."));
+    assert!(rendered(&screen).contains("Nothing was done."));
     press(&mut screen, 'p');
-    assert_eq!(press(&mut screen, 'y'), Next::Ask(Asked::Pause, "m".to_owned()));
+    assert_eq!(press(&mut screen, 'y'), Next::Send(Action::Pause, "m".to_owned()));
     assert_eq!(press(&mut screen, 'y'), Next::Refresh, "once");
-    assert_eq!(press(&mut screen, 'q'), Next::End);
+    assert_eq!(press(&mut screen, 'q'), Next::Quit);
 }
 
 #[test]
 fn failed_poll_keeps_the_previous_data() {
     let mut screen = Screen::default();
-    screen.see(Ok(seen(vec![why("m", "healthy", None)])));
-    screen.see(Err("cannot ask the sentinel".to_owned()));
-    let text = shown(&screen);
+    screen.update(Ok(snapshot(vec![why("m", "healthy", None)])));
+    screen.update(Err("cannot ask the sentinel".to_owned()));
+    let text = rendered(&screen);
     assert!(
         text.contains("cannot ask the sentinel") && text.contains("> m"),
         "{text}"
@@ -94,9 +94,9 @@ fn failed_poll_keeps_the_previous_data() {
 #[test]
 fn a_refusal_longer_than_the_line_keeps_its_remedy() {
     let mut screen = Screen::default();
-    screen.see(Ok(seen(vec![why("m", "healthy", None)])));
-    screen.see(Err(format!("{} set a token", "refused ".repeat(15))));
-    let text = shown(&screen);
+    screen.update(Ok(snapshot(vec![why("m", "healthy", None)])));
+    screen.update(Err(format!("{} set a token", "refused ".repeat(15))));
+    let text = rendered(&screen);
     assert!(text.contains("set a token"), "{text}");
 }
 
@@ -107,6 +107,6 @@ fn a_dead_replica_shows_in_the_row() {
         serde_json::from_value(json!([{"replica": "a:1", "reason": RefusalReason::Down.name(), "text": ""}]))
             .unwrap();
     let mut screen = Screen::default();
-    screen.see(Ok(seen(vec![master])));
-    assert!(shown(&screen).contains("replica unreachable"));
+    screen.update(Ok(snapshot(vec![master])));
+    assert!(rendered(&screen).contains("replica unreachable"));
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use super::{Connection, next, read};
-use crate::clients::dispatch::held;
+use super::{Connection, next_delivery, read};
+use crate::clients::dispatch::paused_until;
 
 impl Connection {
     /// Returns once the request may be answered. `Err` means that the connection must be closed.
@@ -17,7 +17,7 @@ impl Connection {
         close: &CancellationToken,
     ) -> Result<(), ()> {
         let now = self.context.clock.mono();
-        if held(&self.context, &self.session, words, now).is_none() {
+        if paused_until(&self.context, &self.session, words, now).is_none() {
             return Ok(());
         }
         self.flush(close).await?;
@@ -35,7 +35,7 @@ impl Connection {
         loop {
             changes.mark_unchanged();
             let now = self.context.clock.mono();
-            let Some(until) = held(&self.context, &self.session, words, now) else {
+            let Some(until) = paused_until(&self.context, &self.session, words, now) else {
                 return Ok(());
             };
             self.info.query_bytes.store(self.input.len(), Ordering::Relaxed);
@@ -43,7 +43,7 @@ impl Connection {
             tokio::select! {
                 biased;
                 () = close.cancelled() => return Err(()),
-                delivery = next(&mut self.deliveries) => {
+                delivery = next_delivery(&mut self.deliveries) => {
                     self.deliver(delivery);
                     self.flush(close).await?;
                 }

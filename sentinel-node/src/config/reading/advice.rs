@@ -7,7 +7,7 @@ use crate::config::values::types::Config;
 /// Directories that a reboot or a cleaner empties.
 const TEMPORARY: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/run"];
 /// Directives that suggest a `redis.conf`.
-const OF_SERVERS: [&str; 5] = ["save", "appendonly", "dbfilename", "replicaof", "slaveof"];
+const SERVER_DIRECTIVES: [&str; 5] = ["save", "appendonly", "dbfilename", "replicaof", "slaveof"];
 
 pub(crate) fn advice(config: &Config) -> Vec<String> {
     let checks: [fn(&Config) -> Option<String>; 5] = [
@@ -25,7 +25,8 @@ fn no_master(config: &Config) -> Option<String> {
         .main_text
         .lines()
         .filter_map(|line| line.split_whitespace().next());
-    let is_for_server = config.port == 6379 || directives.any(|directive| OF_SERVERS.contains(&directive));
+    let is_for_server =
+        config.port == 6379 || directives.any(|directive| SERVER_DIRECTIVES.contains(&directive));
     (config.masters.is_empty() && config.sentinel.peers.is_empty()).then(|| match is_for_server {
         true => "this looks like a redis.conf: it has a server's settings and no 'sentinel monitor' line. Check the path".to_owned(),
         false => "no master is monitored: add a 'sentinel monitor' line, or use SENTINEL MONITOR".to_owned(),

@@ -122,7 +122,7 @@ fn cannot_open(path: &Path, reason: &str) -> String {
 }
 
 /// Decodes the file's bytes, recovering the text if an in-place rewrite was interrupted.
-pub(crate) fn present_text(bytes: &[u8]) -> Result<String, String> {
+pub(crate) fn decode_or_recover(bytes: &[u8]) -> Result<String, String> {
     match journal::recover(bytes) {
         Some(text) => Ok(text),
         None => decode(bytes.to_vec()),

@@ -53,7 +53,7 @@ pub(crate) fn likely_cause(raw: &str) -> Option<String> {
 pub(super) fn misread_number(line: &Line) -> Option<String> {
     let (name, values) = line.args().split_first()?;
     let name = name.to_ascii_lowercase();
-    let (positions, unit) = match (name.as_str(), option_named(&name).map(|option| option.takes)) {
+    let (positions, unit) = match (name.as_str(), option_named(&name).map(|option| option.kind)) {
         (_, Some(ValueKind::Ms(..))) => (1..2, " ms"),
         ("config-epoch" | "leader-epoch", _) | (_, Some(ValueKind::Count(_))) => (1..2, ""),
         ("announce-port" | "current-epoch", _) => (0..1, ""),

@@ -20,7 +20,7 @@ const NO_SUCH_MASTER: &str = "No such master with specified name.";
 const MAX_PEERS: usize = 256;
 
 /// The index of each master in [`Config::masters`].
-type Places = BTreeMap<MasterName, usize>;
+type MasterIndexes = BTreeMap<MasterName, usize>;
 
 pub(in crate::config) fn apply_all(
     config: &mut Config,
@@ -32,17 +32,17 @@ pub(in crate::config) fn apply_all(
         sub if is_global(sub) => 0,
         _ => 2,
     };
-    let mut places = Places::new();
+    let mut indexes = MasterIndexes::new();
     for wanted in 0..=2 {
         for line in queued.iter().filter(|line| round(line) == wanted) {
             match wanted {
                 0 => global(config, line)?,
-                1 => monitor(config, &mut places, line)?,
-                _ => per_master(config, &places, line, disk)?,
+                1 => monitor(config, &mut indexes, line)?,
+                _ => per_master(config, &indexes, line, disk)?,
             }
         }
     }
-    learned::conclude(config);
+    learned::finish(config);
     Ok(())
 }
 
@@ -179,7 +179,7 @@ fn peer(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn monitor(config: &mut Config, places: &mut Places, line: &Line) -> Result<(), ConfigError> {
+fn monitor(config: &mut Config, indexes: &mut MasterIndexes, line: &Line) -> Result<(), ConfigError> {
     let [name, host, port, odown_quorum] = rest(line) else {
         return Err(line.error(UNRECOGNIZED));
     };
@@ -189,10 +189,10 @@ fn monitor(config: &mut Config, places: &mut Places, line: &Line) -> Result<(), 
     };
     let address = address(line, host, port, config.sentinel.resolve_hostnames)?;
     let name = MasterName::new(name.as_str()).map_err(|error| line.error(error.to_string()))?;
-    if places.insert(name.clone(), config.masters.len()).is_some() {
+    if indexes.insert(name.clone(), config.masters.len()).is_some() {
         return Err(line.error("Duplicate master name."));
     }
-    if places.len() > MAX_GROUPS {
+    if indexes.len() > MAX_GROUPS {
         return Err(line.error(format!(
             "there are more than {MAX_GROUPS} masters; divide them among several sentinel clusters"
         )));
@@ -201,7 +201,7 @@ fn monitor(config: &mut Config, places: &mut Places, line: &Line) -> Result<(), 
         name,
         address,
         options: GroupOptions::with_quorum(odown_quorum),
-        given: Vec::new(),
+        explicit_options: Vec::new(),
         learned: Learned::default(),
     });
     Ok(())
@@ -209,7 +209,7 @@ fn monitor(config: &mut Config, places: &mut Places, line: &Line) -> Result<(), 
 
 fn per_master(
     config: &mut Config,
-    places: &Places,
+    indexes: &MasterIndexes,
     line: &Line,
     disk: &dyn Includes,
 ) -> Result<(), ConfigError> {
@@ -229,12 +229,12 @@ fn per_master(
     if sub == "known-sentinel" && args.len() == 3 {
         return Ok(());
     }
-    let Some(&at) = places.get(name.as_str()) else {
+    let Some(&at) = indexes.get(name.as_str()) else {
         return Err(line.error(NO_SUCH_MASTER));
     };
     match sub.as_str() {
-        "notification-script" => executable(config, line, disk, "Notification script")?,
-        "client-reconfig-script" => executable(config, line, disk, "Client reconfiguration script")?,
+        "notification-script" => check_executable(config, line, disk, "Notification script")?,
+        "client-reconfig-script" => check_executable(config, line, disk, "Client reconfiguration script")?,
         _ => {}
     }
     let hostnames = config.sentinel.resolve_hostnames;
@@ -243,25 +243,30 @@ fn per_master(
     };
     match sub.as_str() {
         "config-epoch" | "leader-epoch" | "known-replica" | "known-slave" | "known-sentinel" => {
-            master.learned.take(line, &sub, args, hostnames)
+            master.learned.apply_line(line, &sub, args, hostnames)
         }
         _ => option(master, line, &sub, args),
     }
 }
 
-fn executable(config: &Config, line: &Line, disk: &dyn Includes, what: &str) -> Result<(), ConfigError> {
+fn check_executable(
+    config: &Config,
+    line: &Line,
+    disk: &dyn Includes,
+    subject: &str,
+) -> Result<(), ConfigError> {
     let path = rest(line).get(1).map_or("", String::as_str);
     if disk.is_executable(&config.dir, path) {
         return Ok(());
     }
-    Err(line.error(format!("{what} seems non existing or non executable.")))
+    Err(line.error(format!("{subject} seems non existing or non executable.")))
 }
 
 fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) -> Result<(), ConfigError> {
     let value = args.get(1).map_or("", String::as_str);
     let text = || (!value.is_empty()).then(|| value.to_owned());
-    let change = match option_named(sub).map(|row| row.takes) {
-        Some(ValueKind::Ms(least, change)) => change(milliseconds(line, value, least)?),
+    let change = match option_named(sub).map(|row| row.kind) {
+        Some(ValueKind::Ms(min, change)) => change(milliseconds(line, value, min)?),
         // Redis Sentinel accepts any number here, but below 1 no replica would ever be reconfigured.
         Some(ValueKind::Count(change)) => {
             change(u32::try_from(lenient_number(value).max(1)).unwrap_or(u32::MAX))
@@ -272,7 +277,7 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
             _ => return Err(line.error("durability must be 'sync' or 'async'.")),
         },
         Some(ValueKind::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
-        Some(ValueKind::Word(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => {
+        Some(ValueKind::Text(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => {
             change(text())
         }
         None if sub == "rename-command" => {
@@ -284,15 +289,15 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
         }
         None => return Err(line.error(UNRECOGNIZED)),
     };
-    change.make(&mut master.options);
-    master.given.push(change);
+    change.apply_to(&mut master.options);
+    master.explicit_options.push(change);
     Ok(())
 }
 
-fn milliseconds(line: &Line, value: &str, least: u64) -> Result<u64, ConfigError> {
+fn milliseconds(line: &Line, value: &str, min: u64) -> Result<u64, ConfigError> {
     let ms = u64::try_from(lenient_number(value)).ok();
-    ms.filter(|ms| *ms >= least).ok_or_else(|| {
-        line.error(match least {
+    ms.filter(|ms| *ms >= min).ok_or_else(|| {
+        line.error(match min {
             0 => "negative time parameter.",
             _ => "negative or zero time parameter.",
         })
@@ -300,13 +305,13 @@ fn milliseconds(line: &Line, value: &str, least: u64) -> Result<u64, ConfigError
 }
 
 /// Parses `yes` or `no`. `subject` names the option in Redis Sentinel's error text.
-fn yes_no(line: &Line, value: &str, what: &str) -> Result<bool, ConfigError> {
+fn yes_no(line: &Line, value: &str, subject: &str) -> Result<bool, ConfigError> {
     if value.eq_ignore_ascii_case("yes") {
         Ok(true)
     } else if value.eq_ignore_ascii_case("no") {
         Ok(false)
     } else {
-        Err(line.error(format!("Please specify yes or no for the {what}.")))
+        Err(line.error(format!("Please specify yes or no for the {subject}.")))
     }
 }
 

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::{Gid, Uid, getegid, geteuid, getgroups};
 
 /// The suffix of the temporary file.
-const ASIDE: &str = ".new";
+const TEMP_SUFFIX: &str = ".new";
 
 /// The step that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(crate) enum Step {
     /// Renaming it over the target.
     Rename,
     /// Syncing the directory. The file has been replaced, but a power failure may undo that.
-    Folder,
+    SyncDir,
 }
 
 /// Replaces `target`, keeping its owner and mode, or creates it with `new_mode`. `last_check` runs after the slow steps,
@@ -38,25 +38,25 @@ pub(crate) fn replace(
 ) -> Result<(), (Step, io::Error)> {
     let at = |step: Step| move |error: io::Error| (step, error);
     let mut name = target.as_os_str().to_owned();
-    name.push(ASIDE);
-    let aside = PathBuf::from(name);
+    name.push(TEMP_SUFFIX);
+    let temp_path = PathBuf::from(name);
     // A killed process may have left one behind.
-    let _ = fs::remove_file(&aside);
+    let _ = fs::remove_file(&temp_path);
     // The text may contain passwords, so the file is private until it gets the target's mode.
     let mut options = OpenOptions::new();
     let options = options.write(true).create_new(true).mode(0o600);
-    let file = options.open(&aside).map_err(at(Step::Open))?;
+    let file = options.open(&temp_path).map_err(at(Step::Open))?;
     let done = fill(file, target, text, new_mode)
         .and_then(|()| last_check())
         .map_err(at(Step::Write))
-        .and_then(|()| fs::rename(&aside, target).map_err(at(Step::Rename)));
+        .and_then(|()| fs::rename(&temp_path, target).map_err(at(Step::Rename)));
     if done.is_err() {
-        let _ = fs::remove_file(&aside);
+        let _ = fs::remove_file(&temp_path);
         return done;
     }
     let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = File::open(folder.unwrap_or(Path::new("."))).and_then(|folder| folder.sync_all());
-    folder.map_err(at(Step::Folder))
+    folder.map_err(at(Step::SyncDir))
 }
 
 fn fill(mut file: File, target: &Path, text: &[u8], new_mode: u32) -> io::Result<()> {
@@ -80,14 +80,14 @@ fn keep_owner(file: &File, new: (u32, u32), old: (u32, u32)) -> io::Result<()> {
     }
     let mut groups = getgroups()?;
     groups.push(getegid());
-    if !may_give(geteuid(), &groups, new, old) {
+    if !may_chown(geteuid(), &groups, new, old) {
         return Err(Errno::PERM.into());
     }
     fchown(file, Some(old.0), Some(old.1))
 }
 
 /// The rule of chown(2): root may set any owner, and other users only one of their own groups. The pairs are `(uid, gid)`.
-fn may_give(me: Uid, groups: &[Gid], from: (u32, u32), to: (u32, u32)) -> bool {
+fn may_chown(me: Uid, groups: &[Gid], from: (u32, u32), to: (u32, u32)) -> bool {
     me.is_root() || (from.0 == to.0 && groups.iter().any(|group| group.as_raw() == to.1))
 }
 
@@ -99,9 +99,9 @@ mod tests {
     fn ownership_check_matches_chown_rules() {
         let groups = [101, 7].map(Gid::from_raw);
         let redis = Uid::from_raw(100);
-        assert!(may_give(redis, &groups, (100, 101), (100, 7)));
-        assert!(!may_give(redis, &groups, (100, 101), (100, 0)));
-        assert!(!may_give(redis, &groups, (100, 101), (0, 101)));
-        assert!(may_give(Uid::ROOT, &[], (0, 0), (100, 101)));
+        assert!(may_chown(redis, &groups, (100, 101), (100, 7)));
+        assert!(!may_chown(redis, &groups, (100, 101), (100, 0)));
+        assert!(!may_chown(redis, &groups, (100, 101), (0, 101)));
+        assert!(may_chown(Uid::ROOT, &[], (0, 0), (100, 101)));
     }
 }

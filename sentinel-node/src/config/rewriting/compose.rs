@@ -4,7 +4,7 @@
 use sentinel_core::commit::State;
 
 use super::rewrite::{rewrite, words_of};
-use super::wanted::{self, Own, content};
+use super::wanted::{self, LocalSettings, content};
 use crate::config::reading::load::FileIncludes;
 use crate::config::reading::parse::parse;
 use crate::config::seeding::seed;
@@ -31,7 +31,12 @@ impl std::fmt::Debug for Rewritten {
 ///
 /// # Errors
 /// The result would not load at the next start, so the file must be left unchanged.
-pub fn rewritten(config: &Config, present: &str, own: &Own<'_>, state: &State) -> Result<Rewritten, String> {
+pub fn rewritten(
+    config: &Config,
+    present: &str,
+    own: &LocalSettings<'_>,
+    state: &State,
+) -> Result<Rewritten, String> {
     let present = &crate::config::values::lines::uncommented(present);
     let name = config.path.display().to_string();
     // Ignore errors here: `rewrite` comments out unparsable lines, and a missing include contributes none.

@@ -4,9 +4,9 @@ use sentinel_core::commit::State;
 use sentinel_core::commit::options::OPTIONS;
 use sentinel_proto::NodeId;
 
-use super::rewrite::word;
-use super::wanted::master;
-use crate::config::values::lines::OURS_ONLY;
+use super::rewrite::quote_if_needed;
+use super::wanted::master_lines;
+use crate::config::values::lines::EXTENSION_PREFIX;
 use crate::config::values::scripts::ScriptPaths;
 
 const HEADER: &str =
@@ -29,12 +29,12 @@ pub fn export(state: &State, parameters: &[(&str, String)], with_passwords: bool
     let shared = parameters
         .iter()
         .filter(|(name, value)| SHARED.contains(name) && !value.is_empty());
-    lines.extend(shared.map(|(name, value)| format!("{name} {}", word(value))));
+    lines.extend(shared.map(|(name, value)| format!("{name} {}", quote_if_needed(value))));
     lines.extend(
         state
             .groups
             .values()
-            .flat_map(|group| master(group, state, NodeId(0), &ScriptPaths::default())),
+            .flat_map(|group| master_lines(group, state, NodeId(0), &ScriptPaths::default())),
     );
     lines.push(format!("current-epoch {}", state.current_epoch));
     let lines = lines
@@ -44,8 +44,8 @@ pub fn export(state: &State, parameters: &[(&str, String)], with_passwords: bool
             name @ ("auth-pass" | "sentinel-pass") if !with_passwords => {
                 format!("# {name} is left out: export with an admin token to include it\n")
             }
-            name if OPTIONS.iter().any(|row| row.is_ours && row.name == name) => {
-                format!("{OURS_ONLY}sentinel {line}\n")
+            name if OPTIONS.iter().any(|row| row.is_extension && row.name == name) => {
+                format!("{EXTENSION_PREFIX}sentinel {line}\n")
             }
             _ => format!("sentinel {line}\n"),
         });

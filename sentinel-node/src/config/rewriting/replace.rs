@@ -39,14 +39,14 @@ pub(crate) fn replace(path: &Path, old: &[u8], text: &str) -> io::Result<()> {
     match atomic_replace::replace(&target, text.as_bytes(), NEW_MODE, is_unchanged)
         .map_err(|(_, error)| error)
     {
-        Err(error) if in_place_may_do(&error) && target.exists() => {
+        Err(error) if can_retry_in_place(&error) && target.exists() => {
             is_unchanged().and_then(|()| in_place(&target, text))
         }
         done => done,
     }
 }
 
-fn in_place_may_do(error: &io::Error) -> bool {
+fn can_retry_in_place(error: &io::Error) -> bool {
     let errors = [Errno::ACCESS, Errno::PERM, Errno::ROFS, Errno::BUSY, Errno::XDEV];
     Errno::from_io_error(error).is_some_and(|error| errors.contains(&error))
 }
@@ -120,7 +120,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("folder").join("sentinel.conf");
         assert!(replace(&path, b"", "a\n").is_err());
-        assert!(!in_place_may_do(&io::Error::from(Errno::NOSPC)));
-        assert!(in_place_may_do(&io::Error::from(Errno::BUSY)));
+        assert!(!can_retry_in_place(&io::Error::from(Errno::NOSPC)));
+        assert!(can_retry_in_place(&io::Error::from(Errno::BUSY)));
     }
 }

@@ -24,7 +24,7 @@ const UNKNOWN: &str = "# ??? ";
 
 /// A line that the file should contain.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::config) struct Wanted {
+pub(in crate::config) struct WantedLine {
     /// Its option, see [`key_of`].
     pub(in crate::config) key: String,
     pub(in crate::config) line: String,
@@ -36,7 +36,7 @@ pub(in crate::config) struct Wanted {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(in crate::config) struct Content {
     /// In the order in which they are appended.
-    pub(in crate::config) wanted: Vec<Wanted>,
+    pub(in crate::config) wanted: Vec<WantedLine>,
     /// Options whose lines become blank when no wanted line takes their place.
     pub(in crate::config) owned: BTreeSet<String>,
     /// Masters defined in an included file or on the command line. Their lines are left unchanged.
@@ -66,7 +66,7 @@ pub(in crate::config) fn key_of(words: &[String]) -> Option<String> {
 }
 
 /// Quotes a word only if it would not parse back otherwise.
-pub(in crate::config) fn word(text: &str) -> String {
+pub(in crate::config) fn quote_if_needed(text: &str) -> String {
     let plain = |c: char| !c.is_whitespace() && !c.is_control() && !"\"'\\".contains(c);
     if !text.is_empty() && text.chars().all(plain) {
         text.to_owned()
@@ -77,19 +77,19 @@ pub(in crate::config) fn word(text: &str) -> String {
 
 /// The file's lines and, for each option, the indexes of those not yet replaced.
 #[derive(Default)]
-struct Present {
+struct ExistingLines {
     lines: Vec<String>,
     free: BTreeMap<String, VecDeque<usize>>,
-    signed: bool,
+    has_signature: bool,
 }
 
-impl Present {
+impl ExistingLines {
     fn read(old: &str, content: &Content) -> Self {
         let mut present = Self::default();
         for raw in old.lines() {
             let raw = raw.trim_matches([' ', '\t', '\r', '\n']);
             if raw.is_empty() || raw.starts_with('#') {
-                present.signed |= raw == SIGNATURE;
+                present.has_signature |= raw == SIGNATURE;
                 present.lines.push(raw.to_owned());
                 continue;
             }
@@ -114,14 +114,14 @@ impl Present {
     }
 
     fn append(&mut self, line: &str) {
-        if !self.signed {
+        if !self.has_signature {
             self.lines.extend([String::new(), SIGNATURE.to_owned()]);
-            self.signed = true;
+            self.has_signature = true;
         }
         self.lines.push(line.to_owned());
     }
 
-    fn blank_what_is_left(&mut self, owned: &BTreeSet<String>) {
+    fn blank_leftovers(&mut self, owned: &BTreeSet<String>) {
         let left = self.free.iter().filter(|(key, _)| owned.contains(*key));
         for at in left.flat_map(|(_, left)| left) {
             if let Some(line) = self.lines.get_mut(*at) {
@@ -141,7 +141,7 @@ fn is_foreign(words: &[String], content: &Content) -> bool {
 
 #[must_use]
 pub(in crate::config) fn rewrite(old: &str, content: &Content) -> String {
-    let mut present = Present::read(old, content);
+    let mut present = ExistingLines::read(old, content);
     for wanted in &content.wanted {
         if let Some(line) = present.take(&wanted.key) {
             line.clone_from(&wanted.line);
@@ -149,7 +149,7 @@ pub(in crate::config) fn rewrite(old: &str, content: &Content) -> String {
             present.append(&wanted.line);
         }
     }
-    present.blank_what_is_left(&content.owned);
+    present.blank_leftovers(&content.owned);
     let mut text = String::new();
     let mut after_blank = false;
     for line in &present.lines {

@@ -2,11 +2,11 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn wanted(lines: &[&str]) -> Vec<Wanted> {
+fn wanted(lines: &[&str]) -> Vec<WantedLine> {
     let wanted = |line: &&str| {
         // A leading `?` marks a line that is never appended.
         let (line, needed) = line.strip_prefix('?').map_or((*line, true), |line| (line, false));
-        Wanted {
+        WantedLine {
             key: key_of(&words_of(line).unwrap()).unwrap(),
             line: line.to_owned(),
             needed,
@@ -131,7 +131,7 @@ proptest! {
     fn any_word_round_trips(text in "[ -~\t\n\r\u{e4}\u{0}\u{7}]{0,12}") {
         // A NUL ends the line for Redis, and cannot be written.
         let text = text.replace('\0', "");
-        let line = format!("sentinel auth-pass m {}", word(&text));
+        let line = format!("sentinel auth-pass m {}", quote_if_needed(&text));
         prop_assert_eq!(words_of(&line).unwrap().remove(3), text);
     }
 

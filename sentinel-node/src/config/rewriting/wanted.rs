@@ -12,7 +12,7 @@ use sentinel_proto::{MasterName, NodeId, SentinelId};
 
 use crate::config::values::scripts::{ScriptKind, ScriptPaths};
 
-use super::rewrite::{Content, Wanted, key_of, word, words_of};
+use super::rewrite::{Content, WantedLine, key_of, quote_if_needed, words_of};
 use crate::config::values::known;
 use crate::config::values::types::LogLevel;
 use sentinel_proto::conf::quoted;
@@ -40,7 +40,7 @@ const REMOVED: &[&str] = &["save", "loadmodule", "replicaof"];
 
 /// This node's identity and its local, unreplicated settings.
 #[derive(Debug, Clone, Copy)]
-pub struct Own<'a> {
+pub struct LocalSettings<'a> {
     /// The Raft node ID.
     pub node: NodeId,
     /// `myid`.
@@ -80,7 +80,7 @@ impl Lines<'_> {
             return;
         }
         if let Some(key) = key_of(&words) {
-            self.content.wanted.push(Wanted { key, line, needed });
+            self.content.wanted.push(WantedLine { key, line, needed });
         }
     }
 
@@ -94,7 +94,7 @@ impl Lines<'_> {
 pub(in crate::config) fn content(
     main: &str,
     elsewhere: &[Vec<String>],
-    own: &Own<'_>,
+    own: &LocalSettings<'_>,
     state: &State,
 ) -> Content {
     let present: Vec<Vec<String>> = main.lines().filter_map(words_of).collect();
@@ -113,7 +113,7 @@ pub(in crate::config) fn content(
             .map(|sub| format!("sentinel {sub}")),
     );
     owned.extend(REMOVED.iter().map(|&directive| directive.to_owned()));
-    plain(&present, own, &mut lines);
+    server_directives(&present, own, &mut lines);
     if let Some(users) = own.users {
         lines.content.owned.insert("user".to_owned());
         // A user that another file declares must not be declared twice.
@@ -129,7 +129,7 @@ pub(in crate::config) fn content(
     before_masters(own, &mut lines);
     for group in in_file_order(&present, state) {
         if !lines.content.foreign_masters.contains(group.name.as_str()) {
-            for line in master(group, state, own.node, own.scripts) {
+            for line in master_lines(group, state, own.node, own.scripts) {
                 lines.sentinel(line);
             }
         }
@@ -169,7 +169,7 @@ fn in_file_order<'s>(present: &[Vec<String>], state: &'s State) -> Vec<&'s Group
 
 /// Adds the single-valued server directives, keeping the last occurrence of each in Redis's canonical form.
 /// Those that Redis Sentinel always writes come first.
-fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
+fn server_directives(present: &[Vec<String>], own: &LocalSettings<'_>, lines: &mut Lines<'_>) {
     let mut last: BTreeMap<String, String> = BTreeMap::new();
     for words in present {
         let (Some(first), Some(key)) = (words.first(), key_of(words)) else {
@@ -206,7 +206,7 @@ fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
         if last.remove(&key).is_some() {
             // Keep an existing line even if the command line repeats it, because the next start may use other arguments.
             let needed = true;
-            lines.content.wanted.push(Wanted { key, line, needed });
+            lines.content.wanted.push(WantedLine { key, line, needed });
         } else {
             lines.push(line, true);
         }
@@ -214,7 +214,7 @@ fn plain(present: &[Vec<String>], own: &Own<'_>, lines: &mut Lines<'_>) {
     for (key, line) in last {
         // Bypass `push`: the line is already in this file, so it stays even if another file has it too.
         lines.content.owned.insert(key.clone());
-        lines.content.wanted.push(Wanted {
+        lines.content.wanted.push(WantedLine {
             key,
             line,
             needed: false,
@@ -226,12 +226,12 @@ fn yes_no(flag: bool) -> &'static str {
     if flag { "yes" } else { "no" }
 }
 
-fn parameter<'a>(own: &'a Own<'_>, name: &str) -> &'a str {
+fn parameter<'a>(own: &'a LocalSettings<'_>, name: &str) -> &'a str {
     let found = own.parameters.iter().find(|(known, _)| *known == name);
     found.map_or("", |(_, value)| value)
 }
 
-fn before_masters(own: &Own<'_>, lines: &mut Lines<'_>) {
+fn before_masters(own: &LocalSettings<'_>, lines: &mut Lines<'_>) {
     lines.sentinel(format!("myid {}", own.myid));
     let deny = own.deny_scripts_reconfig;
     lines.push(format!("sentinel deny-scripts-reconfig {}", yes_no(deny)), !deny);
@@ -244,7 +244,7 @@ fn before_masters(own: &Own<'_>, lines: &mut Lines<'_>) {
     }
 }
 
-fn after_masters(own: &Own<'_>, state: &State, lines: &mut Lines<'_>) {
+fn after_masters(own: &LocalSettings<'_>, state: &State, lines: &mut Lines<'_>) {
     lines.sentinel(format!("current-epoch {}", state.current_epoch));
     let announce_ip = parameter(own, "announce-ip");
     if !announce_ip.is_empty() {
@@ -257,31 +257,31 @@ fn after_masters(own: &Own<'_>, state: &State, lines: &mut Lines<'_>) {
     for name in ["sentinel-user", "sentinel-pass"] {
         let value = parameter(own, name);
         if !value.is_empty() {
-            lines.sentinel(format!("{name} {}", word(value)));
+            lines.sentinel(format!("{name} {}", quote_if_needed(value)));
         }
     }
 }
 
 /// The lines of one master, without the leading `sentinel`.
-pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptPaths) -> Vec<String> {
+pub(super) fn master_lines(group: &Group, state: &State, me: NodeId, scripts: &ScriptPaths) -> Vec<String> {
     let mut lines = Vec::new();
-    let name = word(group.name.as_str());
+    let name = quote_if_needed(group.name.as_str());
     let (address, options) = (&group.address, &group.options);
     lines.push(format!(
         "monitor {name} {} {} {}",
-        word(&address.host),
+        quote_if_needed(&address.host),
         address.port,
         options.odown_quorum
     ));
-    for (option, value) in given(group, state, scripts, false) {
-        lines.push(format!("{option} {name} {}", word(&value)));
+    for (option, value) in non_default_options(group, state, scripts, false) {
+        lines.push(format!("{option} {name} {}", quote_if_needed(&value)));
     }
     lines.push(format!("config-epoch {name} {}", group.config_epoch));
     lines.push(format!("leader-epoch {name} {}", leader_epoch(group)));
     for replica in group.replicas.keys() {
         lines.push(format!(
             "known-replica {name} {} {}",
-            word(&replica.host),
+            quote_if_needed(&replica.host),
             replica.port
         ));
     }
@@ -290,31 +290,40 @@ pub(super) fn master(group: &Group, state: &State, me: NodeId, scripts: &ScriptP
     for (node, member) in &state.members {
         if *node != me && !myids.contains(&&member.myid) {
             myids.push(&member.myid);
-            let (host, port) = (word(&member.address.host), member.address.port);
+            let (host, port) = (quote_if_needed(&member.address.host), member.address.port);
             lines.push(format!("known-sentinel {name} {host} {port} {}", member.myid));
         }
     }
     for (old, new) in &options.rename_commands {
-        lines.push(format!("rename-command {name} {} {}", word(old), word(new)));
+        lines.push(format!(
+            "rename-command {name} {} {}",
+            quote_if_needed(old),
+            quote_if_needed(new)
+        ));
     }
-    for (option, value) in given(group, state, scripts, true) {
-        lines.push(format!("{option} {name} {}", word(&value)));
+    for (option, value) in non_default_options(group, state, scripts, true) {
+        lines.push(format!("{option} {name} {}", quote_if_needed(&value)));
     }
     lines
 }
 
 /// The non-default options, in Redis Sentinel's order: this program's extensions if `ours`, and otherwise the standard ones.
-fn given(group: &Group, state: &State, scripts: &ScriptPaths, ours: bool) -> Vec<(&'static str, String)> {
-    let usual = GroupOptions::with_quorum(group.options.odown_quorum);
-    let rows = OPTIONS.iter().filter(|row| row.is_ours == ours);
+fn non_default_options(
+    group: &Group,
+    state: &State,
+    scripts: &ScriptPaths,
+    ours: bool,
+) -> Vec<(&'static str, String)> {
+    let defaults = GroupOptions::with_quorum(group.options.odown_quorum);
+    let rows = OPTIONS.iter().filter(|row| row.is_extension == ours);
     let given = rows.filter_map(|row| {
-        let change = row.of(&group.options);
+        let change = row.value_in(&group.options);
         let script = |kind| scripts.path(kind, &group.name, state);
         let value = match change {
             // This node's script may differ from the replicated one.
             OptionChange::NotificationScript(_) => script(ScriptKind::Notification),
             OptionChange::ClientReconfigScript(_) => script(ScriptKind::ClientReconfig),
-            _ => (change != row.of(&usual)).then(|| change.value()),
+            _ => (change != row.value_in(&defaults)).then(|| change.value()),
         };
         Some((row.name, value?))
     });

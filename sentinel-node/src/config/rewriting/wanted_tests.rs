@@ -17,7 +17,7 @@ fn state(names: &[&str]) -> State {
         ..State::default()
     };
     for (node, id, port) in [(1, ME, 26379), (2, OTHER, 26380)] {
-        let member = Member::unproven(SentinelId::new(id).unwrap(), HostPort::new("10.0.0.1", port));
+        let member = Member::without_key(SentinelId::new(id).unwrap(), HostPort::new("10.0.0.1", port));
         state.members.insert(NodeId(node), member);
     }
     for name in names {
@@ -58,7 +58,7 @@ fn rewritten(
 ) -> String {
     let elsewhere: Vec<Vec<String>> = elsewhere.iter().filter_map(|line| words_of(line)).collect();
     let (myid, scripts) = (SentinelId::new(ME).unwrap(), ScriptPaths::default());
-    let own = Own {
+    let own = LocalSettings {
         node: NodeId(1),
         myid: &myid,
         dir: Path::new("/var/lib/my sentinel"),
@@ -66,7 +66,7 @@ fn rewritten(
         protected_mode: false,
         loglevel: LogLevel::Notice,
         deny_scripts_reconfig: true,
-        parameters: &parameters.shown(LogLevel::Notice),
+        parameters: &parameters.entries(LogLevel::Notice),
         scripts: &scripts,
         users,
     };
@@ -161,14 +161,14 @@ fn included_lines_are_not_duplicated() {
         ..Parameters::default()
     };
     let text = rewritten(main, &elsewhere, &parameters, None, &state(&["inc", "own"]));
-    let said = |what: &str| text.lines().filter(|line| line.contains(what)).count();
+    let count = |needle: &str| text.lines().filter(|line| line.contains(needle)).count();
     assert_eq!(
-        (said(" inc "), said("protected-mode"), said("port 26379")),
+        (count(" inc "), count("protected-mode"), count("port 26379")),
         (1, 0, 0),
         "{text}"
     );
     assert!(
-        said("sentinel known-replica own") == 1 && said("announce-port 5") == 1,
+        count("sentinel known-replica own") == 1 && count("announce-port 5") == 1,
         "{text}"
     );
 }

@@ -18,12 +18,12 @@ pub(crate) struct Difference {
     pub(crate) changes: Vec<String>,
     /// `redis-cli` commands that undo the changes, with placeholders for passwords.
     pub(crate) undo: Vec<String>,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: MasterChange,
 }
 
 /// The change that makes a master match its declaration.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum MasterChange {
     /// Start monitoring a new master.
     Monitor(HostPort, GroupOptions),
     /// Change the options of an existing master.
@@ -58,15 +58,15 @@ fn difference(master: &MasterConfig, state: &State) -> Option<Difference> {
     let name = &master.name;
     let Some(group) = state.groups.get(&master.name) else {
         let monitored = format!("is monitored at {}", master.address);
-        let options = said(master).map(|option| option.event_text());
+        let options = declared_options(master).map(|option| option.event_text());
         return Some(Difference {
             master: name.clone(),
             changes: std::iter::once(monitored).chain(options).collect(),
             undo: vec![format!("SENTINEL REMOVE {name}")],
-            wanted: Wanted::Monitor(master.address.clone(), master.options.clone()),
+            wanted: MasterChange::Monitor(master.address.clone(), master.options.clone()),
         });
     };
-    let changed = said(master).filter_map(|wanted| {
+    let changed = declared_options(master).filter_map(|wanted| {
         let present = value_of(&group.options, &wanted)?;
         (present != wanted).then_some((present, wanted))
     });
@@ -81,26 +81,27 @@ impl Difference {
     /// Builds a difference from `(current, desired)` pairs of option values.
     pub(crate) fn of_options(master: &MasterName, changed: Vec<(OptionChange, OptionChange)>) -> Self {
         let line = |(present, wanted): &(OptionChange, OptionChange)| {
-            format!("{} -> {}", present.event_text(), shown(wanted))
+            format!("{} -> {}", present.event_text(), masked_value(wanted))
         };
-        let undo =
-            |(present, _): &(OptionChange, OptionChange)| format!("SENTINEL SET {master} {}", words(present));
+        let undo = |(present, _): &(OptionChange, OptionChange)| {
+            format!("SENTINEL SET {master} {}", cli_arguments(present))
+        };
         Self {
             master: master.clone(),
             changes: changed.iter().map(line).collect(),
             undo: changed.iter().map(undo).collect(),
-            wanted: Wanted::Set(changed.into_iter().map(|(_, wanted)| wanted).collect()),
+            wanted: MasterChange::Set(changed.into_iter().map(|(_, wanted)| wanted).collect()),
         }
     }
 }
 
 /// The explicitly declared options, including the quorum from the `monitor` line.
-fn said(master: &MasterConfig) -> impl Iterator<Item = OptionChange> + '_ {
+fn declared_options(master: &MasterConfig) -> impl Iterator<Item = OptionChange> + '_ {
     let odown_quorum = OptionChange::OdownQuorum(master.options.odown_quorum);
-    std::iter::once(odown_quorum).chain(master.given.iter().cloned())
+    std::iter::once(odown_quorum).chain(master.explicit_options.iter().cloned())
 }
 
-fn shown(option: &OptionChange) -> String {
+fn masked_value(option: &OptionChange) -> String {
     match option.is_secret() {
         true => "******".to_owned(),
         false => option.value(),
@@ -108,7 +109,7 @@ fn shown(option: &OptionChange) -> String {
 }
 
 /// Formats an option as `redis-cli` arguments. An unset value becomes an empty string.
-fn words(option: &OptionChange) -> String {
+fn cli_arguments(option: &OptionChange) -> String {
     let word = |text: &str| match !text.is_empty()
         && text
             .bytes()
@@ -147,13 +148,13 @@ mod tests {
     fn make(state: &mut State, text: &str) {
         for Difference { master, wanted, .. } in differences(&declared(text), state) {
             let command = match wanted {
-                Wanted::Monitor(address, options) => Command::Monitor {
+                MasterChange::Monitor(address, options) => Command::Monitor {
                     master,
                     address,
                     options,
                     at: WallTime(1),
                 },
-                Wanted::Set(changes) => Command::SetOptions { master, changes },
+                MasterChange::Set(changes) => Command::SetOptions { master, changes },
             };
             apply(state, 1, &command);
         }
@@ -170,7 +171,7 @@ mod tests {
         let after = "sentinel monitor a 10.0.0.9 6379 2\nsentinel down-after-milliseconds a 7000\n\
                      sentinel auth-pass a new\nsentinel monitor c 10.0.0.3 6379 1\n";
         let found = differences(&declared(after), &state);
-        let told: Vec<(&str, String, String)> = found
+        let reported: Vec<(&str, String, String)> = found
             .iter()
             .map(|d| (d.master.as_str(), d.changes.join("; "), d.undo.join("; ")))
             .collect();
@@ -187,7 +188,7 @@ mod tests {
             ),
         ];
         let expected = expected.map(|(a, b, c)| (a, b.to_owned(), c.to_owned()));
-        assert_eq!(told, expected);
+        assert_eq!(reported, expected);
         assert_eq!(
             remarks(&declared(after), &state).len(),
             1,
@@ -203,9 +204,9 @@ mod tests {
 
     #[test]
     fn undo_commands_are_quoted_for_redis_cli() {
-        let user = |text: &str| words(&OptionChange::AuthUser(Some(text.to_owned())));
+        let user = |text: &str| cli_arguments(&OptionChange::AuthUser(Some(text.to_owned())));
         assert_eq!(user("plain"), "auth-user plain");
         assert_eq!(user("a \"b"), "auth-user \"a \\\"b\"");
-        assert_eq!(words(&OptionChange::AuthUser(None)), "auth-user \"\"");
+        assert_eq!(cli_arguments(&OptionChange::AuthUser(None)), "auth-user \"\"");
     }
 }

@@ -74,7 +74,7 @@ pub fn plan_seeding(
                     seeding.commands.push(import(master, now));
                 }
                 match before {
-                    Some(before) => edited(master, before, (group, state), &mut seeding),
+                    Some(before) => plan_edits(master, before, (group, state), &mut seeding),
                     None => warn_differences(master, (group, state), &mut seeding.warnings),
                 }
             }
@@ -109,14 +109,14 @@ fn import_effect(master: &MasterConfig, group: &Group, state: &State) -> ImportE
 }
 
 /// Adds commands for the edits made since this node last applied the master's lines.
-fn edited(
+fn plan_edits(
     master: &MasterConfig,
     before: &MasterConfig,
     (group, state): (&Group, &State),
     seeding: &mut Seeding,
 ) {
     let moves =
-        master.learned != before.learned && import_effect(master, group, state) == ImportEffect::Moves;
+        master.learned != before.learned && import_effect(master, group, state) == ImportEffect::Replaces;
     if master.address != before.address && master.address != group.address && !moves {
         if group.address == before.address {
             seeding.commands.push(Command::SetAddress {
@@ -150,7 +150,7 @@ fn edited(
 
 fn changes_something(options: &GroupOptions, change: &OptionChange) -> bool {
     let mut changed = options.clone();
-    change.make(&mut changed);
+    change.apply_to(&mut changed);
     changed != *options
 }
 
@@ -158,18 +158,18 @@ fn changes_something(options: &GroupOptions, change: &OptionChange) -> bool {
 fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), warnings: &mut Vec<String>) {
     // After a failover, the file of a new or wiped node is expected to have an outdated address.
     let older = group.config_epoch > master.learned.config_epoch;
-    let moves = import_effect(master, group, state) == ImportEffect::Moves;
+    let moves = import_effect(master, group, state) == ImportEffect::Replaces;
     if !older && !moves && group.address != master.address {
         warnings.push(format!(
             "the file says 'sentinel monitor {} {}', but the cluster has {}: the cluster's value is used",
             master.name, master.address, group.address
         ));
     }
-    let mut said: Vec<OptionChange> = vec![OptionChange::OdownQuorum(master.options.odown_quorum)];
-    said.extend(master.given.iter().cloned());
-    for (file, committed) in said.iter().filter_map(|said| {
-        let committed = value_of(&group.options, said)?;
-        (committed != *said).then_some((said, committed))
+    let mut declared: Vec<OptionChange> = vec![OptionChange::OdownQuorum(master.options.odown_quorum)];
+    declared.extend(master.explicit_options.iter().cloned());
+    for (file, committed) in declared.iter().filter_map(|declared| {
+        let committed = value_of(&group.options, declared)?;
+        (committed != *declared).then_some((declared, committed))
     }) {
         // Each sentinel may have its own scripts.
         let is_script = matches!(
@@ -192,7 +192,7 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
 /// The value in `options` of the option that `like` sets. `None` for a `rename-command` that already matches.
 pub(in crate::config) fn value_of(options: &GroupOptions, like: &OptionChange) -> Option<OptionChange> {
     let OptionChange::RenameCommand(old, new) = like else {
-        return like.row().map(|row| row.of(options));
+        return like.row().map(|row| row.value_in(options));
     };
     let committed = options.rename_commands.get(old).unwrap_or(old);
     (committed != new).then(|| OptionChange::RenameCommand(old.clone(), committed.clone()))
@@ -218,7 +218,11 @@ fn differences(from: &GroupOptions, to: &GroupOptions) -> Vec<OptionChange> {
 fn all_options(options: &GroupOptions) -> Vec<OptionChange> {
     let renamed = options.rename_commands.iter();
     let renamed = renamed.map(|(old, new)| OptionChange::RenameCommand(old.clone(), new.clone()));
-    OPTIONS.iter().map(|row| row.of(options)).chain(renamed).collect()
+    OPTIONS
+        .iter()
+        .map(|row| row.value_in(options))
+        .chain(renamed)
+        .collect()
 }
 
 /// The per-master lines as canonical text, itself a valid configuration. Holds passwords.
@@ -233,7 +237,7 @@ pub fn to_lines(masters: &[MasterConfig]) -> String {
             master.address.port,
             master.options.odown_quorum
         ));
-        for change in &master.given {
+        for change in &master.explicit_options {
             if let Some(line) = option_line(&name, change) {
                 text.push_str(&line);
             }
@@ -254,8 +258,8 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
         ));
     }
     let row = change.row().filter(|row| row.name != QUORUM)?;
-    let value = match row.takes {
-        ValueKind::Word(_) | ValueKind::Secret(_) | ValueKind::Script(_) => quoted(&change.value()),
+    let value = match row.kind {
+        ValueKind::Text(_) | ValueKind::Secret(_) | ValueKind::Script(_) => quoted(&change.value()),
         ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => {
             change.value()
         }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use sha2::{Digest as _, Sha256};
 
-use super::secret::same;
+use super::secret::constant_time_eq;
 
 /// The permissions of a token. Each role includes those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,7 +63,7 @@ pub struct AdminToken {
 impl AdminToken {
     /// Hashes a plain-text token, such as the value of `admin-token`.
     #[must_use]
-    pub fn of(name: &str, role: Role, token: &str) -> Self {
+    pub fn from_plain(name: &str, role: Role, token: &str) -> Self {
         Self {
             name: name.to_owned(),
             role,
@@ -77,13 +77,13 @@ impl AdminToken {
     /// The role, the hash or the number of arguments is invalid. The message includes a remedy.
     pub fn parse(words: &[String]) -> Result<Self, String> {
         let [role, name, hash] = words else {
-            return Err(format!("a role, a name and a hash are needed: {MAKE_ONE}"));
+            return Err(format!("a role, a name and a hash are needed: {TOKEN_HINT}"));
         };
         Ok(Self {
             role: role.parse()?,
             name: name.clone(),
             hash: from_hex(hash)
-                .ok_or_else(|| format!("the hash is not a SHA-256 in hexadecimal digits: {MAKE_ONE}"))?,
+                .ok_or_else(|| format!("the hash is not a SHA-256 in hexadecimal digits: {TOKEN_HINT}"))?,
         })
     }
 
@@ -100,13 +100,13 @@ impl AdminToken {
 
     /// Whether `token` matches. The hashes are compared in constant time.
     #[must_use]
-    pub fn is(&self, token: &str) -> bool {
+    pub fn matches(&self, token: &str) -> bool {
         let given: [u8; 32] = Sha256::digest(token.as_bytes()).into();
-        same(&self.hash, &given)
+        constant_time_eq(&self.hash, &given)
     }
 }
 
-const MAKE_ONE: &str = "'sentinel-node token reader NAME' creates a token and prints its line";
+const TOKEN_HINT: &str = "'sentinel-node token reader NAME' creates a token and prints its line";
 
 fn from_hex(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn admin_access_line_round_trips() {
-        let token = AdminToken::of("grafana", Role::Reader, "abc");
+        let token = AdminToken::from_plain("grafana", Role::Reader, "abc");
         let line = token.line();
         // The digest of "abc" that FIPS 180 gives.
         assert!(
@@ -148,7 +148,7 @@ mod tests {
         let words = line.strip_prefix("admin-access ").unwrap().replace('"', "");
         let read = parse(&words).unwrap();
         assert_eq!(read, token);
-        assert!(read.is("abc") && !read.is("abd") && !read.is(""));
+        assert!(read.matches("abc") && !read.matches("abd") && !read.matches(""));
         assert!(!format!("{read:?}").contains("ba78"));
     }
 

@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{CipherSuite, SupportedProtocolVersion};
 struct Cipher {
     suite: CipherSuite,
     name: &'static str,
-    words: &'static [&'static str],
+    keywords: &'static [&'static str],
 }
 
 macro_rules! cipher {
@@ -80,11 +80,11 @@ const TLS12_CIPHERS: [Cipher; 6] = [
 ];
 
 /// OpenSSL keywords that match every entry of `TLS12_CIPHERS`.
-const EVERY: [&str; 9] = [
+const MATCH_ALL: [&str; 9] = [
     "DEFAULT", "ALL", "HIGH", "ECDHE", "EECDH", "kECDHE", "kEECDH", "TLSv1.2", "FIPS",
 ];
 /// Valid OpenSSL keywords that match no supported cipher. They usually follow a `!`.
-const NONE: [&str; 44] = [
+const MATCH_NONE: [&str; 44] = [
     "LOW",
     "MEDIUM",
     "EXP",
@@ -141,7 +141,7 @@ const TLS13_SUITES: [(&str, CipherSuite); 3] = [
 
 /// The enabled TLS versions and cipher suites, in order of preference.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Choice {
+pub struct CipherPolicy {
     tls12: bool,
     tls13: bool,
     /// The TLS 1.2 suites. `None` enables all.
@@ -150,7 +150,7 @@ pub struct Choice {
     suites: Option<Vec<CipherSuite>>,
 }
 
-impl Default for Choice {
+impl Default for CipherPolicy {
     /// As in Redis: TLS 1.2 and 1.3.
     fn default() -> Self {
         Self {
@@ -162,7 +162,7 @@ impl Default for Choice {
     }
 }
 
-impl Choice {
+impl CipherPolicy {
     /// The versions, for a rustls builder.
     #[must_use]
     pub fn versions(&self) -> Vec<&'static SupportedProtocolVersion> {
@@ -196,9 +196,9 @@ impl Choice {
 }
 
 /// Applies `tls-protocols`. `Ok(Some)` is a warning about ignored versions.
-pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
+pub(crate) fn set_protocols(policy: &mut CipherPolicy, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
-        (choice.tls12, choice.tls13) = (true, true);
+        (policy.tls12, policy.tls13) = (true, true);
         return Ok(None);
     }
     let (mut tls12, mut tls13, mut old) = (false, false, Vec::new());
@@ -220,7 +220,7 @@ pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<S
             old.join(" and ")
         ));
     }
-    (choice.tls12, choice.tls13) = (tls12, tls13);
+    (policy.tls12, policy.tls13) = (tls12, tls13);
     Ok((!old.is_empty()).then(|| {
         format!(
             "does not offer {}: these versions are insecure and unsupported",
@@ -230,9 +230,9 @@ pub(crate) fn set_protocols(choice: &mut Choice, value: &str) -> Result<Option<S
 }
 
 /// Applies `tls-ciphersuites`, a colon-separated list of TLS 1.3 suites. `Ok(Some)` is a warning about ignored names.
-pub(crate) fn set_suites(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
+pub(crate) fn set_suites(policy: &mut CipherPolicy, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
-        choice.suites = None;
+        policy.suites = None;
         return Ok(None);
     }
     let (mut suites, mut unknown) = (Vec::new(), Vec::new());
@@ -249,14 +249,14 @@ pub(crate) fn set_suites(choice: &mut Choice, value: &str) -> Result<Option<Stri
             "none of these cipher suites is supported. Supported: {known}"
         ));
     }
-    choice.suites = Some(suites);
-    Ok(left_out(&unknown))
+    policy.suites = Some(suites);
+    Ok(unsupported_warning(&unknown))
 }
 
 /// Applies `tls-ciphers`, an OpenSSL cipher list for TLS 1.2. `Ok(Some)` is a warning about ignored names.
-pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<String>, String> {
+pub(crate) fn set_ciphers(policy: &mut CipherPolicy, value: &str) -> Result<Option<String>, String> {
     if value.is_empty() {
-        choice.ciphers = None;
+        policy.ciphers = None;
         return Ok(None);
     }
     let (mut list, mut killed): (Vec<&Cipher>, Vec<&Cipher>) = (Vec::new(), Vec::new());
@@ -272,7 +272,7 @@ pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<Str
             continue;
         }
         let matching: Vec<&Cipher> = TLS12_CIPHERS.iter().filter(|c| matches(c, term)).collect();
-        if matching.is_empty() && operator == ' ' && !term.split('+').all(is_word) {
+        if matching.is_empty() && operator == ' ' && !term.split('+').all(is_keyword) {
             unknown.push(term);
         }
         if operator == ' ' {
@@ -294,8 +294,8 @@ pub(crate) fn set_ciphers(choice: &mut Choice, value: &str) -> Result<Option<Str
         let known = TLS12_CIPHERS.map(|cipher| cipher.name).join(":");
         return Err(format!("leaves no supported cipher. Supported: {known}"));
     }
-    choice.ciphers = Some(list.iter().map(|cipher| cipher.suite).collect());
-    Ok(left_out(&unknown))
+    policy.ciphers = Some(list.iter().map(|cipher| cipher.suite).collect());
+    Ok(unsupported_warning(&unknown))
 }
 
 fn words(value: &str) -> impl Iterator<Item = &str> {
@@ -311,15 +311,17 @@ fn matches(cipher: &Cipher, term: &str) -> bool {
     cipher.name == term
         || term
             .split('+')
-            .all(|word| EVERY.contains(&word) || cipher.words.contains(&word))
+            .all(|word| MATCH_ALL.contains(&word) || cipher.keywords.contains(&word))
 }
 
 /// Whether `word` is a known OpenSSL keyword, even one that matches no supported cipher.
-fn is_word(word: &str) -> bool {
-    EVERY.contains(&word) || NONE.contains(&word) || TLS12_CIPHERS.iter().any(|c| c.words.contains(&word))
+fn is_keyword(word: &str) -> bool {
+    MATCH_ALL.contains(&word)
+        || MATCH_NONE.contains(&word)
+        || TLS12_CIPHERS.iter().any(|c| c.keywords.contains(&word))
 }
 
-fn left_out(unknown: &[&str]) -> Option<String> {
+fn unsupported_warning(unknown: &[&str]) -> Option<String> {
     (!unknown.is_empty()).then(|| format!("ignores unsupported names: {}", unknown.join(" ")))
 }
 
@@ -328,9 +330,9 @@ mod tests {
     use super::*;
 
     fn names(list: &str) -> Vec<&'static str> {
-        let mut choice = Choice::default();
-        set_ciphers(&mut choice, list).unwrap();
-        let suites = choice.ciphers.unwrap();
+        let mut policy = CipherPolicy::default();
+        set_ciphers(&mut policy, list).unwrap();
+        let suites = policy.ciphers.unwrap();
         suites
             .iter()
             .map(|suite| TLS12_CIPHERS.iter().find(|c| c.suite == *suite).unwrap().name)
@@ -357,43 +359,43 @@ mod tests {
 
     #[test]
     fn unknown_names_warn_and_an_empty_selection_fails() {
-        let mut choice = Choice::default();
-        let told = set_ciphers(
-            &mut choice,
+        let mut policy = CipherPolicy::default();
+        let warning = set_ciphers(
+            &mut policy,
             "ECDHE-RSA-AES128-GCM-SHA256:DHE-RSA-AES128-SHA:bogus",
         )
         .unwrap();
         assert_eq!(
-            told.unwrap(),
+            warning.unwrap(),
             "ignores unsupported names: DHE-RSA-AES128-SHA bogus"
         );
-        let error = set_ciphers(&mut choice, "AES128-SHA").unwrap_err();
+        let error = set_ciphers(&mut policy, "AES128-SHA").unwrap_err();
         assert!(error.contains("ECDHE-RSA-AES128-GCM-SHA256"), "{error}");
-        let told = set_suites(&mut choice, "TLS_AES_128_GCM_SHA256:TLS_AES_128_CCM_SHA256").unwrap();
-        assert!(told.unwrap().ends_with("TLS_AES_128_CCM_SHA256"));
-        assert!(set_suites(&mut choice, "x").is_err());
-        let suites = choice.provider().cipher_suites;
+        let warning = set_suites(&mut policy, "TLS_AES_128_GCM_SHA256:TLS_AES_128_CCM_SHA256").unwrap();
+        assert!(warning.unwrap().ends_with("TLS_AES_128_CCM_SHA256"));
+        assert!(set_suites(&mut policy, "x").is_err());
+        let suites = policy.provider().cipher_suites;
         assert_eq!(suites.len(), 2, "one of TLS 1.3 and one of TLS 1.2: {suites:?}");
     }
 
     #[test]
     fn old_versions_are_left_out_or_refused() {
-        let mut choice = Choice::default();
-        assert_eq!(set_protocols(&mut choice, "TLSv1.2 TLSv1.3"), Ok(None));
+        let mut policy = CipherPolicy::default();
+        assert_eq!(set_protocols(&mut policy, "TLSv1.2 TLSv1.3"), Ok(None));
         assert!(
-            set_protocols(&mut choice, "tlsv1 TLSv1.1 TLSv1.2")
+            set_protocols(&mut policy, "tlsv1 TLSv1.1 TLSv1.2")
                 .unwrap()
                 .is_some()
         );
-        assert_eq!(choice.versions(), [&TLS12]);
-        let error = set_protocols(&mut choice, "TLSv1").unwrap_err();
+        assert_eq!(policy.versions(), [&TLS12]);
+        let error = set_protocols(&mut policy, "TLSv1").unwrap_err();
         assert!(error.contains("Use 'TLSv1.2'"), "{error}");
-        assert!(set_protocols(&mut choice, "SSLv3").unwrap_err().contains("SSLv3"));
+        assert!(set_protocols(&mut policy, "SSLv3").unwrap_err().contains("SSLv3"));
     }
 
     #[test]
     fn every_suite_exists_in_rustls() {
-        let all = Choice::default().provider().cipher_suites;
+        let all = CipherPolicy::default().provider().cipher_suites;
         assert_eq!(all.len(), TLS12_CIPHERS.len() + TLS13_SUITES.len());
         for suite in &all {
             let known = TLS12_CIPHERS.iter().any(|c| c.suite == suite.suite())

@@ -151,7 +151,7 @@ impl Kind {
     pub(in crate::config) fn line(self, directive: &str, args: &[String]) -> String {
         let written = |value: &String| match self {
             Self::Flag | Self::OneOf(_) | Self::AnyOf(_) => value.to_ascii_lowercase(),
-            Self::Memory(_) | Self::MemoryOrPercent => memory(value).map_or(value.clone(), shown_memory),
+            Self::Memory(_) | Self::MemoryOrPercent => memory(value).map_or(value.clone(), format_memory),
             Self::Text | Self::Template | Self::KeyspaceEvents => quoted(value),
             Self::FileName(..) | Self::HostName => quoted(value),
             _ => value.clone(),
@@ -205,7 +205,7 @@ pub(in crate::config) fn memory(value: &str) -> Result<i64, String> {
 }
 
 /// config.c `rewriteConfigFormatMemory`.
-fn shown_memory(bytes: i64) -> String {
+fn format_memory(bytes: i64) -> String {
     for (unit, size) in [("gb", 1_073_741_824), ("mb", 1_048_576), ("kb", 1024)] {
         if bytes > 0 && bytes % size == 0 {
             return format!("{}{unit}", bytes / size);
@@ -433,7 +433,7 @@ mod tests {
         ),
     ];
 
-    const TAKEN: &[&str] = &[
+    const ACCEPTED: &[&str] = &[
         "bind",
         "save",
         "save \"\"",
@@ -469,7 +469,7 @@ mod tests {
         for (line, reason) in REFUSED {
             assert_eq!(check(line), Err((*reason).to_owned()), "{line}");
         }
-        for line in TAKEN {
+        for line in ACCEPTED {
             assert_eq!(check(line), Ok(()), "{line}");
         }
     }

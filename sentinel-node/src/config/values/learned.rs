@@ -54,7 +54,7 @@ impl Learned {
     }
 
     /// Applies one line. `args` begins with the master's name.
-    pub(in crate::config) fn take(
+    pub(in crate::config) fn apply_line(
         &mut self,
         line: &Line,
         sub: &str,
@@ -89,7 +89,7 @@ impl Learned {
 }
 
 /// Runs after the last line: gives each master the file's highest epoch, and drops oversized replica lists.
-pub(in crate::config) fn conclude(config: &mut Config) {
+pub(in crate::config) fn finish(config: &mut Config) {
     let learned = config.masters.iter().map(|master| &master.learned);
     let highest = learned
         .map(|learned| learned.config_epoch.max(learned.leader_epoch))

@@ -17,7 +17,7 @@ fn refused(text: &str) -> (usize, String) {
     (error.line, error.reason)
 }
 
-fn ports(replicas: &[HostPort]) -> Vec<&str> {
+fn hosts(replicas: &[HostPort]) -> Vec<&str> {
     replicas.iter().map(|replica| replica.host.as_str()).collect()
 }
 
@@ -30,7 +30,7 @@ fn a_file_that_redis_rewrote_loads_unchanged() {
     );
     let master = &config.masters[0];
     assert_eq!(master.address, HostPort::new("10.1.0.12", 6379));
-    assert_eq!(ports(&master.learned.replicas), ["10.1.0.11", "10.1.0.13"]);
+    assert_eq!(hosts(&master.learned.replicas), ["10.1.0.11", "10.1.0.13"]);
     assert_eq!(
         (master.learned.config_epoch, master.learned.current_epoch),
         (1, 1)
@@ -55,7 +55,7 @@ fn a_file_that_valkey_rewrote_loads_unchanged() {
         panic!("{:?}", config.masters);
     };
     assert_eq!(
-        ports(&cache.learned.replicas),
+        hosts(&cache.learned.replicas),
         ["valkey-0.example", "valkey-2.example"]
     );
     assert_eq!(cache.options.master_reboot_down_after_ms, 7000);
@@ -141,7 +141,7 @@ fn start_node(config: &Config, remembered: Option<&str>, state: &mut State) -> s
     seeding
 }
 
-fn seen(state: &State) -> (String, u64, u64, usize) {
+fn summary(state: &State) -> (String, u64, u64, usize) {
     let group = state.groups.values().next().unwrap();
     (
         group.address.to_string(),
@@ -157,7 +157,7 @@ fn runtime_state_is_imported_once() {
     let mut state = State::default();
     let seeding = start_node(&config, None, &mut state);
     assert!(matches!(&seeding.commands[..], [Command::Import { .. }]));
-    assert_eq!(seen(&state), ("10.1.0.12:6379".into(), 1, 1, 2));
+    assert_eq!(summary(&state), ("10.1.0.12:6379".into(), 1, 1, 2));
     // Neither another node with the same file nor a restart of this one imports it again.
     assert_eq!(start_node(&config, None, &mut state), seed::Seeding::default());
     let remembered = seed::to_lines(&config.masters);
@@ -188,7 +188,7 @@ fn highest_config_epoch_wins_in_any_import_order() {
         for at in order {
             start_node(&files[at], None, &mut state);
         }
-        assert_eq!(seen(&state), ("10.0.0.2:6379".into(), 4, 9, 1), "{order:?}");
+        assert_eq!(summary(&state), ("10.0.0.2:6379".into(), 4, 9, 1), "{order:?}");
         for file in &files {
             assert_eq!(plan(file, None, &state), seed::Seeding::default(), "{order:?}");
         }
@@ -207,7 +207,7 @@ fn conflicting_addresses_in_one_config_epoch_warn() {
         "{:?}",
         seeding.warnings
     );
-    assert_eq!(seen(&state).0, "10.1.0.12:6379");
+    assert_eq!(summary(&state).0, "10.1.0.12:6379");
 }
 
 /// The operator goes back to Redis Sentinel, which performs a failover, and then migrates again.
@@ -228,5 +228,5 @@ fn file_with_a_newer_config_epoch_is_imported_again() {
         (1, 0),
         "{seeding:?}"
     );
-    assert_eq!(seen(&state), ("10.1.0.13:6379".into(), 5, 5, 2));
+    assert_eq!(summary(&state), ("10.1.0.13:6379".into(), 5, 5, 2));
 }

@@ -97,12 +97,12 @@ impl Line {
 }
 
 /// Starts a line that is a comment to Redis Sentinel and a directive to us.
-pub(in crate::config) const OURS_ONLY: &str = "#sentinel-node: ";
+pub(in crate::config) const EXTENSION_PREFIX: &str = "#sentinel-node: ";
 
 /// The text with each line's `EXTENSION_PREFIX` removed.
 pub(in crate::config) fn uncommented(text: &str) -> String {
     text.split_inclusive('\n')
-        .map(|line| line.strip_prefix(OURS_ONLY).unwrap_or(line))
+        .map(|line| line.strip_prefix(EXTENSION_PREFIX).unwrap_or(line))
         .collect()
 }
 

@@ -66,7 +66,7 @@ impl Parameters {
 
     /// The reply to `SENTINEL CONFIG GET *`, in order. As in Redis Sentinel, the password is in plain text.
     #[must_use]
-    pub fn shown(&self, level: LogLevel) -> [(&'static str, String); CONFIG_PARAMETERS.len()] {
+    pub fn entries(&self, level: LogLevel) -> [(&'static str, String); CONFIG_PARAMETERS.len()] {
         let yes_no = |flag: bool| if flag { "yes" } else { "no" }.to_owned();
         let text = |value: &Option<String>| value.clone().unwrap_or_default();
         [
@@ -160,7 +160,7 @@ mod tests {
         for change in changes(&pairs(&set)).unwrap() {
             parameters.apply(&change);
         }
-        let shown = parameters.shown(LogLevel::Notice);
+        let shown = parameters.entries(LogLevel::Notice);
         let values: Vec<&str> = shown.iter().take(6).map(|(_, value)| value.as_str()).collect();
         assert_eq!(values, ["yes", "no", "10.0.0.1", "26380", "u", "p w"]);
         let unset = [

@@ -1,7 +1,7 @@
 //! Compares secrets in constant time.
 
 /// The running time depends only on the lengths.
-pub(in crate::config) fn same(expected: &[u8], given: &[u8]) -> bool {
+pub(in crate::config) fn constant_time_eq(expected: &[u8], given: &[u8]) -> bool {
     subtle::ConstantTimeEq::ct_eq(expected, given).into()
 }
 
@@ -11,9 +11,9 @@ mod tests {
 
     #[test]
     fn secrets_are_compared_whole() {
-        assert!(same(b"p", b"p") && same(b"", b""));
+        assert!(constant_time_eq(b"p", b"p") && constant_time_eq(b"", b""));
         for wrong in [&b""[..], b"q", b"pp", b"p\0"] {
-            assert!(!same(b"p", wrong));
+            assert!(!constant_time_eq(b"p", wrong));
         }
     }
 }

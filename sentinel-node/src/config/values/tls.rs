@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::ciphers::{self, Choice};
+use super::ciphers::{self, CipherPolicy};
 use super::lines::{ConfigError, Line, integer, is_yes, port, value};
 use super::types::Config;
 
@@ -50,7 +50,7 @@ pub struct TlsConfig {
     /// `tls-auth-clients`.
     pub auth_clients: AuthClients,
     /// The versions and suites that `tls-protocols`, `tls-ciphers` and `tls-ciphersuites` enable.
-    pub choice: Choice,
+    pub cipher_policy: CipherPolicy,
     /// `tls-prefer-server-ciphers`.
     pub prefer_server_ciphers: bool,
     /// `tls-session-caching`.
@@ -75,7 +75,7 @@ impl Default for TlsConfig {
             ca_file: None,
             ca_dir: None,
             auth_clients: AuthClients::Required,
-            choice: Choice::default(),
+            cipher_policy: CipherPolicy::default(),
             prefer_server_ciphers: false,
             session_caching: true,
             session_cache_size: 20_480,
@@ -131,21 +131,21 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
         "tls-session-cache-size" => tls.session_cache_size = number(line)?,
         "tls-session-cache-timeout" => tls.session_cache_timeout_s = number(line)?,
         "tls-protocols" => {
-            let ignored = ciphers::set_protocols(&mut tls.choice, value(line)?);
-            note(config, line, ignored);
+            let ignored = ciphers::set_protocols(&mut tls.cipher_policy, value(line)?);
+            record_outcome(config, line, ignored);
         }
         "tls-ciphers" => {
-            let ignored = ciphers::set_ciphers(&mut tls.choice, value(line)?);
-            note(config, line, ignored);
+            let ignored = ciphers::set_ciphers(&mut tls.cipher_policy, value(line)?);
+            record_outcome(config, line, ignored);
         }
         "tls-ciphersuites" => {
-            let ignored = ciphers::set_suites(&mut tls.choice, value(line)?);
-            note(config, line, ignored);
+            let ignored = ciphers::set_suites(&mut tls.cipher_policy, value(line)?);
+            record_outcome(config, line, ignored);
         }
         "tls-dh-params-file" => {
             if path(line)?.is_some() {
                 let text = "has no effect: only ciphers with elliptic curves are offered, which need no such parameters";
-                note(config, line, Ok(Some(text.to_owned())));
+                record_outcome(config, line, Ok(Some(text.to_owned())));
             }
         }
         _ => return Ok(false),
@@ -154,7 +154,7 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
 }
 
 /// Records a warning for a partly supported value, or defers the error for an unusable one to [`finish`].
-fn note(config: &mut Config, line: &Line, outcome: Result<Option<String>, String>) {
+fn record_outcome(config: &mut Config, line: &Line, outcome: Result<Option<String>, String>) {
     let directive = line.words.first().cloned().unwrap_or_default();
     // A later line overrides an earlier one's error.
     config.tls.unusable.remove(&directive);

@@ -211,7 +211,7 @@ pub struct MasterConfig {
     /// All options, with defaults for those that the file omits. `odown_quorum` comes from the `monitor` line.
     pub options: GroupOptions,
     /// The options that the file sets explicitly, in file order.
-    pub given: Vec<OptionChange>,
+    pub explicit_options: Vec<OptionChange>,
     /// The runtime state that an earlier rewrite saved in the file.
     pub learned: Learned,
 }

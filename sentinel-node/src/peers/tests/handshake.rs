@@ -22,7 +22,7 @@ async fn connect(address: &HostPort) -> TcpStream {
 }
 
 /// Asks for the upgrade; the reply is still to be read.
-async fn ask(address: &HostPort, version: &str, cluster_id: &str) -> TcpStream {
+async fn request_upgrade(address: &HostPort, version: &str, cluster_id: &str) -> TcpStream {
     let mut stream = connect(address).await;
     let request = format!(
         "*4\r\n$8\r\nSENTINEL\r\n$4\r\nPEER\r\n${}\r\n{version}\r\n${}\r\n{cluster_id}\r\n",
@@ -34,7 +34,7 @@ async fn ask(address: &HostPort, version: &str, cluster_id: &str) -> TcpStream {
 }
 
 async fn upgraded(address: &HostPort) -> TcpStream {
-    let mut stream = ask(address, &PEER_VERSION.to_string(), "-").await;
+    let mut stream = request_upgrade(address, &PEER_VERSION.to_string(), "-").await;
     let mut ok = [0; 5];
     stream.read_exact(&mut ok).await.unwrap();
     assert_eq!(&ok, b"+OK\r\n");
@@ -42,7 +42,7 @@ async fn upgraded(address: &HostPort) -> TcpStream {
 }
 
 /// Everything that comes until the other side closes.
-async fn rest(mut stream: TcpStream) -> Vec<u8> {
+async fn read_to_end(mut stream: TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
     let end = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut all)).await;
     assert!(end.is_ok(), "still open");
@@ -60,7 +60,7 @@ impl Raw {
         Self { reader, write, hello }
     }
 
-    async fn say(&mut self, body: PeerBody) {
+    async fn send(&mut self, body: PeerBody) {
         let Encoded::Whole(bytes) = encode(&PeerFrame { id: 0, body }).unwrap() else {
             panic!("too large")
         };
@@ -68,7 +68,7 @@ impl Raw {
         let _ = self.write.write_all(&bytes).await;
     }
 
-    async fn hear(&mut self) -> Option<PeerBody> {
+    async fn receive(&mut self) -> Option<PeerBody> {
         let next = tokio::time::timeout(DEADLINE, self.reader.next()).await;
         next.expect("neither a frame nor an end")
             .ok()
@@ -77,7 +77,7 @@ impl Raw {
 
     /// Returns the reason in the `Goodbye`, or an empty string if the connection closes without one.
     async fn goodbye(mut self) -> String {
-        while let Some(body) = self.hear().await {
+        while let Some(body) = self.receive().await {
             if let PeerBody::Goodbye(reason) = body {
                 return reason;
             }
@@ -86,17 +86,17 @@ impl Raw {
     }
 
     /// Sends a hello with the key `claimed`, and a proof signed by `signs` as `role`.
-    async fn claims(&mut self, claimed: PublicKey, signs: &KeyPair, role: Role) {
+    async fn claim_key(&mut self, claimed: PublicKey, signs: &KeyPair, role: Role) {
         let hello = hello(claimed);
         let signed = transcript(role, &hello, &self.hello).unwrap();
-        self.say(PeerBody::Hello(hello)).await;
-        self.say(PeerBody::Proof(signs.sign(&signed))).await;
+        self.send(PeerBody::Hello(hello)).await;
+        self.send(PeerBody::Proof(signs.sign(&signed))).await;
     }
 
     /// Performs a correct handshake.
-    async fn greets(&mut self, n: u8) {
-        self.claims(key(n), &pair(n), Role::Dialer).await;
-        self.say(PeerBody::Statement(Box::new(statement(n, 0)))).await;
+    async fn shake_hands(&mut self, n: u8) {
+        self.claim_key(key(n), &key_pair(n), Role::Dialer).await;
+        self.send(PeerBody::Statement(Box::new(statement(n, 0)))).await;
     }
 }
 
@@ -112,61 +112,63 @@ fn hello(key: PublicKey) -> PeerHello {
 }
 
 async fn node() -> (Stack, HostPort) {
-    let (mut doors, mut addresses) = listeners(1).await;
+    let (mut sockets, mut addresses) = listeners(1).await;
     let address = addresses.remove(0);
-    (start(1, settings(1, address.port), 0, doors.remove(0)), address)
+    (start(1, settings(1, address.port), 0, sockets.remove(0)), address)
 }
 
 #[tokio::test]
 async fn hello_proof_and_statement_make_a_connection() {
     let (one, address) = node().await;
     let mut raw = Raw::start(&address).await;
-    raw.greets(2).await;
+    raw.shake_hands(2).await;
     wait_for("met", || one.last_connected(2).is_some()).await;
-    let met = one.last_connected(2).unwrap();
-    assert_eq!((met.boot, met.secret, met.dialed), (12345, false, None));
-    assert_eq!(met.address, HostPort::new("127.0.0.1", 26379));
-    assert_eq!(met.local_ip, Some("127.0.0.1".parse().unwrap()));
+    let peer = one.last_connected(2).unwrap();
+    assert_eq!((peer.boot, peer.has_secret, peer.dialed), (12345, false, None));
+    assert_eq!(peer.address, HostPort::new("127.0.0.1", 26379));
+    assert_eq!(peer.local_ip, Some("127.0.0.1".parse().unwrap()));
     assert!(!one.is_connected(2), "no ping was answered");
     let own = raw.hello.key;
-    let Some(PeerBody::Proof(proof)) = raw.hear().await else {
+    let Some(PeerBody::Proof(proof)) = raw.receive().await else {
         panic!("no proof")
     };
     let signed = transcript(Role::Acceptor, &hello(key(2)), &raw.hello).unwrap();
     assert!(own == key(1) && verify(&own, &signed, &proof));
-    assert!(matches!(raw.hear().await, Some(PeerBody::Statement(said)) if *said == statement(1, 0)));
-    while !matches!(raw.hear().await, Some(PeerBody::Ping)) {}
-    raw.say(PeerBody::Pong).await;
+    assert!(
+        matches!(raw.receive().await, Some(PeerBody::Statement(received)) if *received == statement(1, 0))
+    );
+    while !matches!(raw.receive().await, Some(PeerBody::Ping)) {}
+    raw.send(PeerBody::Pong).await;
     wait_for("connected", || one.is_connected(2)).await;
     drop(raw);
-    wait_for("lost", || one.seen.borrow().lost.len() == 1).await;
+    wait_for("lost", || one.events.borrow().lost.len() == 1).await;
 }
 
 #[tokio::test]
 async fn a_peer_that_cannot_prove_its_key_is_refused() {
     let (one, address) = node().await;
     for (claimed, signs, role) in [
-        (key(2), pair(3), Role::Dialer),
-        (key(2), pair(2), Role::Acceptor),
+        (key(2), key_pair(3), Role::Dialer),
+        (key(2), key_pair(2), Role::Acceptor),
         // The node's own key, unproved, must not be taken for the node itself or a copy.
-        (key(1), pair(3), Role::Dialer),
-        (PublicKey::default(), pair(3), Role::Dialer),
+        (key(1), key_pair(3), Role::Dialer),
+        (PublicKey::default(), key_pair(3), Role::Dialer),
     ] {
         let mut raw = Raw::start(&address).await;
-        raw.claims(claimed, &signs, role).await;
+        raw.claim_key(claimed, &signs, role).await;
         let reason = raw.goodbye().await;
         assert!(reason.contains("could not prove its key"), "{reason}");
     }
     // Reflect the node's own hello and proof.
     let mut raw = Raw::start(&address).await;
-    raw.say(PeerBody::Hello(raw.hello.clone())).await;
-    let Some(PeerBody::Proof(proof)) = raw.hear().await else {
+    raw.send(PeerBody::Hello(raw.hello.clone())).await;
+    let Some(PeerBody::Proof(proof)) = raw.receive().await else {
         panic!("no proof")
     };
-    raw.say(PeerBody::Proof(proof)).await;
+    raw.send(PeerBody::Proof(proof)).await;
     assert!(raw.goodbye().await.contains("could not prove its key"));
-    let seen = one.seen.borrow();
-    assert!(seen.met.is_empty() && seen.copied.is_empty());
+    let events = one.events.borrow();
+    assert!(events.connected.is_empty() && events.copied.is_empty());
 }
 
 #[tokio::test]
@@ -190,19 +192,19 @@ async fn a_replayed_handshake_is_refused() {
         back.abort();
         all
     });
-    let (mut doors, addresses) = listeners(1).await;
-    let two = start(2, settings(2, addresses[0].port), 0, doors.remove(0));
+    let (mut sockets, addresses) = listeners(1).await;
+    let two = start(2, settings(2, addresses[0].port), 0, sockets.remove(0));
     two.dial(std::slice::from_ref(&recorder));
     wait_for("met by way of the recorder", || one.is_connected(2)).await;
     drop(two);
-    wait_for("lost", || one.seen.borrow().lost.len() == 1).await;
+    wait_for("lost", || one.events.borrow().lost.len() == 1).await;
     let recorded = record.await.unwrap();
     let mut stream = connect(&address).await;
     stream.write_all(&recorded).await.unwrap();
-    let answer = rest(stream).await;
+    let answer = read_to_end(stream).await;
     let text = String::from_utf8_lossy(&answer);
     assert!(text.contains("could not prove its key"), "{text}");
-    assert_eq!(one.seen.borrow().met.len(), 1);
+    assert_eq!(one.events.borrow().connected.len(), 1);
 }
 
 #[tokio::test]
@@ -217,28 +219,28 @@ async fn frames_out_of_order_are_refused() {
         PeerBody::Ping,
     ] {
         let mut raw = Raw::start(&address).await;
-        raw.say(first).await;
+        raw.send(first).await;
         assert!(raw.goodbye().await.contains("first frame was not a hello"));
     }
     for second in [early(), PeerBody::Statement(Box::new(statement(2, 7)))] {
         let mut raw = Raw::start(&address).await;
-        raw.say(PeerBody::Hello(hello(key(2)))).await;
-        raw.say(second).await;
+        raw.send(PeerBody::Hello(hello(key(2)))).await;
+        raw.send(second).await;
         assert!(raw.goodbye().await.contains("second frame was not a proof"));
     }
     for third in [early(), PeerBody::Raft(vec![1])] {
         let mut raw = Raw::start(&address).await;
-        raw.claims(key(2), &pair(2), Role::Dialer).await;
-        raw.say(third).await;
+        raw.claim_key(key(2), &key_pair(2), Role::Dialer).await;
+        raw.send(third).await;
         assert!(raw.goodbye().await.contains("third frame was not a statement"));
     }
-    let seen = one.seen.borrow();
-    assert!(seen.met.is_empty() && seen.opinions.is_empty());
+    let events = one.events.borrow();
+    assert!(events.connected.is_empty() && events.opinions.is_empty());
 }
 
 #[tokio::test]
 async fn garbage_and_silence_close_that_connection_only() {
-    let (stacks, addresses) = group().await;
+    let (stacks, addresses) = start_cluster().await;
     for garbage in [
         &b"\xff\xff\xff\xff"[..],
         // Larger than the limit for a hello.
@@ -251,22 +253,22 @@ async fn garbage_and_silence_close_that_connection_only() {
         let mut stream = upgraded(&addresses[0]).await;
         stream.write_all(garbage).await.unwrap();
         // Returns when the node closes the connection, after an error or a timeout.
-        rest(stream).await;
+        read_to_end(stream).await;
     }
-    stacks[1].is_served_by(1).await;
+    stacks[1].assert_served_by(1).await;
 }
 
 #[tokio::test]
 async fn a_wrong_version_or_malformed_cluster_id_is_refused() {
     let (_one, address) = node().await;
-    let text = rest(ask(&address, "999", "-").await).await;
+    let text = read_to_end(request_upgrade(&address, "999", "-").await).await;
     let text = String::from_utf8_lossy(&text);
     assert!(
         text.starts_with("-ERR sentinels of this build speak version 2"),
         "{text}"
     );
     for cluster_id in ["x", "00000000000000", "000000000000000g", "+000000000000007"] {
-        let text = rest(ask(&address, &PEER_VERSION.to_string(), cluster_id).await).await;
+        let text = read_to_end(request_upgrade(&address, &PEER_VERSION.to_string(), cluster_id).await).await;
         assert!(
             String::from_utf8_lossy(&text).starts_with("-ERR the cluster ID"),
             "{cluster_id}"
@@ -277,46 +279,47 @@ async fn a_wrong_version_or_malformed_cluster_id_is_refused() {
 
 #[tokio::test]
 async fn peers_wait_until_a_node_has_a_statement() {
-    let (mut doors, addresses) = listeners(2).await;
+    let (mut sockets, addresses) = listeners(2).await;
     let silent = start_without_listener(1, settings(1, addresses[0].port));
-    let accept_task = tokio::spawn(serve_client_port(doors.remove(0), silent.peers.clone()));
+    let accept_task = tokio::spawn(serve_client_port(sockets.remove(0), silent.peers.clone()));
     let silent = replace_accept_task(silent, accept_task);
-    let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
+    let two = start(2, settings(2, addresses[1].port), 0, sockets.remove(0));
     two.dial(&addresses[..1]);
     // Both sides have the same timeout, so either may give up first.
     wait_for("told so", || {
-        let problem = two.problem(&addresses[0]);
+        let problem = two.dial_error(&addresses[0]);
         problem.contains("no statement in time") || problem.contains("still starting")
     })
     .await;
-    silent.peers.say(Arc::new(statement(1, 0)));
+    silent.peers.set_statement(Arc::new(statement(1, 0)));
     wait_for("now it speaks", || two.is_connected(1) && silent.is_connected(2)).await;
 }
 
 #[tokio::test]
 async fn the_same_id_under_another_key_is_refused_with_a_remedy() {
-    let (mut doors, addresses) = listeners(2).await;
-    let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
-    let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
+    let (mut sockets, addresses) = listeners(2).await;
+    let one = start(1, settings(1, addresses[0].port), 0, sockets.remove(0));
+    let two = start(2, settings(2, addresses[1].port), 0, sockets.remove(0));
     let mut same = statement(2, 0);
     same.myid = id(1);
-    two.peers.say(Arc::new(same.clone()));
+    two.peers.set_statement(Arc::new(same.clone()));
     for (stack, address) in [(&one, &addresses[1]), (&two, &addresses[0])] {
         stack.dial(std::slice::from_ref(address));
         wait_for("refused with the remedy", || {
-            let problem = stack.problem(address);
+            let problem = stack.dial_error(address);
             problem.contains("has the same id") && problem.contains("remove the 'sentinel myid' line")
         })
         .await;
     }
-    assert!(one.seen.borrow().met.is_empty());
+    assert!(one.events.borrow().connected.is_empty());
     // A conflict that arises after the handshake is refused too.
-    two.peers.say(Arc::new(statement(2, 0)));
+    two.peers.set_statement(Arc::new(statement(2, 0)));
     wait_for("another id is welcome", || one.is_connected(2)).await;
-    two.peers.say(Arc::new(same));
+    two.peers.set_statement(Arc::new(same));
     wait_for("until it is ours again", || {
-        let seen = one.seen.borrow();
-        seen.lost
+        let events = one.events.borrow();
+        events
+            .lost
             .first()
             .is_some_and(|(_, why)| why.contains("has the same id"))
     })
@@ -325,41 +328,41 @@ async fn the_same_id_under_another_key_is_refused_with_a_remedy() {
 
 #[tokio::test]
 async fn a_copied_data_directory_is_seen_on_both_sides() {
-    let (mut doors, addresses) = listeners(2).await;
-    let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
-    let twin = start(1, settings(1, addresses[1].port), 0, doors.remove(0));
+    let (mut sockets, addresses) = listeners(2).await;
+    let one = start(1, settings(1, addresses[0].port), 0, sockets.remove(0));
+    let twin = start(1, settings(1, addresses[1].port), 0, sockets.remove(0));
     one.dial(&addresses);
     wait_for("both know", || {
-        !one.seen.borrow().copied.is_empty() && !twin.seen.borrow().copied.is_empty()
+        !one.events.borrow().copied.is_empty() && !twin.events.borrow().copied.is_empty()
     })
     .await;
-    assert_eq!(one.seen.borrow().copied[0], addresses[1]);
-    assert_eq!(twin.seen.borrow().copied[0], addresses[0]);
+    assert_eq!(one.events.borrow().copied[0], addresses[1]);
+    assert_eq!(twin.events.borrow().copied[0], addresses[0]);
     wait_for("the remedy is told", || {
-        one.problem(&addresses[1]).contains("data directory is a copy")
+        one.dial_error(&addresses[1]).contains("data directory is a copy")
     })
     .await;
     wait_for("and ourselves are no copy", || {
-        one.line(&addresses[0]) == Some(DialResult::Myself)
+        one.dial_result(&addresses[0]) == Some(DialResult::Myself)
     })
     .await;
-    assert!(one.seen.borrow().met.is_empty() && twin.seen.borrow().met.is_empty());
+    assert!(one.events.borrow().connected.is_empty() && twin.events.borrow().connected.is_empty());
 }
 
 #[tokio::test]
 async fn a_second_process_with_the_same_key_does_not_evict_the_first() {
-    let (mut doors, addresses) = listeners(3).await;
-    let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
-    let two = start(2, settings(2, addresses[1].port), 0, doors.remove(0));
+    let (mut sockets, addresses) = listeners(3).await;
+    let one = start(1, settings(1, addresses[0].port), 0, sockets.remove(0));
+    let two = start(2, settings(2, addresses[1].port), 0, sockets.remove(0));
     two.dial(&addresses[..1]);
     wait_for("the first one", || one.is_connected(2)).await;
-    let copy = start(2, settings(2, addresses[2].port), 0, doors.remove(0));
+    let copy = start(2, settings(2, addresses[2].port), 0, sockets.remove(0));
     copy.dial(&addresses[..1]);
     wait_for("the second one is refused", || {
-        copy.problem(&addresses[0]).contains("is in use at")
+        copy.dial_error(&addresses[0]).contains("is in use at")
     })
     .await;
-    assert!(one.is_connected(2) && one.seen.borrow().lost.is_empty());
+    assert!(one.is_connected(2) && one.events.borrow().lost.is_empty());
 }
 
 /// Opens handshakes and leaves them half open, as fast as it can.
@@ -383,40 +386,40 @@ async fn flood(address: HostPort) {
 async fn a_flood_of_half_open_handshakes_keeps_nobody_out() {
     let (one, address) = node().await;
     let attack = tokio::spawn(flood(address.clone()));
-    let (mut doors, addresses) = listeners(1).await;
+    let (mut sockets, addresses) = listeners(1).await;
     for again in 0..5 {
-        let two = start(2, settings(2, addresses[0].port), 0, doors.remove(0));
+        let two = start(2, settings(2, addresses[0].port), 0, sockets.remove(0));
         two.dial(std::slice::from_ref(&address));
         wait_for("it gets in", || one.is_connected(2) && two.is_connected(1)).await;
         drop(two);
-        wait_for("lost again", || one.seen.borrow().lost.len() == again + 1).await;
-        doors.push(rebind(&addresses[0]).await);
+        wait_for("lost again", || one.events.borrow().lost.len() == again + 1).await;
+        sockets.push(rebind(&addresses[0]).await);
     }
     attack.abort();
 }
 
 #[tokio::test]
 async fn unknown_keys_are_evicted_and_cannot_lock_out_a_member() {
-    let (mut doors, mut addresses) = listeners(2).await;
+    let (mut sockets, mut addresses) = listeners(2).await;
     let address = addresses.remove(0);
     let mut patient = settings(1, address.port);
     patient.timing.lost_after = DEADLINE * 2;
-    let one = start(1, patient, 7, doors.remove(0));
+    let one = start(1, patient, 7, sockets.remove(0));
     let mut invented = Vec::new();
     for n in 10..110 {
         let mut raw = Raw::start(&address).await;
-        raw.greets(n).await;
+        raw.shake_hands(n).await;
         invented.push(raw);
         wait_for("met", || one.last_connected(n).is_some()).await;
     }
     wait_for("the first ones had to go", || {
-        one.seen.borrow().lost.len() == 100 - 64
+        one.events.borrow().lost.len() == 100 - 64
     })
     .await;
     one.peers
         .set_allowlist(allowlist(1, &[(1, &address), (2, &addresses[0])]));
-    let two = start(2, settings(2, addresses[0].port), 7, doors.remove(0));
+    let two = start(2, settings(2, addresses[0].port), 7, sockets.remove(0));
     two.dial(std::slice::from_ref(&address));
     wait_for("the member gets in", || one.connected_to(2)).await;
-    assert!(one.seen.borrow().lost.iter().all(|(by, _)| *by != key(2)));
+    assert!(one.events.borrow().lost.iter().all(|(by, _)| *by != key(2)));
 }

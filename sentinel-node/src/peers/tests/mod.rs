@@ -85,57 +85,61 @@ fn parse(buf: &mut BytesMut) -> Option<Vec<Bytes>> {
 
 /// The events reported through `PeerPorts`.
 #[derive(Debug, Default)]
-struct Seen {
-    met: Vec<PeerConnected>,
-    stated: Vec<(PublicKey, Arc<Statement>)>,
+struct Events {
+    connected: Vec<PeerConnected>,
+    statements: Vec<(PublicKey, Arc<Statement>)>,
     lost: Vec<(PublicKey, String)>,
-    lines: BTreeMap<HostPort, DialResult>,
+    dial_results: BTreeMap<HostPort, DialResult>,
     dial_result_count: usize,
-    asked: Vec<(PublicKey, u64)>,
-    answers: Vec<(PublicKey, u64, JoinAnswer)>,
+    join_requests: Vec<(PublicKey, u64)>,
+    join_answers: Vec<(PublicKey, u64, JoinAnswer)>,
     copied: Vec<HostPort>,
     opinions: Vec<(NodeId, Vec<Opinion>)>,
     sdown: Vec<(SentinelId, bool)>,
 }
 
 #[derive(Debug)]
-struct Recorder(Arc<watch::Sender<Seen>>);
+struct Recorder(Arc<watch::Sender<Events>>);
 
 impl PeerPorts for Recorder {
-    fn met(&self, met: PeerConnected) {
-        self.0.send_modify(|seen| seen.met.push(met));
+    fn peer_connected(&self, peer: PeerConnected) {
+        self.0.send_modify(|events| events.connected.push(peer));
     }
-    fn stated(&self, key: PublicKey, statement: Arc<Statement>) {
-        self.0.send_modify(|seen| seen.stated.push((key, statement)));
-    }
-    fn lost(&self, key: PublicKey, reason: &str) {
+    fn statement_changed(&self, key: PublicKey, statement: Arc<Statement>) {
         self.0
-            .send_modify(|seen| seen.lost.push((key, reason.to_owned())));
+            .send_modify(|events| events.statements.push((key, statement)));
     }
-    fn line(&self, address: HostPort, is: DialResult) {
-        self.0.send_modify(|seen| {
-            seen.dial_result_count += 1;
-            seen.lines.insert(address, is);
+    fn peer_lost(&self, key: PublicKey, reason: &str) {
+        self.0
+            .send_modify(|events| events.lost.push((key, reason.to_owned())));
+    }
+    fn dialed(&self, address: HostPort, result: DialResult) {
+        self.0.send_modify(|events| {
+            events.dial_result_count += 1;
+            events.dial_results.insert(address, result);
         });
     }
     fn asked_join(&self, key: PublicKey, cluster_id: u64) {
-        self.0.send_modify(|seen| seen.asked.push((key, cluster_id)));
+        self.0
+            .send_modify(|events| events.join_requests.push((key, cluster_id)));
     }
     fn join_answer(&self, key: PublicKey, cluster_id: u64, answer: JoinAnswer) {
         self.0
-            .send_modify(|seen| seen.answers.push((key, cluster_id, answer)));
+            .send_modify(|events| events.join_answers.push((key, cluster_id, answer)));
     }
-    fn copied(&self, address: HostPort) {
-        self.0.send_modify(|seen| seen.copied.push(address));
+    fn own_key_found(&self, address: HostPort) {
+        self.0.send_modify(|events| events.copied.push(address));
     }
     fn digest(&self, _: NodeId, _: Digest) {}
 
     fn opinions(&self, from: NodeId, opinions: Vec<Opinion>) {
-        self.0.send_modify(|seen| seen.opinions.push((from, opinions)));
+        self.0
+            .send_modify(|events| events.opinions.push((from, opinions)));
     }
     fn changed(&self) {}
     fn sdown(&self, myid: &SentinelId, _: &HostPort, down: bool) {
-        self.0.send_modify(|seen| seen.sdown.push((myid.clone(), down)));
+        self.0
+            .send_modify(|events| events.sdown.push((myid.clone(), down)));
     }
 }
 
@@ -163,7 +167,7 @@ struct Stack {
     n: u8,
     peers: Peers,
     view: Arc<NodeView>,
-    seen: Arc<watch::Sender<Seen>>,
+    events: Arc<watch::Sender<Events>>,
     accept_task: JoinHandle<()>,
 }
 
@@ -180,12 +184,12 @@ fn id(n: u8) -> SentinelId {
     SentinelId::from_bytes([n; 20])
 }
 
-fn pair(n: u8) -> KeyPair {
+fn key_pair(n: u8) -> KeyPair {
     KeyPair::from_seed(&[n; 32]).unwrap()
 }
 
 fn key(n: u8) -> PublicKey {
-    pair(n).public()
+    key_pair(n).public()
 }
 
 async fn listeners(count: usize) -> (Vec<TcpListener>, Vec<HostPort>) {
@@ -214,14 +218,14 @@ async fn rebind(address: &HostPort) -> TcpListener {
 
 fn settings(n: u8, port: u16) -> PeerSettings {
     PeerSettings {
-        key: pair(n),
+        key: key_pair(n),
         boot: BOOT.fetch_add(1, Ordering::Relaxed),
         announce_host: None,
         announce_port: port,
         port,
         secret: PeerSecret::default(),
         outgoing: Default::default(),
-        tls_proves: false,
+        tls_authenticates: false,
         timing: PeerTiming {
             ping_every: Duration::from_millis(50),
             lost_after: Duration::from_millis(600),
@@ -238,13 +242,13 @@ fn statement(n: u8, cluster_id: u64) -> Statement {
         raft_id: NodeId(n.into()),
         cluster_id,
         rank: cluster_id,
-        left: Vec::new(),
+        former_memberships: Vec::new(),
         monitors_all: false,
-        names: BTreeMap::new(),
-        group: None,
-        lines_applied: true,
-        expects: None,
-        vouches: BTreeMap::new(),
+        masters: BTreeMap::new(),
+        cluster: None,
+        config_applied: true,
+        expected_keys: None,
+        vouched_keys: BTreeMap::new(),
     }
 }
 
@@ -269,7 +273,7 @@ fn allowlist(me: u8, members: &[(u8, &HostPort)]) -> Arc<Allowlist> {
 /// Starts node `n` in `cluster_id`, with [`serve_client_port`] as its client port.
 fn start(n: u8, settings: PeerSettings, cluster_id: u64, listener: TcpListener) -> Stack {
     let stack = start_without_listener(n, settings);
-    stack.peers.say(Arc::new(statement(n, cluster_id)));
+    stack.peers.set_statement(Arc::new(statement(n, cluster_id)));
     let accept_task = tokio::spawn(serve_client_port(listener, stack.peers.clone()));
     stack.accept_task.abort();
     replace_accept_task(stack, accept_task)
@@ -281,17 +285,17 @@ fn replace_accept_task(mut stack: Stack, accept_task: JoinHandle<()>) -> Stack {
 }
 
 fn start_without_listener(n: u8, settings: PeerSettings) -> Stack {
-    let seen = Arc::new(watch::Sender::new(Seen::default()));
+    let events = Arc::new(watch::Sender::new(Events::default()));
     let view = Arc::new(NodeView::new(NodeId(n.into()), id(n), Arc::default()));
     let clock = Arc::new(SystemClock::start());
-    let ports = Arc::new(Recorder(Arc::clone(&seen)));
+    let ports = Arc::new(Recorder(Arc::clone(&events)));
     let peers = Peers::start(settings, Arc::clone(&view), clock, ports);
     peers.serve_raft(Arc::new(Echo));
     Stack {
         n,
         peers,
         view,
-        seen,
+        events,
         accept_task: tokio::spawn(async {}),
     }
 }
@@ -312,21 +316,26 @@ impl Stack {
         self.peers
             .shared
             .route(&key(n))
-            .is_some_and(|link| link.answers())
+            .is_some_and(|link| link.is_responsive())
     }
 
     fn last_connected(&self, n: u8) -> Option<PeerConnected> {
-        let seen = self.seen.borrow();
-        seen.met.iter().rev().find(|met| met.key == key(n)).cloned()
+        let events = self.events.borrow();
+        events
+            .connected
+            .iter()
+            .rev()
+            .find(|peer| peer.key == key(n))
+            .cloned()
     }
 
-    fn line(&self, address: &HostPort) -> Option<DialResult> {
-        self.seen.borrow().lines.get(address).cloned()
+    fn dial_result(&self, address: &HostPort) -> Option<DialResult> {
+        self.events.borrow().dial_results.get(address).cloned()
     }
 
     /// What went wrong at a dialed address.
-    fn problem(&self, address: &HostPort) -> String {
-        match self.line(address) {
+    fn dial_error(&self, address: &HostPort) -> String {
+        match self.dial_result(address) {
             Some(DialResult::Failed(text) | DialResult::Refused(text)) => text,
             other => format!("{other:?}"),
         }
@@ -340,7 +349,7 @@ impl Stack {
     }
 
     /// Asserts that node `n` serves a request under this node's Raft ID.
-    async fn is_served_by(&self, n: u8) {
+    async fn assert_served_by(&self, n: u8) {
         let expected = format!("{}ba", self.n);
         let reply = self.call(n, b"ab").await;
         assert_eq!(reply.as_deref(), Ok(expected.as_bytes()), "{} to {n}", self.n);
@@ -358,13 +367,13 @@ fn opinion(master: &str, down: bool) -> Opinion {
         refused_count: 0,
         silent_ms: None,
         promotable_replicas: 2,
-        holds_candidate: false,
+        delays_promotion: false,
     }
 }
 
 /// Three members of one cluster, each of which dials all three addresses.
-async fn group() -> (Vec<Stack>, Vec<HostPort>) {
-    let (doors, addresses) = listeners(3).await;
+async fn start_cluster() -> (Vec<Stack>, Vec<HostPort>) {
+    let (sockets, addresses) = listeners(3).await;
     let members = [(1, &addresses[0]), (2, &addresses[1]), (3, &addresses[2])];
     let start = |(n, listener): (u8, TcpListener)| {
         let port = listener.local_addr().unwrap().port();
@@ -373,7 +382,7 @@ async fn group() -> (Vec<Stack>, Vec<HostPort>) {
         stack.dial(&addresses);
         stack
     };
-    let stacks: Vec<Stack> = (1..).zip(doors).map(start).collect();
+    let stacks: Vec<Stack> = (1..).zip(sockets).map(start).collect();
     for stack in &stacks {
         for n in (1..=3).filter(|n| *n != stack.n) {
             wait_for("everybody is connected", || stack.connected_to(n)).await;
@@ -383,19 +392,19 @@ async fn group() -> (Vec<Stack>, Vec<HostPort>) {
 }
 
 /// Two stacks that need not know each other: the second one dials the first.
-async fn two(first_cluster_id: u64, second_cluster_id: u64) -> (Stack, Stack, Vec<HostPort>) {
-    let (mut doors, addresses) = listeners(2).await;
+async fn start_two(first_cluster_id: u64, second_cluster_id: u64) -> (Stack, Stack, Vec<HostPort>) {
+    let (mut sockets, addresses) = listeners(2).await;
     let one = start(
         1,
         settings(1, addresses[0].port),
         first_cluster_id,
-        doors.remove(0),
+        sockets.remove(0),
     );
     let two = start(
         2,
         settings(2, addresses[1].port),
         second_cluster_id,
-        doors.remove(0),
+        sockets.remove(0),
     );
     two.dial(&addresses[..1]);
     wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;

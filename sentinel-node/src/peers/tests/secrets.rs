@@ -14,17 +14,17 @@ fn with_pass(n: u8, port: u16, user: Option<&str>, pass: Option<&str>) -> PeerSe
 
 #[tokio::test]
 async fn without_a_secret_peers_connect_unauthenticated() {
-    let (one, two, _) = two(0, 0).await;
-    assert!(!one.last_connected(2).unwrap().secret);
-    assert!(!two.last_connected(1).unwrap().secret);
+    let (one, two, _) = start_two(0, 0).await;
+    assert!(!one.last_connected(2).unwrap().has_secret);
+    assert!(!two.last_connected(1).unwrap().has_secret);
 }
 
 #[tokio::test]
 async fn a_configured_secret_is_required_and_authenticates_the_dialer() {
-    let (mut doors, addresses) = listeners(4).await;
+    let (mut sockets, addresses) = listeners(4).await;
     let mut start = |n: u8, pass: Option<&str>| {
         let port = addresses[usize::from(n) - 1].port;
-        let stack = start(n, with_pass(n, port, None, pass), 0, doors.remove(0));
+        let stack = start(n, with_pass(n, port, None, pass), 0, sockets.remove(0));
         stack.dial(&addresses[..1]);
         stack
     };
@@ -36,28 +36,31 @@ async fn a_configured_secret_is_required_and_authenticates_the_dialer() {
         one.is_connected(2) && two.is_connected(1)
     })
     .await;
-    assert!(one.last_connected(2).unwrap().secret);
+    assert!(one.last_connected(2).unwrap().has_secret);
     assert!(
-        !two.last_connected(1).unwrap().secret,
+        !two.last_connected(1).unwrap().has_secret,
         "who was only dialed has presented nothing"
     );
     one.dial(&addresses[1..2]);
-    wait_for("both dialed", || two.last_connected(1).unwrap().secret).await;
+    wait_for("both dialed", || two.last_connected(1).unwrap().has_secret).await;
     wait_for("the wrong one is told", || {
-        wrong.problem(&addresses[0]).contains("WRONGPASS")
+        wrong.dial_error(&addresses[0]).contains("WRONGPASS")
     })
     .await;
     wait_for("the one without is told", || {
-        none.problem(&addresses[0]).contains("NOAUTH")
+        none.dial_error(&addresses[0]).contains("NOAUTH")
     })
     .await;
-    assert!(none.problem(&addresses[0]).contains("set the same requirepass"));
+    assert!(
+        none.dial_error(&addresses[0])
+            .contains("set the same requirepass")
+    );
     assert!(one.last_connected(3).is_none() && one.last_connected(4).is_none());
 }
 
 #[tokio::test]
 async fn only_users_with_the_peer_permission_are_accepted() {
-    let (mut doors, addresses) = listeners(7).await;
+    let (mut sockets, addresses) = listeners(7).await;
     let mut config = Config::new();
     for (name, rules) in [
         ("default", "on >clients +@all"),
@@ -75,9 +78,8 @@ async fn only_users_with_the_peer_permission_are_accepted() {
     config.acl.declares_default = true;
     let users = AclSettings::from_config(&config);
     let clock = Arc::new(SystemClock::start());
-    let one = start(1, settings(1, addresses[0].port), 0, doors.remove(0));
-    one.peers
-        .check_users_of(Acl::start(users, Clients::start(), clock));
+    let one = start(1, settings(1, addresses[0].port), 0, sockets.remove(0));
+    one.peers.set_acl(Acl::start(users, Clients::start(), clock));
     let mut others = Vec::new();
     for (n, user, pass) in [
         (2, Some("sentinels"), Some("p")),
@@ -88,13 +90,13 @@ async fn only_users_with_the_peer_permission_are_accepted() {
         (7, None, Some("clients")),
     ] {
         let port = addresses[usize::from(n) - 1].port;
-        let stack = start(n, with_pass(n, port, user, pass), 0, doors.remove(0));
+        let stack = start(n, with_pass(n, port, user, pass), 0, sockets.remove(0));
         stack.dial(&addresses[..1]);
         others.push(stack);
     }
     for n in [2, 7] {
         wait_for("who may be a peer gets in", || one.is_connected(n)).await;
-        assert!(one.last_connected(n).unwrap().secret);
+        assert!(one.last_connected(n).unwrap().has_secret);
     }
     for (at, text) in [
         (1, "WRONGPASS"),
@@ -103,7 +105,7 @@ async fn only_users_with_the_peer_permission_are_accepted() {
         (4, "NOAUTH"),
     ] {
         wait_for("the others are told", || {
-            others[at].problem(&addresses[0]).contains(text)
+            others[at].dial_error(&addresses[0]).contains(text)
         })
         .await;
     }

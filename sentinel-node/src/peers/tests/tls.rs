@@ -58,60 +58,60 @@ async fn serve_tls_port(listener: TcpListener, tls: Tls, acceptor: Peers) {
 fn start_in_tls(n: u8, tls: Tls, proves: bool, listener: TcpListener) -> Stack {
     let mut settings = settings(n, listener.local_addr().unwrap().port());
     settings.outgoing = Outgoing::new(None, tls.client());
-    settings.tls_proves = proves;
+    settings.tls_authenticates = proves;
     let stack = start_without_listener(n, settings);
-    stack.peers.say(Arc::new(statement(n, 0)));
+    stack.peers.set_statement(Arc::new(statement(n, 0)));
     let accept_task = tokio::spawn(serve_tls_port(listener, tls, stack.peers.clone()));
     replace_accept_task(stack, accept_task)
 }
 
 #[tokio::test]
 async fn certificates_of_both_sides_stand_for_a_secret() {
-    let (mut doors, addresses) = listeners(2).await;
+    let (mut sockets, addresses) = listeners(2).await;
     let (folder, issuer) = (tempfile::tempdir().unwrap(), ca());
     let tls = |name: &str| tls(folder.path(), name, &issuer, AuthClients::Required);
-    let one = start_in_tls(1, tls("one"), true, doors.remove(0));
-    let two = start_in_tls(2, tls("two"), true, doors.remove(0));
+    let one = start_in_tls(1, tls("one"), true, sockets.remove(0));
+    let two = start_in_tls(2, tls("two"), true, sockets.remove(0));
     two.dial(&addresses);
     wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
-    assert!(one.last_connected(2).unwrap().secret && two.last_connected(1).unwrap().secret);
+    assert!(one.last_connected(2).unwrap().has_secret && two.last_connected(1).unwrap().has_secret);
     wait_for("our own address in TLS", || {
-        two.line(&addresses[1]) == Some(DialResult::Myself)
+        two.dial_result(&addresses[1]) == Some(DialResult::Myself)
     })
     .await;
 }
 
 #[tokio::test]
 async fn where_clients_show_no_certificate_tls_proves_nothing() {
-    let (mut doors, addresses) = listeners(2).await;
+    let (mut sockets, addresses) = listeners(2).await;
     let (folder, issuer) = (tempfile::tempdir().unwrap(), ca());
     let one = tls(folder.path(), "one", &issuer, AuthClients::No);
     let two = tls(folder.path(), "two", &issuer, AuthClients::No);
-    let one = start_in_tls(1, one, false, doors.remove(0));
-    let two = start_in_tls(2, two, true, doors.remove(0));
+    let one = start_in_tls(1, one, false, sockets.remove(0));
+    let two = start_in_tls(2, two, true, sockets.remove(0));
     one.dial(&addresses[1..]);
     wait_for("both met", || one.is_connected(2) && two.is_connected(1)).await;
-    assert!(!one.last_connected(2).unwrap().secret && !two.last_connected(1).unwrap().secret);
+    assert!(!one.last_connected(2).unwrap().has_secret && !two.last_connected(1).unwrap().has_secret);
 }
 
 #[tokio::test]
 async fn a_certificate_of_another_ca_and_plain_text_are_refused() {
-    let (mut doors, addresses) = listeners(3).await;
+    let (mut sockets, addresses) = listeners(3).await;
     let folder = tempfile::tempdir().unwrap();
     let (ours, theirs) = (ca(), ca());
     let tls = |name: &str, issuer| tls(folder.path(), name, issuer, AuthClients::Required);
-    let one = start_in_tls(1, tls("one", &ours), true, doors.remove(0));
-    let two = start_in_tls(2, tls("two", &theirs), true, doors.remove(0));
-    let plain = start(3, settings(3, addresses[2].port), 0, doors.remove(0));
+    let one = start_in_tls(1, tls("one", &ours), true, sockets.remove(0));
+    let two = start_in_tls(2, tls("two", &theirs), true, sockets.remove(0));
+    let plain = start(3, settings(3, addresses[2].port), 0, sockets.remove(0));
     two.dial(&addresses[..1]);
     plain.dial(&addresses[..1]);
     wait_for("the stranger's TLS fails", || {
-        two.problem(&addresses[0]).contains("TLS handshake failed")
+        two.dial_error(&addresses[0]).contains("TLS handshake failed")
     })
     .await;
     wait_for("plain text is told", || {
-        plain.problem(&addresses[0]).contains("that port uses TLS")
+        plain.dial_error(&addresses[0]).contains("that port uses TLS")
     })
     .await;
-    assert!(one.seen.borrow().met.is_empty());
+    assert!(one.events.borrow().connected.is_empty());
 }

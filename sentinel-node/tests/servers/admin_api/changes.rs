@@ -4,14 +4,14 @@ use super::*;
 use sentinel_core::commit::{Attribution, Author, Command, OptionChange, apply};
 use sentinel_proto::peer::LOG_VERSION;
 
-const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
+const ADMIN: &str = "Authorization: Bearer t0ken\r\n";
 const READER: &str = "Authorization: Bearer look\r\n";
 
 /// Applies two option changes to `m`, with an author for the audit log, as entries 20 and 21. Also raises the cluster's log
 /// version to the current one.
 fn with_changes(server: &Server) {
     let mut state = (*state(9, 6379)).clone();
-    state.understood = LOG_VERSION;
+    state.log_version = LOG_VERSION;
     let grace = [OptionChange::DataGraceMs(5), OptionChange::DataGraceMs(6)];
     for (index, change) in (20..).zip(grace) {
         let author = Author {
@@ -55,7 +55,7 @@ async fn the_audit_log_lists_changes_with_their_authors() {
     assert_eq!(json(address, "/v1/audit?limit=1").await[0], all[1]);
     assert_eq!(http(address, "GET /v1/audit?since=1", "").await.0, 400);
     assert_eq!(http(address, "GET /v1/masters/x/history", "").await.0, 404);
-    let (status, text, _) = binary(address, &["audit"], None).await;
+    let (status, text, _) = run_cli(address, &["audit"], None).await;
     assert_eq!(status, Some(0));
     let line =
         "anna (operator) from 10.0.0.7:5000: SENTINEL SET m data-grace 5\n    data-grace: 30000 -> 5\n";
@@ -76,16 +76,16 @@ async fn rollback_restores_earlier_options() {
         ("/v1/masters/x/rollback?before=20", 404),
         ("/v1/masters/m/rollback?before=3", 409),
     ] {
-        let (status, body) = http(address, &format!("POST {request}"), RIGHT).await;
+        let (status, body) = http(address, &format!("POST {request}"), ADMIN).await;
         assert_eq!(status, expected, "{request}: {body}");
     }
-    let (status, body) = http(address, &format!("{path}&dry_run=true"), RIGHT).await;
+    let (status, body) = http(address, &format!("{path}&dry_run=true"), ADMIN).await;
     assert!(
         status == 200 && body.contains("data-grace 6 -> 30000"),
         "{status} {body}"
     );
     assert!(server.writes.try_recv().is_err(), "nothing was changed");
-    assert_eq!(http(address, path, RIGHT).await.0, 200);
+    assert_eq!(http(address, path, ADMIN).await.0, 200);
     assert_eq!(server.writes.recv().await.unwrap(), "set m [data-grace 30000]");
 }
 
@@ -96,7 +96,7 @@ async fn downtime_is_validated_and_scheduled() {
     let path = "POST /v1/downtime?server=127.0.0.1:6380&seconds=60&reason=disk";
     assert_eq!(http(address, path, "").await.0, 401);
     assert_eq!(http(address, path, READER).await.0, 403);
-    let (status, body) = http(address, path, RIGHT).await;
+    let (status, body) = http(address, path, ADMIN).await;
     assert!(status == 409 && body.contains("earlier build"), "{status} {body}");
     with_changes(&server);
     for (query, expected) in [
@@ -105,12 +105,12 @@ async fn downtime_is_validated_and_scheduled() {
         ("?server=nowhere&seconds=60", 400),
         ("?server=127.0.0.1:7000&seconds=60", 409),
     ] {
-        let (status, body) = http(address, &format!("POST /v1/downtime{query}"), RIGHT).await;
+        let (status, body) = http(address, &format!("POST /v1/downtime{query}"), ADMIN).await;
         assert_eq!(status, expected, "{query}: {body}");
     }
     assert!(server.writes.try_recv().is_err(), "nothing was changed");
     // Ignore the status: `Recorder` rejects writes that contain 77 or 78, as a timestamp may.
-    http(address, path, RIGHT).await;
+    http(address, path, ADMIN).await;
     let write = server.writes.recv().await.unwrap();
     assert!(
         write.starts_with("SetDowntime") && write.contains("reason: \"disk\""),

@@ -31,7 +31,7 @@ fn request(method: &str, path: &str, (master, myid): (&str, &str)) -> String {
 }
 
 /// Builds variants of `good` with each parameter invalid in turn, and one with an unsupported method.
-fn spoiled(method: &str, path: &str, operation: &Value, good: &str) -> Vec<String> {
+fn invalid_variants(method: &str, path: &str, operation: &Value, good: &str) -> Vec<String> {
     let (start, query) = good.split_once('?').unwrap();
     let parameters = operation["parameters"].as_array().unwrap().iter();
     let has_form = |p: &&Value| p["schema"]["type"] != "string" || p["schema"]["pattern"].is_string();
@@ -51,7 +51,7 @@ fn spoiled(method: &str, path: &str, operation: &Value, good: &str) -> Vec<Strin
         .collect()
 }
 
-async fn is_refused(address: SocketAddr, request: &str, headers: &str, statuses: &[u16]) {
+async fn assert_refused(address: SocketAddr, request: &str, headers: &str, statuses: &[u16]) {
     let (status, body) = http(address, request, headers).await;
     assert!(statuses.contains(&status), "{request} {headers}: {status} {body}");
     let problem: Value = serde_json::from_str(&body).unwrap_or_default();
@@ -61,9 +61,9 @@ async fn is_refused(address: SocketAddr, request: &str, headers: &str, statuses:
 #[tokio::test]
 async fn every_route_enforces_its_role_and_validates_input() {
     let mut server = start(|_| {});
-    let mut signing = state(2, 6379);
-    Arc::make_mut(&mut signing).understood = sentinel_proto::peer::LOG_VERSION;
-    server.view.state.store(signing);
+    let mut upgraded = state(2, 6379);
+    Arc::make_mut(&mut upgraded).log_version = sentinel_proto::peer::LOG_VERSION;
+    server.view.state.store(upgraded);
     let document = json(serve(&server, None).await, "/v1/openapi.json").await;
     let address = serve_as_if_on(&server, Some("t0ken"), "0.0.0.0").await;
     let mut unanswered = Vec::new();
@@ -73,21 +73,21 @@ async fn every_route_enforces_its_role_and_validates_input() {
         let needs = operation["description"].as_str().unwrap_or("reader");
         let least = ROLES.iter().position(|(role, _)| needs.contains(role)).unwrap();
         if operation["security"] != serde_json::json!([]) {
-            is_refused(address, &good, "", &[401]).await;
-            is_refused(address, &good, &bearer("guess"), &[401]).await;
+            assert_refused(address, &good, "", &[401]).await;
+            assert_refused(address, &good, &bearer("guess"), &[401]).await;
         }
         for (_, lesser) in &ROLES[..least] {
-            is_refused(address, &good, &bearer(lesser), &[403]).await;
+            assert_refused(address, &good, &bearer(lesser), &[403]).await;
         }
-        let right = bearer(ROLES[least].1);
-        for bad in spoiled(method, path, operation, &good) {
-            is_refused(address, &bad, &right, &[400, 404, 405]).await;
+        let auth = bearer(ROLES[least].1);
+        for bad in invalid_variants(method, path, operation, &good) {
+            assert_refused(address, &bad, &auth, &[400, 404, 405]).await;
         }
         assert!(
             server.writes.try_recv().is_err(),
             "{good}: a refused request wrote"
         );
-        let (status, body) = http(address, &good, &right).await;
+        let (status, body) = http(address, &good, &auth).await;
         assert!(![401, 403].contains(&status), "{good}: {body}");
         unanswered.extend((status != 200).then_some(path.as_str()));
         while server.writes.try_recv().is_ok() {}
@@ -100,6 +100,6 @@ async fn every_route_enforces_its_role_and_validates_input() {
     });
     assert_eq!(unanswered, [""; 0]);
     for no_json in ["GET /metrics", "GET /v1/events/stream", "GET /v1/openapi.json"] {
-        is_refused(address, no_json, "", &[401]).await;
+        assert_refused(address, no_json, "", &[401]).await;
     }
 }

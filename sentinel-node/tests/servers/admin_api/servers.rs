@@ -3,7 +3,7 @@
 use super::*;
 use crate::server_support::Client;
 
-const RIGHT: &str = "Authorization: Bearer t0ken\r\n";
+const ADMIN: &str = "Authorization: Bearer t0ken\r\n";
 
 #[tokio::test]
 async fn boot_role_returns_the_role_for_a_starting_server() {
@@ -61,14 +61,14 @@ async fn drain_fails_over_a_master_but_not_a_replica() {
         (format!("{}&dryrun=true", path(6379)), 400, "nothing was changed"),
         (path(7000), 409, "no master has a server at 127.0.0.1:7000"),
     ] {
-        let (status, body) = http(address, &request, RIGHT).await;
+        let (status, body) = http(address, &request, ADMIN).await;
         assert!(
             status == expected && body.contains(text),
             "{request}: {status} {body}"
         );
         assert!(server.writes.try_recv().is_err(), "{request}");
     }
-    assert_eq!(http(address, &path(6379), RIGHT).await.0, 200);
+    assert_eq!(http(address, &path(6379), ADMIN).await.0, 200);
     for write in [
         "would fail over m to 127.0.0.1:6380",
         "failover m to 127.0.0.1:6380 false",

@@ -2,8 +2,8 @@
 //! `--histories N` or `--mutants LIMIT`. `--invariants a,b` restricts what is checked.
 
 use simulator::data::{
-    DataMutant, Durability, Failure, InvariantKind, Many, Options, Scenario, first_noticed, median_seeds,
-    noticed_where_known, run, run_many, shrink,
+    DataMutant, Durability, Failure, InvariantKind, Options, Scenario, Summary, detect_in_known_case,
+    first_detected, median_seeds, run, run_many, shrink,
 };
 
 use super::Arguments;
@@ -54,7 +54,7 @@ pub(super) fn script(file: &str, arguments: &Arguments) -> bool {
     let (transcript, broken) = scenario.play(&options);
     print!("{transcript}");
     for failure in &broken {
-        println!("{}", failure.what);
+        println!("{}", failure.message);
     }
     broken.is_empty()
 }
@@ -68,7 +68,7 @@ fn variations(count: u64, options: &Options, play: impl Fn(&Options) -> Vec<Fail
             ..options.clone()
         });
         for failure in &failures {
-            println!("--variation {variation}: {}", failure.what);
+            println!("--variation {variation}: {}", failure.message);
         }
         broken += u64::from(!failures.is_empty());
     }
@@ -89,29 +89,29 @@ pub(super) fn data(arguments: &Arguments) -> bool {
             run(seed, &arguments.without, options).failures
         })
     } else if let Some(seed) = arguments.seed {
-        one(seed, arguments, &options)
+        run_seed(seed, arguments, &options)
     } else if let Some(limit) = arguments.mutants {
         mutants(limit, arguments)
     } else if arguments.known {
         known_mutants()
     } else {
-        many(arguments, &options)
+        run_batch(arguments, &options)
     }
 }
 
-fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
+fn run_seed(seed: u64, arguments: &Arguments, options: &Options) -> bool {
     let history = run(seed, &arguments.without, options);
     println!(
         "digest {:016x}, {} virtual ms",
         history.digest, history.virtual_ms
     );
     println!("{}", history.outcomes);
-    for Failure { kind, what, .. } in &history.failures {
-        println!("seed {seed}: {what}");
+    for Failure { kind, message, .. } in &history.failures {
+        println!("seed {seed}: {message}");
         if arguments.without.is_empty() && !arguments.trace {
-            let (without, left) = shrink(seed, *kind, options);
+            let (without, remaining) = shrink(seed, *kind, options);
             println!(
-                "  {left} events are enough: --data{} --seed {seed} --variation {} --invariants {} --trace{}",
+                "  {remaining} events are enough: --data{} --seed {seed} --variation {} --invariants {} --trace{}",
                 match options.durability {
                     Durability::Async => "",
                     Durability::Sync => " --sync",
@@ -127,7 +127,7 @@ fn one(seed: u64, arguments: &Arguments, options: &Options) -> bool {
     history.failures.is_empty()
 }
 
-fn many(arguments: &Arguments, options: &Options) -> bool {
+fn run_batch(arguments: &Arguments, options: &Options) -> bool {
     let seeds = arguments.from..arguments.from + arguments.histories;
     let sum = run_many(seeds, arguments.threads, options);
     for (what, count) in sum.coverage.iter() {
@@ -158,11 +158,11 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     sum.broken.is_empty() && missing.is_empty() && excess.is_none()
 }
 
-fn print_broken(sum: &Many) {
+fn print_broken(sum: &Summary) {
     for (kind, count) in &sum.broken {
         println!("BROKEN {:30} in {count} histories", kind.name());
         for failure in sum.failures.iter().filter(|failure| failure.kind == *kind) {
-            println!("  seed {}: {}", failure.seed, failure.what);
+            println!("  seed {}: {}", failure.seed, failure.message);
         }
     }
 }
@@ -172,39 +172,41 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
     let kinds = options(arguments)
         .map(|options| options.kinds)
         .unwrap_or_default();
-    let mut all = true;
+    let mut all_detected = true;
     for (name, mutant) in DataMutant::all().filter(|(name, _)| asked(name)) {
         let kinds = if kinds.is_empty() {
-            mutant.noticed_by()
+            mutant.detected_by()
         } else {
             &kinds
         };
-        if arguments.stale && noticed_where_known(mutant).is_some() {
+        if arguments.stale && detect_in_known_case(mutant).is_some() {
             continue;
         }
-        let Some(first) = first_noticed(arguments.from..arguments.from + limit, mutant, kinds) else {
+        let Some(first) = first_detected(arguments.from..arguments.from + limit, mutant, kinds) else {
             println!("{name:22}   none in {limit}");
-            all = false;
+            all_detected = false;
             continue;
         };
         let median = median_seeds(arguments.from, limit, mutant, kinds);
         let median = median.map_or(format!("over {limit}"), |seeds| seeds.to_string());
-        println!("{name:22} {:6}  median {median:9}  {}", first.seed, first.what);
+        println!("{name:22} {:6}  median {median:9}  {}", first.seed, first.message);
     }
-    all
+    all_detected
 }
 
 /// Runs each mutation on its known seed or scenario, and prints the median number of variations needed to detect it.
 fn known_mutants() -> bool {
-    let mut all = true;
+    let mut all_detected = true;
     for (name, mutant) in DataMutant::all() {
-        let Some(known) = mutant.known() else { continue };
-        let noticed = noticed_where_known(mutant);
-        all &= noticed.is_some();
-        let told = noticed.map_or("NOT NOTICED".to_owned(), |(median, what)| {
+        let Some(known) = mutant.known_case() else {
+            continue;
+        };
+        let noticed = detect_in_known_case(mutant);
+        all_detected &= noticed.is_some();
+        let verdict = noticed.map_or("NOT NOTICED".to_owned(), |(median, what)| {
             format!("median {median:2}  {what}")
         });
-        println!("{name:22} {known:>6}  {told}");
+        println!("{name:22} {known:>6}  {verdict}");
     }
-    all
+    all_detected
 }

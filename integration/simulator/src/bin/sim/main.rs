@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 mod data;
 
-use simulator::{AnyMutant, Many, Script, first_caught, kind_of, run, run_many, shrink};
+use simulator::{AnyMutant, Script, Summary, first_caught, kind_of, run, run_many, shrink};
 
 const USAGE: &str = "\
 usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories, and what they broke
@@ -115,13 +115,13 @@ fn main() -> ExitCode {
     } else if arguments.data {
         data::data(&arguments)
     } else if let Some(seed) = arguments.seed {
-        one(seed, &arguments)
+        run_seed(seed, &arguments)
     } else if let Some(limit) = arguments.mutants {
         mutants(limit, &arguments)
     } else if arguments.known {
         known_mutants()
     } else {
-        many(&arguments)
+        run_batch(&arguments)
     };
     if good {
         ExitCode::SUCCESS
@@ -130,7 +130,7 @@ fn main() -> ExitCode {
     }
 }
 
-fn one(seed: u64, arguments: &Arguments) -> bool {
+fn run_seed(seed: u64, arguments: &Arguments) -> bool {
     let history = run(seed, &arguments.without, arguments.mutant, arguments.trace);
     println!(
         "digest {:016x}, {} virtual ms",
@@ -139,12 +139,12 @@ fn one(seed: u64, arguments: &Arguments) -> bool {
     let Some(failure) = history.failure else {
         return true;
     };
-    println!("seed {seed}: {}", failure.what);
+    println!("seed {seed}: {}", failure.message);
     let shrinks = arguments.without.is_empty() && !arguments.trace;
     let shrunk = shrinks.then(|| shrink(seed, arguments.mutant)).flatten();
-    if let Some((without, left)) = shrunk {
+    if let Some((without, remaining)) = shrunk {
         println!(
-            "{left} events are enough: --seed {seed}{}",
+            "{remaining} events are enough: --seed {seed}{}",
             without_option(&without)
         );
     }
@@ -152,7 +152,7 @@ fn one(seed: u64, arguments: &Arguments) -> bool {
 }
 
 fn mutants(limit: u64, arguments: &Arguments) -> bool {
-    let mut all = true;
+    let mut all_detected = true;
     for (name, mutant) in AnyMutant::all() {
         if arguments.mutant.is_some_and(|only| only != mutant)
             || arguments.stale && caught_by_script(name, mutant).is_ok()
@@ -163,15 +163,15 @@ fn mutants(limit: u64, arguments: &Arguments) -> bool {
             Some(failure) => println!(
                 "{name:22} {:6}  {}",
                 failure.seed + 1 - arguments.from,
-                failure.what.lines().next().unwrap_or_default()
+                failure.message.lines().next().unwrap_or_default()
             ),
             None => {
                 println!("{name:22}   none in {limit}");
-                all = false;
+                all_detected = false;
             }
         }
     }
-    all
+    all_detected
 }
 
 fn caught_by_script(name: &str, mutant: AnyMutant) -> Result<(u64, String), String> {
@@ -182,17 +182,17 @@ fn caught_by_script(name: &str, mutant: AnyMutant) -> Result<(u64, String), Stri
 
 /// Plays each mutation's script.
 fn known_mutants() -> bool {
-    let mut all = true;
+    let mut all_detected = true;
     for (name, mutant) in AnyMutant::all() {
         let caught = caught_by_script(name, mutant);
-        all &= caught.is_ok();
+        all_detected &= caught.is_ok();
         let (variation, what) = caught.unwrap_or_else(|why| (0, why));
         println!(
             "{name:22} {variation:6}  {}",
             what.lines().next().unwrap_or_default()
         );
     }
-    all
+    all_detected
 }
 
 /// Plays a membership scenario; `false` if it cannot be read or fails.
@@ -217,7 +217,7 @@ fn members_script(file: &str, arguments: &Arguments) -> bool {
     broken == 0
 }
 
-fn many(arguments: &Arguments) -> bool {
+fn run_batch(arguments: &Arguments) -> bool {
     let seeds = arguments.from..arguments.from + arguments.histories;
     let sum = run_many(seeds, arguments.threads, arguments.mutant);
     for (what, count) in sum.coverage.iter() {
@@ -234,10 +234,10 @@ fn many(arguments: &Arguments) -> bool {
     }
     let mut shown: Vec<String> = Vec::new();
     for failure in &sum.failures {
-        let kind = kind_of(&failure.what);
+        let kind = kind_of(&failure.message);
         let same = shown.iter().filter(|known| **known == kind).count();
         if same < 3 {
-            println!("seed {}: {}", failure.seed, failure.what);
+            println!("seed {}: {}", failure.seed, failure.message);
             println!(
                 "  cargo run --release -p simulator -- --seed {} --trace",
                 failure.seed
@@ -249,15 +249,15 @@ fn many(arguments: &Arguments) -> bool {
     sum.failed == 0 && missing.is_empty()
 }
 
-fn print_times(sum: &Many) {
+fn print_times(sum: &Summary) {
     let rows = [
-        ("clean start, peer lines", &sum.complete),
-        ("clean start, no lines", &sum.plain),
+        ("clean start, peer lines", &sum.starts_with_peers),
+        ("clean start, no lines", &sum.starts_without_peers),
         ("after healing", &sum.healing),
     ];
     for (what, times) in rows {
-        if let Some((median, most, longest)) = times.quantiles() {
-            println!("{what}: median {median} ms, 99 of 100 within {most} ms, longest {longest} ms");
+        if let Some((median, p99, longest)) = times.quantiles() {
+            println!("{what}: median {median} ms, 99 of 100 within {p99} ms, longest {longest} ms");
         }
     }
 }

@@ -35,8 +35,8 @@ fn has_reasons(group: &Group) -> Result<(), String> {
 
 impl World {
     /// Checks the entry that was just committed.
-    pub(super) fn judge_reasons(&mut self) {
-        let command = self.log.entries.last().filter(|e| e.done).map(|e| &e.command);
+    pub(super) fn check_reasons(&mut self) {
+        let command = self.log.entries.last().filter(|e| e.accepted).map(|e| &e.command);
         if matches!(
             command,
             Some(Command::OpenFailover { .. } | Command::Choose { .. })
@@ -47,7 +47,7 @@ impl World {
     }
 
     /// Checks that each `Follow` among the effects of one step comes with an event.
-    pub(crate) fn judge_announcements(&mut self, node: usize, effects: &[GroupsEffect]) {
+    pub(crate) fn check_announcements(&mut self, node: usize, effects: &[GroupsEffect]) {
         for effect in effects {
             let GroupsEffect::Execute {
                 instance,
@@ -57,13 +57,12 @@ impl World {
             else {
                 continue;
             };
-            let whom = instance.to_string();
-            let names_it =
-                |other: &GroupsEffect| matches!(other, GroupsEffect::Event(e) if e.payload.contains(&whom));
+            let address = instance.to_string();
+            let names_it = |other: &GroupsEffect| matches!(other, GroupsEffect::Event(e) if e.payload.contains(&address));
             if !effects.iter().any(names_it) {
                 self.invariants.fail(
                     Kind::Audit,
-                    format!("n{node} tells {whom} to follow, and says nothing"),
+                    format!("n{node} tells {address} to follow, and says nothing"),
                 );
             }
         }

@@ -14,14 +14,14 @@ use super::Kind;
 
 impl World {
     /// Checks that a command's recipient belongs to the group, and is not told to replicate from itself under another address.
-    pub(super) fn judge_addressee(&mut self, server: usize, what: &Operation) {
-        if self.is_apart(server) {
+    pub(super) fn check_recipient(&mut self, server: usize, operation: &Operation) {
+        if self.is_standalone(server) {
             self.invariants.fail(
                 Kind::Permit,
-                format!("R{server} is not of the group, and is told {what:?}"),
+                format!("R{server} is not of the group, and is told {operation:?}"),
             );
         }
-        if matches!(what, Operation::Follow { master, .. } if self.servers.number_of(master) == Some(server))
+        if matches!(operation, Operation::Follow { master, .. } if self.servers.number_of(master) == Some(server))
         {
             self.invariants
                 .fail(Kind::Permit, format!("R{server} is made its own replica"));
@@ -29,7 +29,7 @@ impl World {
     }
 
     /// Checks a proposed switch.
-    pub(super) fn judge_switch(&mut self, node: usize, to: &HostPort) {
+    pub(super) fn check_switch(&mut self, node: usize, to: &HostPort) {
         if self
             .servers
             .number_of(to)
@@ -46,12 +46,12 @@ impl World {
 /// Checks an operation when it is sent. `committed` is the state at the time when its lease was granted.
 pub(crate) fn sent(
     node: usize,
-    what: &Operation,
+    operation: &Operation,
     guard: &Guard,
     committed: &State,
     to: &HostPort,
 ) -> Result<(), String> {
-    if !matches!(what, Operation::Promote { .. }) {
+    if !matches!(operation, Operation::Promote { .. }) {
         return Ok(());
     }
     let plan = committed
@@ -71,11 +71,11 @@ pub(crate) fn sent(
 }
 
 /// Checks an operation when it reaches its server.
-pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Result<(), String> {
+pub(crate) fn arrived(operation: &Operation, guard: &Guard, committed: &State) -> Result<(), String> {
     let Some(plan) = guard
         .plan
         .as_ref()
-        .filter(|_| matches!(what, Operation::Promote { .. }))
+        .filter(|_| matches!(operation, Operation::Promote { .. }))
     else {
         return Ok(());
     };
@@ -98,7 +98,7 @@ pub(crate) fn arrived(what: &Operation, guard: &Guard, committed: &State) -> Res
             .as_ref()
             .is_some_and(|mark| mark.replica.as_ref() == plan.phase.replica())
     };
-    let is_over = |closed: &&ClosedPlan| closed.plan.cause.revokes() && !closed.outcome.switched();
+    let is_over = |closed: &&ClosedPlan| closed.plan.cause.is_forced() && !closed.outcome.switched();
     match closed.filter(|closed| is_over(closed) && is_last(&closed.plan)) {
         None => Ok(()),
         Some(closed) => Err(format!(

@@ -12,8 +12,8 @@ use super::Kind;
 
 impl World {
     /// Checks the entry that was just committed, if it chooses the server to promote.
-    pub(super) fn judge_choice(&mut self) -> Option<()> {
-        let entry = self.log.entries.last().filter(|entry| entry.done)?;
+    pub(super) fn check_choice(&mut self) -> Option<()> {
+        let entry = self.log.entries.last().filter(|entry| entry.accepted)?;
         let (Command::Ledger(_, change) | Command::LedgerWithStrays(_, change, _)) = &entry.command else {
             return None;
         };
@@ -59,19 +59,19 @@ impl World {
                 is_parked
                     && other.data == process.data
                     && other.failed_commands == 0
-                    && self.servers.list[server].ends.is_empty()
+                    && self.servers.list[server].data_at_exits.is_empty()
             })
         });
-        let what = format!(
+        let message = format!(
             "R{chosen} could not apply a write, but is chosen before {}",
             better?
         );
         if !cause.is_requested() {
-            self.invariants.fail(Kind::Confirmed, what);
+            self.invariants.fail(Kind::Confirmed, message);
         }
         Some(())
     }
-    pub(super) fn judge_confirmed(&mut self) {
+    pub(super) fn check_confirmed(&mut self) {
         if self.schedule.durability == Durability::Async {
             return;
         }

@@ -33,7 +33,7 @@ impl World {
             .list
             .iter()
             .enumerate()
-            .filter(|(server, _)| *server != master && !self.is_apart(*server))
+            .filter(|(server, _)| *server != master && !self.is_standalone(*server))
         {
             let follows = of.process.as_ref().is_some_and(|p| {
                 p.is_linked() && p.upstream.is_some_and(|u| u.master == master) && !p.is_loading(self.now)
@@ -57,7 +57,7 @@ impl World {
         behind.map_or(String::new(), |node| format!("n{node} is behind"))
     }
 
-    pub(crate) fn watch_convergence(&mut self) {
+    pub(crate) fn check_convergence(&mut self) {
         if self.healed_at.is_none() || self.awaits_test_kill() || !self.why_not_converged().is_empty() {
             self.stable_since = None;
             return;
@@ -75,7 +75,7 @@ impl World {
             .filter(|why| !why.is_empty())
             .unwrap_or_else(|| "the group is not called healthy".to_owned());
         for node in 0..self.nodes.len() {
-            self.say(|| self.explain(node));
+            self.trace_line(|| self.explain(node));
         }
         self.coverage.note("end: not converged");
 

@@ -21,13 +21,13 @@ impl Events {
         let expected = *next;
         let index = entries.start;
         *next = entries.end;
-        let (switches, said) = counts;
+        let (switches, published) = counts;
         if index != expected {
             return Err(format!("n{node} tells entry {index} where {expected} is next"));
         }
-        if switches != said {
+        if switches != published {
             return Err(format!(
-                "n{node} says +switch-master {said} times for {switches} switches"
+                "n{node} says +switch-master {published} times for {switches} switches"
             ));
         }
         Ok(())

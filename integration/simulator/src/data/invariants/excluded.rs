@@ -7,11 +7,11 @@ use super::Kind;
 
 impl World {
     /// Checks a replica that has just been promoted.
-    pub(crate) fn judge_priority(&mut self, server: usize) {
+    pub(crate) fn check_priority(&mut self, server: usize) {
         if self.servers.list[server].settings.priority > 0 {
             return;
         }
-        let what = format!("R{server} is promoted, and has priority 0");
-        self.invariants.fail(Kind::Excluded, what);
+        let message = format!("R{server} is promoted, and has priority 0");
+        self.invariants.fail(Kind::Excluded, message);
     }
 }

@@ -16,7 +16,7 @@ use super::Kind;
 pub(crate) struct FailoverLeaders(BTreeMap<(u64, u32), usize>);
 
 impl FailoverLeaders {
-    pub(crate) fn ordered(&mut self, node: usize, guard: &Guard) -> Result<(), String> {
+    pub(crate) fn check_sender(&mut self, node: usize, guard: &Guard) -> Result<(), String> {
         let Some(plan) = &guard.plan else {
             return Ok(());
         };
@@ -34,7 +34,7 @@ impl FailoverLeaders {
 
 impl World {
     /// Checks a node's proposal that has just been committed and accepted.
-    pub(crate) fn judge_conclusion(&mut self, node: usize, proposed: &Command) {
+    pub(crate) fn check_conclusion(&mut self, node: usize, proposed: &Command) {
         let Command::Conclude {
             failover_epoch,
             leader_generation,
@@ -48,8 +48,9 @@ impl World {
         let is_current = plan
             .is_some_and(|p| p.failover_leader == node_id(node) && p.leader_generation == *leader_generation);
         if !is_current {
-            let what = format!("n{node} concludes plan {failover_epoch}, and does not execute it any more");
-            self.invariants.fail(Kind::FailoverLeaders, what);
+            let message =
+                format!("n{node} concludes plan {failover_epoch}, and does not execute it any more");
+            self.invariants.fail(Kind::FailoverLeaders, message);
         }
     }
 }

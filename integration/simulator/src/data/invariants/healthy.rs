@@ -12,46 +12,47 @@ use super::super::world::World;
 use super::Kind;
 
 /// A fault that ended within this time plus down-after may still justify a failover.
-const SETTLED_MS: u64 = 3_000;
+const RECENT_FAULT_MS: u64 = 3_000;
 
 /// A link that was restored within this time may postdate the decision, because the commit can be late.
-const NOTICED_MS: u64 = 2_000;
+const RECENT_LINK_MS: u64 = 2_000;
 
 /// Redis reports a replica's last I/O in whole seconds, so traffic in the first second of silence cannot be detected.
-const TOLD_IN_MS: u64 = 1_000;
+const LAST_IO_RESOLUTION_MS: u64 = 1_000;
 
 /// When each replica last received data, in the last two samples. Sentinels also poll ten times a second.
 #[derive(Debug, Default)]
-pub(crate) struct Receipts(Vec<[u64; 2]>);
+pub(crate) struct LastIoSamples(Vec<[u64; 2]>);
 
-impl Receipts {
-    fn known(&self, replica: usize) -> u64 {
+impl LastIoSamples {
+    fn previous(&self, replica: usize) -> u64 {
         self.0.get(replica).map_or(0, |[before, _]| *before)
     }
 }
 
 impl World {
     /// Takes a sample. Runs ten times a second.
-    pub(super) fn watch_receipts(&mut self) {
-        let receipts = &mut self.invariants.receipts.0;
-        receipts.resize(self.servers.list.len(), [0; 2]);
-        for (server, [before, last]) in receipts.iter_mut().enumerate() {
+    pub(super) fn sample_last_io(&mut self) {
+        let samples = &mut self.invariants.last_io.0;
+        samples.resize(self.servers.list.len(), [0; 2]);
+        for (server, [before, last]) in samples.iter_mut().enumerate() {
             let upstream = self.servers.process(server).and_then(|p| p.upstream);
             *before = std::mem::replace(last, upstream.map_or(0, |u| u.last_io));
         }
     }
 
     /// Checks that a node without file descriptors marks no server as down, because it has no evidence.
-    pub(super) fn watch_starved(&mut self) {
+    pub(super) fn check_starved(&mut self) {
         let starved = self
             .nodes
             .iter()
             .enumerate()
-            .filter(|(_, of)| of.starved.contains(&self.now));
-        for (node, of) in starved {
-            let mut monitors = of.memory.iter().flat_map(|memory| &memory.monitors);
-            let began = Some(of.mono(of.starved.start));
-            if let Some((server, _)) = monitors.find(|(_, watch)| watch.core.facts().sdown_since > began) {
+            .filter(|(_, sentinel)| sentinel.starved.contains(&self.now));
+        for (node, sentinel) in starved {
+            let mut monitors = sentinel.memory.iter().flat_map(|memory| &memory.monitors);
+            let began = Some(sentinel.mono(sentinel.starved.start));
+            if let Some((server, _)) = monitors.find(|(_, monitor)| monitor.core.facts().sdown_since > began)
+            {
                 self.invariants.fail(
                     Kind::Healthy,
                     format!("n{node} has no descriptors, and calls R{server} down"),
@@ -63,10 +64,10 @@ impl World {
     /// When the master fell silent for a node, or 0 if it has not.
     fn silent_since(&self, node: Option<usize>, master: usize) -> u64 {
         let heard = || {
-            let of = &self.nodes[node?];
-            let observations = of.memory.as_ref()?.groups.groups().get(&self.master)?;
+            let sentinel = &self.nodes[node?];
+            let observations = sentinel.memory.as_ref()?.groups.groups().get(&self.master)?;
             let facts = observations.instances.get(&self.servers.list[master].address)?;
-            Some(of.real(facts.silent_since?))
+            Some(sentinel.real(facts.silent_since?))
         };
         heard().unwrap_or(0)
     }
@@ -78,8 +79,8 @@ impl World {
     }
 
     /// If the entry that was just committed opens a failover of a healthy master, records that for `check_promotion_justified`.
-    pub(crate) fn judge_opening(&mut self) {
-        let Some(entry) = self.log.entries.last().filter(|e| e.done) else {
+    pub(crate) fn note_plan_opened(&mut self) {
+        let Some(entry) = self.log.entries.last().filter(|e| e.accepted) else {
             return;
         };
         let Command::OpenFailover {
@@ -92,16 +93,18 @@ impl World {
             return;
         };
         let (agreeing, failover_leader, master) = (*agreeing, *failover_leader, self.committed_master());
-        let since = self.now.saturating_sub(SETTLED_MS + self.schedule.down_after);
+        let since = self
+            .now
+            .saturating_sub(RECENT_FAULT_MS + self.schedule.down_after);
         let grace = self
             .log
             .last()
             .groups
             .get(&self.master)
             .map_or(0, |group| group.options.data_grace_ms);
-        let well = |p: &Process| {
+        let is_healthy = |p: &Process| {
             let faults_end = p.hung_until.max(p.busy_until).max(p.loading_until).max(p.started);
-            let is_newly_restarted = p.started > 0 && self.now <= p.started + grace + SETTLED_MS;
+            let is_newly_restarted = p.started > 0 && self.now <= p.started + grace + RECENT_FAULT_MS;
             p.is_master()
                 && !p.disk_full
                 && !is_newly_restarted
@@ -109,29 +112,32 @@ impl World {
                 && self.is_recorded(master, p)
         };
         let serves =
-            self.servers.process(master).is_some_and(well) && !self.servers.list[master].is_foreign();
+            self.servers.process(master).is_some_and(is_healthy) && !self.servers.list[master].is_foreign();
         let node = (0..self.nodes.len()).find(|n| super::super::log::node_id(*n) == failover_leader);
         let receiving = self.servers.attached(master).find(|replica| {
-            let is_whole = |server: usize| {
-                self.servers.cut[server] == 0 && self.now >= self.whole_since[server] + NOTICED_MS
+            let is_connected = |server: usize| {
+                self.servers.cut[server] == 0 && self.now >= self.cut_changed_at[server] + RECENT_LINK_MS
             };
-            let whole = is_whole(*replica) && is_whole(master);
+            let connected = is_connected(*replica) && is_connected(master);
             // Finishing a load does not count as receiving data.
             let has_loaded = |node| {
                 self.facts(node, *replica)
                     .is_none_or(|f| f.class != EvidenceClass::Loading)
             };
             let heard = node.is_some_and(|node| self.answering(node, *replica).is_some() && has_loaded(node));
-            let told = since.max(self.silent_since(node, master) + TOLD_IN_MS);
+            let detectable_from = since.max(self.silent_since(node, master) + LAST_IO_RESOLUTION_MS);
             // A replica that runs a script replies only with BUSY.
             let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
-            whole && heard && process.is_some() && self.invariants.receipts.known(*replica) > told
+            connected
+                && heard
+                && process.is_some()
+                && self.invariants.last_io.previous(*replica) > detectable_from
         });
-        if let Some(replica) = receiving.filter(|_| serves && self.schedule.witness) {
-            let what = format!(
+        if let Some(replica) = receiving.filter(|_| serves && self.schedule.replica_witness) {
+            let message = format!(
                 "{agreeing} sentinels replace R{master}, which serves, and from which R{replica} receives"
             );
-            self.invariants.unhealthy = Some((*failover_epoch, what));
+            self.invariants.unjustified_plan = Some((*failover_epoch, message));
         }
     }
 
@@ -141,11 +147,11 @@ impl World {
         let open = group.and_then(|g| g.plan.as_deref()).map(|p| p.failover_epoch);
         let unhealthy = self
             .invariants
-            .unhealthy
+            .unjustified_plan
             .take_if(|(epoch, _)| Some(*epoch) == open);
         let still_runs = self.servers.process(self.committed_master()).is_some();
-        if let Some((_, what)) = unhealthy.filter(|_| still_runs) {
-            self.invariants.fail(Kind::Healthy, what);
+        if let Some((_, message)) = unhealthy.filter(|_| still_runs) {
+            self.invariants.fail(Kind::Healthy, message);
         }
     }
 }

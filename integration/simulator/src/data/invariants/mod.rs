@@ -123,36 +123,36 @@ pub(crate) struct Invariants {
     deposed: Option<planned_loss::Deposed>,
     reads: reads::Reads,
     resources: resources::Resources,
-    receipts: healthy::Receipts,
-    probe: heals::Probe,
-    reach: BTreeMap<(usize, usize), u64>,
+    last_io: healthy::LastIoSamples,
+    test_kill: heals::TestKill,
+    reachable_since: BTreeMap<(usize, usize), u64>,
     /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,
     /// When the last plan was opened.
     plan_opened_at: u64,
     /// The latest proposed loss in bytes, by failover epoch. It may not be committed yet.
-    counts: BTreeMap<u64, u64>,
+    proposed_loss: BTreeMap<u64, u64>,
     /// The failover epoch of a plan against a healthy master, and the message to report if it promotes a replica.
-    unhealthy: Option<(u64, String)>,
+    unjustified_plan: Option<(u64, String)>,
     /// The numbers of the state-changing commands that reached a server.
-    pub(crate) orders: BTreeSet<u64>,
+    pub(crate) commands: BTreeSet<u64>,
 }
 
 impl Invariants {
-    pub(crate) fn fail(&mut self, kind: Kind, what: String) {
+    pub(crate) fn fail(&mut self, kind: Kind, message: String) {
         let now = self.now;
         self.broken
             .entry(kind)
-            .or_insert_with(|| format!("{} at {now}: {what}", kind.name()));
+            .or_insert_with(|| format!("{} at {now}: {message}", kind.name()));
     }
 
     fn check(&mut self, kind: Kind, result: Result<(), String>) {
-        if let Err(what) = result {
-            self.fail(kind, what);
+        if let Err(message) = result {
+            self.fail(kind, message);
         }
     }
 
-    pub(crate) fn at(&mut self, now: u64) {
+    pub(crate) fn set_time(&mut self, now: u64) {
         self.now = now;
     }
 
@@ -160,14 +160,14 @@ impl Invariants {
     pub(crate) fn sent(
         &mut self,
         node: usize,
-        what: &Operation,
+        operation: &Operation,
         guard: &Guard,
         committed: &State,
         to: &HostPort,
     ) {
         self.check(
             Kind::Permit,
-            authorized_promotion::sent(node, what, guard, committed, to),
+            authorized_promotion::sent(node, operation, guard, committed, to),
         );
     }
 
@@ -177,9 +177,12 @@ impl Invariants {
     }
 }
 
-fn changes_state(what: &Operation) -> bool {
-    let harmless = matches!(what, Operation::CutConnections { .. } | Operation::KillScript);
-    !harmless && !what.is_read()
+fn changes_state(operation: &Operation) -> bool {
+    let harmless = matches!(
+        operation,
+        Operation::CutConnections { .. } | Operation::KillScript
+    );
+    !harmless && !operation.is_read()
 }
 
 impl World {
@@ -187,39 +190,39 @@ impl World {
     pub(crate) fn before_command(
         &mut self,
         (node, server): (usize, usize),
-        what: &Operation,
+        operation: &Operation,
         guard: &Guard,
         number: u64,
     ) {
-        if !changes_state(what) {
+        if !changes_state(operation) {
             return;
         }
         self.note_masters();
-        self.judge_addressee(server, what);
+        self.check_recipient(server, operation);
 
-        let result = self.invariants.failover_leaders.ordered(node, guard);
+        let result = self.invariants.failover_leaders.check_sender(node, guard);
         self.invariants.check(Kind::FailoverLeaders, result);
-        let result = authorized_promotion::arrived(what, guard, self.log.last());
+        let result = authorized_promotion::arrived(operation, guard, self.log.last());
         self.invariants.check(Kind::Permit, result);
-        self.invariants.orders.insert(number);
+        self.invariants.commands.insert(number);
     }
 
     /// Checks an operation after it was executed.
     pub(crate) fn after_command(
         &mut self,
         (server, was_replica): (usize, bool),
-        what: &Operation,
+        operation: &Operation,
         sent: &Sent,
         attempt: &AttemptOutcome,
     ) {
-        if let (Operation::Promote { recheck, .. }, true) = (what, attempt.is_master()) {
+        if let (Operation::Promote { recheck, .. }, true) = (operation, attempt.is_master()) {
             self.check_promotion_justified();
             // A master does not report its priority, and a resent command relies on the INFO of the first attempt.
             if was_replica
                 && matches!(recheck.condition, Condition::Promotable { is_named: false, .. })
-                && !sent.again
+                && !sent.is_retry
             {
-                self.judge_priority(server);
+                self.check_priority(server);
             }
         }
     }
@@ -230,38 +233,38 @@ impl World {
         self.invariants.check(Kind::Addresses, result);
         self.note_switch();
         self.note_masters();
-        self.judge_opening();
-        self.judge_reasons();
-        self.judge_choice();
-        self.judge_confirmed();
+        self.note_plan_opened();
+        self.check_reasons();
+        self.check_choice();
+        self.check_confirmed();
     }
 
     /// Checks the full syncs that have replaced data since the last call.
-    pub(crate) fn judge_news(&mut self) {
-        if self.servers.news.is_empty() {
+    pub(crate) fn check_full_syncs(&mut self) {
+        if self.servers.full_syncs.is_empty() {
             return;
         }
-        for news in std::mem::take(&mut self.servers.news) {
-            self.say(|| format!("{news:?}"));
+        for full_sync in std::mem::take(&mut self.servers.full_syncs) {
+            self.trace_line(|| format!("{full_sync:?}"));
             self.coverage.note("data replaced by a copy");
-            self.judge_replacement(news);
+            self.check_replacement(full_sync);
         }
     }
 
     /// Runs the periodic checks, ten times a second.
-    pub(crate) fn watch(&mut self) {
-        self.invariants.at(self.now);
-        self.watch_deposed();
+    pub(crate) fn run_periodic_checks(&mut self) {
+        self.invariants.set_time(self.now);
+        self.expire_deposed();
         self.sample_outcomes();
-        self.watch_reach();
-        self.watch_receipts();
-        self.watch_pauses();
-        self.watch_starved();
-        self.watch_holds();
-        self.watch_reads();
-        self.watch_resources();
-        self.judge_confirmed();
-        self.watch_sync();
-        self.watch_convergence();
+        self.sample_reachability();
+        self.sample_last_io();
+        self.check_pauses();
+        self.check_starved();
+        self.check_never_delayed();
+        self.check_reads();
+        self.check_resources();
+        self.check_confirmed();
+        self.tick_sync();
+        self.check_convergence();
     }
 }

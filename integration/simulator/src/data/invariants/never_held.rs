@@ -10,16 +10,18 @@ use super::super::world::World;
 use super::Kind;
 
 impl World {
-    pub(super) fn watch_holds(&mut self) {
+    pub(super) fn check_never_delayed(&mut self) {
         let loses_several = |(_, fault): &(u64, Fault)| matches!(fault, Fault::Power { servers, .. } if servers.count_ones() > 1);
         if self.schedule.profile != Profile::Ordinary || self.schedule.events.iter().any(loses_several) {
             return;
         }
         let cores = self.nodes.iter().flat_map(|node| &node.memory);
-        let mut holds = cores.filter_map(|memory| memory.groups.groups().get(&self.master)?.hold.as_ref());
-        if let Some(hold) = holds.find(|hold| matches!(hold, Delay::Awaiting(_) | Delay::AwaitingElsewhere)) {
+        let mut delays = cores.filter_map(|memory| memory.groups.groups().get(&self.master)?.delay.as_ref());
+        if let Some(delay) =
+            delays.find(|delay| matches!(delay, Delay::Awaiting(_) | Delay::AwaitingElsewhere))
+        {
             self.invariants
-                .fail(Kind::NeverHeld, format!("held on an ordinary day: {hold:?}"));
+                .fail(Kind::NeverHeld, format!("held on an ordinary day: {delay:?}"));
         }
         if self
             .log

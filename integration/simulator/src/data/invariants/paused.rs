@@ -6,10 +6,10 @@ use super::super::world::World;
 use super::Kind;
 
 /// The 5 s limit, with slack for the 100 ms between checks.
-const LONGEST_MS: u64 = 5_200;
+const MAX_PAUSE_MS: u64 = 5_200;
 
 impl World {
-    pub(crate) fn watch_pauses(&mut self) {
+    pub(crate) fn check_pauses(&mut self) {
         let now = self.now;
         // A sentinel that takes a failover over may pause writes once more.
         let plan = self
@@ -36,7 +36,7 @@ impl World {
             let lasts = now.saturating_sub(process.paused_since);
             if now < process.paused_until
                 && process.is_master()
-                && lasts > LONGEST_MS
+                && lasts > MAX_PAUSE_MS
                 && process.handing_over.is_none()
             {
                 self.invariants

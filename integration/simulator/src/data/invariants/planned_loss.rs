@@ -6,7 +6,7 @@ use super::super::world::World;
 use super::Kind;
 
 use crate::data::history::Point;
-use crate::data::redis::By;
+use crate::data::redis::SetBy;
 use crate::data::replication::Replaced;
 use sentinel_core::commit::PlanCause;
 
@@ -17,7 +17,7 @@ pub(crate) struct Deposed {
     run: u64,
     epoch: u64,
     successor: Point,
-    was_to_be_revoked: bool,
+    must_be_lossless: bool,
     /// Its data when an operator undid its demotion. The failover does not account for later writes.
     promoted_with: Option<Point>,
 }
@@ -58,7 +58,7 @@ impl World {
                 epoch,
                 successor,
                 promoted_with: None,
-                was_to_be_revoked: self.invariants.revocable.contains(&epoch)
+                must_be_lossless: self.invariants.revocable.contains(&epoch)
                     && !accepts_loss
                     && !self.has_lost_data_in_plan(server, successor),
             })
@@ -73,7 +73,7 @@ impl World {
             .process(server)
             .filter(|process| process.started >= self.invariants.plan_opened_at);
         restarted
-            .zip(self.servers.list[server].ends.last())
+            .zip(self.servers.list[server].data_at_exits.last())
             .is_some_and(|(process, end)| {
                 let lacks = |data| self.servers.history.excess(*end, data).0;
                 lacks(process.data) > lacks(successor)
@@ -81,18 +81,18 @@ impl World {
     }
 
     /// Judges a full sync that replaced the data of a server.
-    pub(super) fn judge_replacement(&mut self, news: Replaced) {
+    pub(super) fn check_replacement(&mut self, full_sync: Replaced) {
         let deposed = self
             .invariants
             .deposed
-            .take_if(|deposed| deposed.server == news.server);
-        let is_ordered = matches!(news.by, By::Order(_)) && !news.other_process;
-        if let Some(deposed) = deposed.filter(|_| is_ordered) {
-            let had = deposed.promoted_with.unwrap_or(news.old);
+            .take_if(|deposed| deposed.server == full_sync.server);
+        let is_by_sentinel = matches!(full_sync.by, SetBy::Sentinel(_)) && !full_sync.other_process;
+        if let Some(deposed) = deposed.filter(|_| is_by_sentinel) {
+            let had = deposed.promoted_with.unwrap_or(full_sync.old);
             let lost = |kept| self.servers.history.excess(had, kept);
-            let (writes, bytes) = lost(news.new).min(lost(deposed.successor));
+            let (writes, bytes) = lost(full_sync.new).min(lost(deposed.successor));
             if writes > 0 {
-                self.judge_count(&deposed, bytes);
+                self.check_recorded_loss(&deposed, bytes);
             }
         }
     }
@@ -105,7 +105,7 @@ impl World {
         }
     }
 
-    pub(super) fn watch_deposed(&mut self) {
+    pub(super) fn expire_deposed(&mut self) {
         self.invariants.deposed.take_if(|deposed| {
             self.servers
                 .process(deposed.server)
@@ -121,7 +121,7 @@ impl World {
             ..
         } = command
         {
-            self.invariants.counts.insert(*failover_epoch, *bytes);
+            self.invariants.proposed_loss.insert(*failover_epoch, *bytes);
         }
         let Command::Conclude {
             failover_epoch,
@@ -131,12 +131,12 @@ impl World {
         else {
             return;
         };
-        self.judge_switch(node, address);
+        self.check_switch(node, address);
         let group = self.log.last().groups.get(&self.master);
         let is_planned = group
             .and_then(|group| group.plan.as_deref())
             .is_some_and(|plan| plan.cause.is_requested());
-        if is_planned && self.is_known(node, self.committed_master()) {
+        if is_planned && self.should_know_state(node, self.committed_master()) {
             self.invariants.revocable.insert(*failover_epoch);
         } else {
             self.invariants.revocable.remove(failover_epoch);
@@ -144,13 +144,13 @@ impl World {
     }
 
     /// Checks the loss of `bytes` of client writes on a deposed master.
-    pub(crate) fn judge_count(&mut self, deposed: &Deposed, bytes: u64) {
-        if deposed.was_to_be_revoked && bytes > 0 {
-            let what = format!(
+    pub(crate) fn check_recorded_loss(&mut self, deposed: &Deposed, bytes: u64) {
+        if deposed.must_be_lossless && bytes > 0 {
+            let message = format!(
                 "plan {} lost {bytes} bytes of R{}, which could be asked",
                 deposed.epoch, deposed.server
             );
-            self.invariants.fail(Kind::Revoked, what);
+            self.invariants.fail(Kind::Revoked, message);
         }
         let state = self.log.last();
         let Some(group) = state.groups.get(&self.master) else {
@@ -163,16 +163,22 @@ impl World {
         let Some(bound) = closed.and_then(|c| c.loss_bound_bytes) else {
             return;
         };
-        let bound = bound.max(self.invariants.counts.get(&deposed.epoch).copied().unwrap_or(0));
+        let bound = bound.max(
+            self.invariants
+                .proposed_loss
+                .get(&deposed.epoch)
+                .copied()
+                .unwrap_or(0),
+        );
         self.coverage.note("a loss was counted");
         if bound < bytes {
             let cause = closed.map(|c| format!("{:?}", c.plan.cause)).unwrap_or_default();
             let cause = cause.split(' ').next().unwrap_or_default().to_owned();
-            let what = format!(
+            let message = format!(
                 "plan {} ({cause}) recorded {bound} bytes, R{} lost {bytes}",
                 deposed.epoch, deposed.server
             );
-            self.invariants.fail(Kind::PlannedLoss, what);
+            self.invariants.fail(Kind::PlannedLoss, message);
         }
     }
 }

@@ -19,13 +19,13 @@ impl World {
         self.observations(node)?.instances.get(address)
     }
 
-    pub(super) fn is_known(&self, node: usize, server: usize) -> bool {
-        let since = self.invariants.reach.get(&(node, server));
-        since.is_some_and(|since| self.now - since > KNOWN_MS) && !self.is_held_up(node, server)
+    pub(super) fn should_know_state(&self, node: usize, server: usize) -> bool {
+        let since = self.invariants.reachable_since.get(&(node, server));
+        since.is_some_and(|since| self.now - since > KNOWN_MS) && !self.has_late_replies(node, server)
     }
 
     /// Whether the server's replies may be overdue, or were until recently.
-    fn is_held_up(&self, node: usize, server: usize) -> bool {
+    fn has_late_replies(&self, node: usize, server: usize) -> bool {
         let now = self.nodes[node].mono(self.now);
         let is_late = |facts: &InstanceFacts| {
             facts.silent_since.is_some() || now.ms_since(facts.class_since) < KNOWN_MS
@@ -41,34 +41,37 @@ impl World {
         process.is_some_and(|p| !p.is_busy(now) && !p.is_loading(now))
     }
 
-    fn in_reach(&self, server: usize) -> bool {
+    fn majority_reaches(&self, server: usize) -> bool {
         let reached = (0..self.nodes.len())
             .filter(|n| self.nodes[*n].runs(self.now) && self.net.reaches(*n, server))
             .count();
         reached * 2 > self.nodes.len()
     }
 
-    pub(super) fn answers(&self, server: usize) -> Option<&Process> {
+    pub(super) fn available_process(&self, server: usize) -> Option<&Process> {
         let (now, of) = (self.now, &self.servers.list[server]);
         let able = |p: &&Process| !p.is_hung(now) && !p.is_busy(now) && !p.is_loading(now);
         of.process
             .as_ref()
             .filter(able)
-            .filter(|_| self.in_reach(server) && !of.is_foreign())
+            .filter(|_| self.majority_reaches(server) && !of.is_foreign())
     }
 
     pub(crate) fn has_master(&self) -> bool {
-        self.answers(self.committed_master())
+        self.available_process(self.committed_master())
             .is_some_and(Process::is_master)
     }
 
-    pub(super) fn watch_reach(&mut self) {
+    pub(super) fn sample_reachability(&mut self) {
         for node in 0..self.nodes.len() {
             for server in 0..self.servers.list.len() {
                 if self.can_be_asked(node, server) {
-                    self.invariants.reach.entry((node, server)).or_insert(self.now);
+                    self.invariants
+                        .reachable_since
+                        .entry((node, server))
+                        .or_insert(self.now);
                 } else {
-                    self.invariants.reach.remove(&(node, server));
+                    self.invariants.reachable_since.remove(&(node, server));
                 }
             }
         }

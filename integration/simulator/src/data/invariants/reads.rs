@@ -39,17 +39,17 @@ impl World {
         }
     }
 
-    pub(super) fn watch_reads(&mut self) {
+    pub(super) fn check_reads(&mut self) {
         self.note_masters();
         for node in 0..self.nodes.len() {
             let is_behind = self.nodes[node].runs(self.now) && self.nodes[node].applied < self.log.len();
-            let Some(named) = is_behind.then(|| self.names_as_master(node)).flatten() else {
+            let Some(named) = is_behind.then(|| self.reported_master(node)).flatten() else {
                 continue;
             };
             let until = self.invariants.reads.0.get(&named).copied().unwrap_or(0);
             if self.now > until {
-                let what = format!("n{node} names R{named}, which is neither committed nor a master");
-                self.invariants.fail(Kind::Reads, what);
+                let message = format!("n{node} names R{named}, which is neither committed nor a master");
+                self.invariants.fail(Kind::Reads, message);
             }
         }
     }

@@ -7,15 +7,15 @@ use super::Kind;
 
 impl World {
     /// Checks a monitor whose connection has just been refused.
-    pub(crate) fn judge_unanswered(&mut self, node: usize, instance: usize) {
-        let watch = self.nodes[node]
+    pub(crate) fn check_unanswered(&mut self, node: usize, instance: usize) {
+        let monitor = self.nodes[node]
             .memory
             .as_ref()
             .and_then(|m| m.monitors.get(&instance));
-        let reported = watch.and_then(|watch| self.shows_unanswered(&watch.core));
+        let reported = monitor.and_then(|monitor| self.unanswered_pings(&monitor.core));
         if reported.is_none_or(|(_, pending)| pending == 0) {
-            let what = format!("n{node} shows no unanswered PING of R{instance}, which is dead");
-            self.invariants.fail(Kind::Unanswered, what);
+            let message = format!("n{node} shows no unanswered PING of R{instance}, which is dead");
+            self.invariants.fail(Kind::Unanswered, message);
         }
     }
 }
