@@ -22,7 +22,8 @@ fn depth(frame: &Frame) -> usize {
     }
 }
 
-fn again(frame: &Frame, protocol: Protocol) -> Frame {
+/// Encodes `frame` and decodes it again.
+fn is_retry(frame: &Frame, protocol: Protocol) -> Frame {
     let mut wire = BytesMut::new();
     encode(frame, protocol, &mut wire);
     let read = FrameDecoder::new(Limits::REPLY).decode(&mut wire);

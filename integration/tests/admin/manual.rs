@@ -96,19 +96,19 @@ fn options() -> String {
         .iter()
         .filter(|option| option.name != QUORUM)
         .map(|option| {
-            let value = match option.takes {
+            let value = match option.kind {
                 ValueKind::Ms(..) => "MS",
                 ValueKind::SyncAsync(_) => "async/sync",
                 ValueKind::Count(_) => "N",
                 ValueKind::YesNo(_) => "yes/no",
-                ValueKind::Word(_) | ValueKind::Secret(_) => "TEXT",
+                ValueKind::Text(_) | ValueKind::Secret(_) => "TEXT",
                 ValueKind::Script(_) => "PATH",
             };
-            let default = option.of(&GroupOptions::with_quorum(1)).value();
+            let default = option.value_in(&GroupOptions::with_quorum(1)).value();
             format!(
                 "| `{} {value}`{} | {default} | {} |\n",
                 option.name,
-                if option.is_ours { "†" } else { "" },
+                if option.is_extension { "†" } else { "" },
                 option.help
             )
         });
@@ -176,7 +176,7 @@ fn texts(folders: &[&str]) -> Vec<(PathBuf, String)> {
     found
 }
 
-/// The scripts in `integration/install` run a block with `follow PAGE 'TEXT'`, or say in a comment of that form what stands in for it.
+/// A script in `integration/install` must run each block with `follow PAGE 'TEXT'`, or name it so in a comment on its substitute.
 #[test]
 fn every_shell_block_of_the_start_pages_is_followed() {
     let scripts: String = texts(&["integration/install"])

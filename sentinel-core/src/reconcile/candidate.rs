@@ -20,15 +20,15 @@ pub(super) struct Candidates {
 
 impl Candidates {
     /// Updates the candidate from the committed plan.
-    pub(super) fn follow(&mut self, plan: Option<&Plan>, instances: &Instances) {
+    pub(super) fn update(&mut self, plan: Option<&Plan>, instances: &Instances) {
         let Some((plan, replica)) = plan.zip(plan.and_then(|plan| plan.phase.replica())) else {
             self.committed = None;
             return;
         };
         if self.at(replica).is_none() {
             let proposed = self.proposed.take();
-            let proposed =
-                proposed.filter(|(of, proposed)| *of == plan.failover_epoch && proposed.replica == *replica);
+            let proposed = proposed
+                .filter(|(epoch, proposed)| *epoch == plan.failover_epoch && proposed.replica == *replica);
             self.committed =
                 Some(proposed.map_or_else(|| Candidate::of(replica, instances), |(_, proposed)| proposed));
         }
@@ -54,7 +54,7 @@ impl Candidates {
             .filter(|snapshot| snapshot.run_id == *run_id)
     }
 
-    /// Whether these facts may come from a process other than the chosen one.
+    /// Whether these facts may come from a process other than the chosen one. An operator names an address, so any process counts.
     pub(super) fn may_be_other(&self, plan: &Plan, facts: &InstanceFacts) -> bool {
         let is_other = |run_id: &SmolStr| *run_id != facts.run_id;
         !matches!(plan.cause, PlanCause::Named { .. })

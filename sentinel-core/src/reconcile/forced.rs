@@ -11,7 +11,7 @@ use super::steps::revoke::Revocation;
 use super::steps::{rollback, select, switch};
 use crate::commit::{Plan, PlanOutcome};
 
-/// The progress on the chosen replica and on the old master.
+/// The progress in promoting the chosen replica, and in stopping writes on the old master (the revocation).
 #[derive(Debug)]
 pub(super) struct Forced {
     promotion: Promotion,
@@ -36,7 +36,7 @@ impl Strategy for Forced {
         reply: &Reply<'_>,
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
-        self.revocation.take(cx, &mut self.promotion, reply, rollback)
+        self.revocation.on_reply(cx, &mut self.promotion, reply, rollback)
     }
 
     fn act(

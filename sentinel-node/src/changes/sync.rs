@@ -19,10 +19,10 @@ use crate::actors::messages::ToQuorum;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// A group whose guarantee is in force and that had no problems is surveyed once in this many rounds.
-const ROUNDS_IN_FORCE: u8 = 5;
+const ROUNDS_PER_SURVEY: u8 = 5;
 const GROUPS_AT_ONCE: usize = 8;
 
-/// Surveys every server of a group.
+/// Surveys a group: reads the settings and state of each of its servers over a new connection.
 pub type SurveyPort = Arc<dyn Fn(&Group) -> BoxFuture<'static, Vec<Surveyed>> + Send + Sync>;
 
 /// Checks a requested command. If it asks for `sync`, returns the command that then puts the guarantee in force.
@@ -37,10 +37,10 @@ pub(super) async fn admit(
     }
 }
 
-/// Enables pending groups once they are suitable, and reports settings that void the guarantee.
-pub async fn watch(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
+/// Puts `durability sync` in force for groups that request it, once they are suitable, and reports settings that void it.
+pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
     let mut troubled = BTreeSet::new();
-    for round in (0..ROUNDS_IN_FORCE).cycle() {
+    for round in (0..ROUNDS_PER_SURVEY).cycle() {
         tokio::time::sleep(ROUND).await;
         let due: Vec<Arc<Group>> = raft
             .state()
@@ -71,7 +71,7 @@ async fn review(
     let (surveyed, name) = (survey(&group).await, &group.name);
     let (found, enable) = requests::review_sync(&raft.state(), &group, &surveyed);
     if let Some(command) = enable
-        && let Proposal::Yes { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
+        && let Proposal::Applied { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
     {
         tracing::info!("{name}: durability sync is in force");
     }

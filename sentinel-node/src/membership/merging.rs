@@ -8,7 +8,7 @@ use sentinel_core::membership::{Input, Offer};
 use sentinel_proto::PublicKey;
 use sentinel_proto::peer::MergeMessage;
 
-/// `None` if the state cannot be encoded. The core then gives up after its deadline, and says so.
+/// `None` if the state cannot be encoded. The core then gives up after its deadline, and reports that.
 pub(super) fn encode(offer: &Offer) -> Option<MergeMessage> {
     Some(MergeMessage::Offer {
         part: offer.part,
@@ -19,7 +19,7 @@ pub(super) fn encode(offer: &Offer) -> Option<MergeMessage> {
 
 pub(super) fn decode(from: PublicKey, message: MergeMessage) -> Option<Input> {
     match message {
-        MergeMessage::Taken(part) => Some(Input::Taken(from, part)),
+        MergeMessage::Ack(part) => Some(Input::OfferAcked(from, part)),
         MergeMessage::Offer { part, is_last, state } => {
             let state =
                 layout::decode(&state).inspect_err(|why| tracing::debug!("an offer cannot be read: {why}"));

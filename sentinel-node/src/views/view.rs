@@ -2,15 +2,15 @@
 //!
 //! | Snapshot | Writer | Source |
 //! |---|---|---|
-//! | [`NodeView::state`] | gateway | applied log |
+//! | [`NodeView::state`] | gateway, the actor that receives applied Raft entries | applied log |
 //! | [`NodeView::instances`] | supervisor (the map), each monitor (its entry) | probes |
-//! | [`NodeView::groups`], [`NodeView::confirmed`] | quorum actor | opinions, ODOWN, failovers that this node leads |
+//! | [`NodeView::groups`], `NodeView::opinions_confirmed` | quorum actor | opinions, ODOWN, failovers that this node leads |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
 //! | [`NodeView::members`] | membership task | the membership core, a few times a second |
 //! | [`NodeView::unjoined_peers`] | membership task | connections to sentinels that are not members yet |
 //! | [`NodeView::scripts`] | the script queue | scripts waiting and running |
 //! | [`NodeView::script_paths`] | startup | the configuration file |
-//! | [`NodeView::names`] | DNS task | lookups |
+//! | `NodeView::resolver` | DNS task | lookups |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ pub struct NodeView {
     /// Observations per group. The map is swapped when masters are added or removed, and an entry when its group changes.
     pub groups: ArcSwap<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>,
     /// When each sentinel last confirmed, with a digest, its opinions of healthy masters in [`Self::groups`].
-    pub confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
+    pub opinions_confirmed: ArcSwap<BTreeMap<NodeId, MonoTime>>,
     /// The other sentinels.
     pub peers: ArcSwap<BTreeMap<NodeId, Arc<PeerView>>>,
     /// Measured round trips and disk states, written together with `peers`.
@@ -80,7 +80,7 @@ pub struct NodeView {
     pub is_overloaded: AtomicBool,
     /// How late the actors were woken in the last second, on average, in milliseconds.
     pub lag_ms: AtomicU64,
-    /// The file's lines are not applied yet. One may name another master, so no failover or repair begins.
+    /// The configuration file is not imported into the log yet. It may name another master, so no failover or repair begins.
     pub is_config_pending: AtomicBool,
     /// The parameters of `SENTINEL DEBUG`.
     pub tuning: Arc<Tuning>,
@@ -88,8 +88,8 @@ pub struct NodeView {
     pub holds: super::holds::Holds,
     /// The replicas that proxies send clients to.
     pub replica_users: super::replicas::ReplicaUsers,
-    /// Host names.
-    pub names: Resolver,
+    /// Resolves host names, and compares addresses that may be written in different forms.
+    pub resolver: Resolver,
 }
 
 impl NodeView {
@@ -118,7 +118,7 @@ impl NodeView {
                 .map(InfoText::report)
                 .unwrap_or_default();
             let mut ids = [report.replid, report.replid2].into_iter().flatten();
-            !group.lineage.line.is_empty() && !ids.any(|id| group.lineage.knows(&id))
+            !group.lineage.chain.is_empty() && !ids.any(|id| group.lineage.knows(&id))
         };
         follows_outsider && *server != group.address && has_other_history()
             || self
@@ -146,7 +146,7 @@ impl NodeView {
             state: ArcSwap::new(state),
             instances: ArcSwap::default(),
             groups: ArcSwap::default(),
-            confirmed: ArcSwap::default(),
+            opinions_confirmed: ArcSwap::default(),
             peers: ArcSwap::default(),
             measured: ArcSwap::default(),
             refusals: ArcSwap::default(),
@@ -163,7 +163,7 @@ impl NodeView {
             tuning: Arc::default(),
             holds: Default::default(),
             replica_users: Default::default(),
-            names: Resolver::default(),
+            resolver: Resolver::default(),
         }
     }
 
@@ -179,7 +179,7 @@ impl NodeView {
     }
 
     /// Publishes a state to clients. Called by the gateway.
-    pub(crate) fn show(&self, state: Arc<State>) {
+    pub(crate) fn publish(&self, state: Arc<State>) {
         let index = state.last_applied;
         self.state.store(state);
         self.published_index.send_replace(index);
@@ -350,7 +350,7 @@ pub struct GroupView {
     /// Since when objectively down; `None` = not.
     pub odown_since: Option<MonoTime>,
     /// Why ODOWN does not lead to a failover now, for example a missing majority; `None` if nothing delays it.
-    pub hold: Option<String>,
+    pub delay_reason: Option<String>,
     /// The failover that this node leads.
     pub executing: Option<Executing>,
     /// Last opinion of each sentinel, this one included, with the time it arrived.

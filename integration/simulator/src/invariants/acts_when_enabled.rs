@@ -1,4 +1,4 @@
-//! Invariant: no node acts on a master until its cluster has enabled failover for it.
+//! Invariant: no node may reconfigure a master's servers until its cluster has committed `EnableFailover` ("Settle" in messages).
 //!
 //! Otherwise an unjoined node or a forming cluster could reconfigure another cluster's servers. Source: docs/dev/MEMBERSHIP.md, R5.
 
@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 
 use sentinel_proto::types::MasterName;
 
-use super::Actor;
+use super::ActingLeader;
 
-pub(super) fn acting(enabled: &BTreeMap<u64, Vec<MasterName>>, actors: &[Actor]) -> Result<(), String> {
+pub(super) fn acting(
+    enabled: &BTreeMap<u64, Vec<MasterName>>,
+    actors: &[ActingLeader],
+) -> Result<(), String> {
     let not_enabled = actors.iter().find(|actor| {
         let names = enabled.get(&actor.cluster_id);
         !names.is_some_and(|names| names.iter().any(|n| n.as_str() == format!("name{}", actor.name)))

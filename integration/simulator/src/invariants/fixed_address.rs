@@ -1,4 +1,4 @@
-//! Invariant: once failover is enabled for a master, neither a file nor a joining node changes its address.
+//! Invariant: after `EnableFailover` ("Settle" in messages), neither a config file nor a joining node changes the master's address.
 //!
 //! Source: docs/dev/MEMBERSHIP.md, R12.
 
@@ -8,7 +8,7 @@ use crate::raft_log::Payload;
 use crate::raft_model::Applied;
 
 pub(super) fn applied(applied: &Applied) -> Result<(), String> {
-    let Payload::Command(Command::Import { master, .. } | Command::Claim { master, .. }) =
+    let Payload::Command(Command::Import { master, .. } | Command::CorrectAddress { master, .. }) =
         &applied.entry.payload
     else {
         return Ok(());

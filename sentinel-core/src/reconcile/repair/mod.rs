@@ -1,6 +1,6 @@
 //! Corrects the servers whose role or master differs from the log, between failovers.
 //!
-//! One sentinel, the caretaker, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
+//! One sentinel, the repairer, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
 //! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured.
 
 pub(super) mod loss;
@@ -22,7 +22,7 @@ use crate::time::MonoTime;
 
 /// A role change that shows no effect is sent again after this long.
 const REPEAT_MS: u64 = 500;
-/// The caretaker may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
+/// The repairer may have no route to a replica. The others then wait as long as every Redis Sentinel does before it demotes a server.
 const NEGLECTED_MS: u64 = 8_000;
 
 #[derive(Debug, Default)]
@@ -30,14 +30,14 @@ pub(super) struct Repairs {
     pub(super) attempts: BTreeMap<HostPort, Attempt>,
     /// Some server differs from the log, whether or not anything can be done about it.
     pub(super) is_needed: bool,
-    /// Since when this node, which is not the caretaker, has seen a replica that differs from the log.
+    /// Since when this node, which is not the repairer, has seen a replica that differs from the log.
     pub(super) neglected_since: Option<MonoTime>,
     /// Replicas that show a `reconf` flag.
     flagged: BTreeSet<HostPort>,
     /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
-    held: BTreeMap<HostPort, Option<MonoTime>>,
+    data_held: BTreeMap<HostPort, Option<MonoTime>>,
     /// The failover epoch and the bytes of a loss that the log does not have yet.
-    counted: Option<(u64, u64)>,
+    unrecorded_loss: Option<(u64, u64)>,
 }
 
 /// The attempts to reconfigure one server.
@@ -57,8 +57,11 @@ impl Attempt {
 }
 
 impl Repairs {
-    pub(super) fn is_at_rest(&self) -> bool {
-        self.attempts.is_empty() && !self.is_needed && self.held.is_empty() && self.counted.is_none()
+    pub(super) fn is_idle(&self) -> bool {
+        self.attempts.is_empty()
+            && !self.is_needed
+            && self.data_held.is_empty()
+            && self.unrecorded_loss.is_none()
     }
 }
 
@@ -72,7 +75,7 @@ pub(super) fn step(cx: &mut Context<'_>) {
     replicas::step(cx);
 }
 
-/// Corrects the replicas if the caretaker has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
+/// Corrects the replicas if the repairer has not. `since` is [`Repairs::neglected_since`] from the previous evaluation.
 pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     let is_wrong = |replica: &HostPort| {
         let need = reported(cx.observations, replica, &cx.group.address, cx.now);
@@ -80,27 +83,30 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
     };
     if !cx.group.replicas.keys().any(is_wrong) {
         cx.work.repairs.attempts.clear();
-        return cx.work.repairs.held.clear();
+        return cx.work.repairs.data_held.clear();
     }
     let since = *cx.work.repairs.neglected_since.insert(since.unwrap_or(cx.now));
-    if cx.not_before(Some(since.plus(cx.allow(NEGLECTED_MS)))).is_ok() {
+    if cx
+        .not_before(Some(since.plus(cx.with_slack(NEGLECTED_MS))))
+        .is_ok()
+    {
         sync::maintain(cx);
         replicas::step(cx);
     }
 }
 
 /// Handles every reply whose guard holds, including those during a failover.
-pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
-    sync::take(cx, reply);
+pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
+    sync::on_reply(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {
         loss::count(cx, reply);
-        replicas::take(cx, reply);
+        replicas::on_reply(cx, reply);
     }
 }
 
 /// Sends a role change, unless the server got one a moment ago. Returns when it may get the next.
-fn repeat(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
-    let again = cx.now.plus(cx.allow(REPEAT_MS));
+fn send_throttled(cx: &mut Context<'_>, server: &HostPort, change: RoleChange<'_>) -> MonoTime {
+    let again = cx.now.plus(cx.with_slack(REPEAT_MS));
     let attempt = cx.work.repairs.attempts.entry(server.clone()).or_default();
     if let Some(at) = attempt.not_before.filter(|at| *at > cx.now) {
         return at;

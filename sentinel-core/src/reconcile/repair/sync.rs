@@ -3,7 +3,8 @@
 //! The ledger is the log's record of the replicas that may have confirmed a write (see `model/durability.rs`). A receipt is a
 //! server's report of its run ID and offset. Fencing detaches a server and makes it read-only, so that its receipt stays valid.
 //!
-//! A new or restarted server is fenced, then the master's offset is read, then both are committed. Only then is it attached.
+//! To enrol a new or restarted server, it is fenced, then the master's offset is read, then both are committed to the ledger.
+//! Only then is it attached with `REPLICAOF`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +52,7 @@ pub(crate) struct LedgerWork {
 
 impl LedgerWork {
     /// Discards the replies when the scope changes.
-    pub(crate) fn follow(work: &mut Option<Box<Self>>, group: &Group) {
+    pub(crate) fn follow_log(work: &mut Option<Box<Self>>, group: &Group) {
         let scope = group.ledger.as_ref().map(|ledger| {
             match group.plan.as_deref().filter(|_| group.is_replacing_master()) {
                 Some(plan) => Scope::Plan {
@@ -120,7 +121,7 @@ pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
 pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     for (replica, need) in needs {
         if matches!(need, Need::Demotion | Need::Correction) {
-            replicas::follow(cx, replica, *need, false);
+            replicas::send_replicaof(cx, replica, *need, false);
         } else if matches!(need, Need::Nothing | Need::Foreign) && cx.group.plan.is_none() {
             cx.work.repairs.attempts.remove(replica);
         }
@@ -131,7 +132,7 @@ pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
 /// sentinel supports them, even if a failover begins before the committed ledger does.
 pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
     let mut ledger = ledger.clone();
-    if cx.node.state.understood >= STRAYS_SINCE {
+    if cx.node.state.log_version >= STRAYS_SINCE {
         ledger.strays.get_or_insert_default();
     }
     ledger
@@ -143,7 +144,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     };
     let (view, master) = (cx.view(), &cx.group.address);
     let mut next = upgraded(cx, ledger);
-    // A second address of an enrolled process breaks no assumption.
+    // The alarm names a server that ran without being enrolled or fenced. An alias of an enrolled process is harmless.
     next.alarm.take_if(|server| sync::is_alias(&view, server));
     next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
     if next != *ledger {
@@ -210,7 +211,7 @@ pub(super) fn need(cx: &Context<'_>, ledger: &Ledger, replica: &HostPort, report
     }
 }
 
-pub(super) fn take(cx: &mut Context<'_>, reply: &Reply<'_>) {
+pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let Some(work) = &mut cx.work.ledger else { return };
     let (server, report) = (reply.server, reply.report());
     let delay_ms = match reply.parts() {

@@ -4,7 +4,7 @@
 use sentinel_core::commit::State;
 
 use super::rewrite::{rewrite, words_of};
-use super::wanted::{self, Own, content};
+use super::wanted::{self, LocalSettings, content};
 use crate::config::reading::load::FileIncludes;
 use crate::config::reading::parse::parse;
 use crate::config::seeding::seed;
@@ -31,7 +31,12 @@ impl std::fmt::Debug for Rewritten {
 ///
 /// # Errors
 /// The result would not load at the next start, so the file must be left unchanged.
-pub fn rewritten(config: &Config, present: &str, own: &Own<'_>, state: &State) -> Result<Rewritten, String> {
+pub fn rewritten(
+    config: &Config,
+    present: &str,
+    own: &LocalSettings<'_>,
+    state: &State,
+) -> Result<Rewritten, String> {
     let present = &crate::config::values::lines::uncommented(present);
     let name = config.path.display().to_string();
     // Ignore errors here: `rewrite` comments out unparsable lines, and a missing include contributes none.
@@ -58,8 +63,9 @@ fn words(line: Line) -> Vec<String> {
     line.words
 }
 
-/// Whether a template has put back the operator's own lines: `present` has the masters of `operator_lines`, and changes no other
-/// line of `known` that this node writes.
+/// Whether configuration management has merely restored the operator's version of the file. That is so if `present`, the text
+/// on disk, has the masters of `operator_lines`, and every other line that this node maintains was already in `known`, the
+/// text last read or written, or in the file at startup.
 #[must_use]
 pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_lines: &str) -> bool {
     let whole = format!("{present}\n{}", config.extra);

@@ -1,5 +1,6 @@
 //! Invariant: under `durability sync`, the committed master has every write that a replica has acknowledged to any master, since a
-//! barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no later ones.
+//! client's write barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no
+//! later ones. Strays are replicas that were removed from the ledger without being fenced.
 //!
 //! Source: docs/DURABILITY.md.
 
@@ -11,8 +12,8 @@ use super::Kind;
 
 impl World {
     /// Checks the entry that was just committed, if it chooses the server to promote.
-    pub(super) fn judge_choice(&mut self) -> Option<()> {
-        let entry = self.log.entries.last().filter(|entry| entry.done)?;
+    pub(super) fn check_choice(&mut self) -> Option<()> {
+        let entry = self.log.entries.last().filter(|entry| entry.accepted)?;
         let (Command::Ledger(_, change) | Command::LedgerWithStrays(_, change, _)) = &entry.command else {
             return None;
         };
@@ -42,7 +43,7 @@ impl World {
             .servers
             .process(chosen)
             .filter(|process| process.failed_commands > 0)?;
-        // Any replica that has all of its data, is parked and was enrolled would have been a better choice.
+        // The chosen server failed to apply a write. A parked replica in the ledger with the same data would have been better.
         let before = self
             .log
             .states
@@ -58,19 +59,19 @@ impl World {
                 is_parked
                     && other.data == process.data
                     && other.failed_commands == 0
-                    && self.servers.list[server].ends.is_empty()
+                    && self.servers.list[server].data_at_exits.is_empty()
             })
         });
-        let what = format!(
+        let message = format!(
             "R{chosen} could not apply a write, but is chosen before {}",
             better?
         );
         if !cause.is_requested() {
-            self.invariants.fail(Kind::Confirmed, what);
+            self.invariants.fail(Kind::Confirmed, message);
         }
         Some(())
     }
-    pub(super) fn judge_confirmed(&mut self) {
+    pub(super) fn check_confirmed(&mut self) {
         if self.schedule.durability == Durability::Async {
             return;
         }
