@@ -247,8 +247,8 @@ impl World {
                     Frame::Bulk(channel.clone()),
                     Frame::Bulk(text.clone()),
                 ]);
-                receivers +=
-                    i64::from(position == 0 && subscription.send(message.to_bytes(protocol)).is_ok());
+                let is_sent = subscription.send(message.to_bytes(protocol)).is_ok();
+                receivers += i64::from(position == 0 && is_sent);
             }
         }
         receivers
