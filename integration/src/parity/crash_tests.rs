@@ -64,7 +64,7 @@ fn container_crashes(durability: &str) -> Result<()> {
             );
             Ok(())
         })?;
-        let (proxy, old) = (d.start_proxy(0)?, d.master()?);
+        let (proxy, old) = (d.start_proxy(0, &tls_files())?, d.master()?);
         let mut client = proxy.session()?;
         Death::Container.inject(d, firewall, old)?;
         d.wait("the proxy has noticed", || {

@@ -419,7 +419,9 @@ fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Resul
         let file = d.file("sentinel", 0, "conf");
         std::fs::write(&file, std::fs::read_to_string(&file)? + "tls-auth-clients no\n")?;
         d.start_sentinel(0)?;
-        let proxy = d.start_proxy(0)?;
+        let options = crate::harness::conditions::tls_files().into_iter();
+        let only_ca = Vec::from_iter(options.skip_while(|word| word != "--tls-ca-cert-file"));
+        let proxy = d.start_proxy(0, &only_ca)?;
         let write = || {
             let reply = Client::connect(proxy.port(), Duration::from_secs(5))?.command(&["SET", "k", "1"])?;
             ensure!(reply.is_ok(), "{reply}");

@@ -475,14 +475,18 @@ impl Topology {
         self.spawn("sentinel", sentinel, &self.program.path()?, &options)
     }
 
-    /// Starts a proxy that trusts the test CA, has no certificate, and asks one sentinel over TLS.
+    /// Starts a proxy that asks one sentinel over TLS.
     #[cfg(test)]
-    pub(super) fn start_proxy(&self, sentinel: usize) -> Result<crate::harness::proxy::Proxy> {
+    pub(super) fn start_proxy(
+        &self,
+        sentinel: usize,
+        tls_options: &[String],
+    ) -> Result<crate::harness::proxy::Proxy> {
         let [_, tls_port] = self.network.tls_ports.as_ref().context("no TLS")?;
         let address = format!("{}:{}", self.network.sentinel_ip(sentinel), tls_port.number());
         crate::harness::proxy::Proxy::start(
             &[address],
-            &format!("--tls-servers --tls-sentinels {}", tls_files().join(" ")),
+            &format!("--tls-servers --tls-sentinels {}", tls_options.join(" ")),
         )
     }
 
