@@ -81,6 +81,7 @@ impl ClusterEngine {
     }
 
     async fn answer(&self, from: u64, request: Request) -> Reply {
+        let deadline = |ms| self.request_deadline(capped_timeout(ms));
         match request {
             Request::Append(rpc) => self.append(from, rpc).await,
             Request::Vote(rpc) => match self.may_vote(rpc) {
@@ -123,23 +124,15 @@ impl ClusterEngine {
                 Ok(answer) => Reply::Transfer(answer.map_err(Into::into)),
                 Err(e) => Reply::Refused(e.to_string()),
             },
-            Request::Propose { command, deadline_ms } => Reply::Proposed(
-                self.propose_as_leader(command, self.request_deadline(capped_timeout(deadline_ms)))
-                    .await,
-            ),
-            Request::ReadIndex { deadline_ms } => Reply::ReadIndex(
-                self.read_index(
-                    Confirm::AtOnce,
-                    self.request_deadline(capped_timeout(deadline_ms)),
-                )
-                .await,
-            ),
+            Request::Propose { command, deadline_ms } => {
+                Reply::Proposed(self.propose_as_leader(command, deadline(deadline_ms)).await)
+            }
+            Request::ReadIndex { deadline_ms } => {
+                Reply::ReadIndex(self.read_index(Confirm::AtOnce, deadline(deadline_ms)).await)
+            }
             Request::ReadIndexSoon { deadline_ms } => Reply::ReadIndex(
-                self.read_index(
-                    Confirm::NextHeartbeat,
-                    self.request_deadline(capped_timeout(deadline_ms)),
-                )
-                .await,
+                self.read_index(Confirm::NextHeartbeat, deadline(deadline_ms))
+                    .await,
             ),
             Request::Remove {
                 nodes,

@@ -104,9 +104,9 @@ fn a_login_after_reset_that_the_new_master_rejects_closes_the_connection() {
     with_program(&installed("redis-8"), &|group| {
         group.start_sentinels("async")?;
         let proxy = start_proxy(group, "")?;
-        group.tell(0, "ACL SETUSER local on >secret +@all")?;
-        let mut rejected = after(&proxy, "CLIENT NO-EVICT on, RESET, AUTH local secret")?;
-        let mut moved = after(&proxy, "CLIENT NO-EVICT on, RESET, SELECT 2")?;
+        group.server_cmd(0, "ACL SETUSER local on >secret +@all")?;
+        let mut rejected = client_after(&proxy, "CLIENT NO-EVICT on, RESET, AUTH local secret")?;
+        let mut moved = client_after(&proxy, "CLIENT NO-EVICT on, RESET, SELECT 2")?;
         group.switch_over()?;
         contains(moved.command(&["CLIENT", "INFO"])?, "db=2")?;
         expect_closed(&mut rejected)?;

@@ -56,7 +56,7 @@ fn health(node: &Daemon, ca: &Path) -> Result<String> {
 #[test]
 fn the_admin_port_serves_tls_without_client_certificates() {
     let world = World::new();
-    let node = world.alone("secured", "admin-tls yes\n");
+    let node = world.single_sentinel("secured", "admin-tls yes\n");
     let ca = world.ca.file.display().to_string();
     let other = Ca::new(world.path(), "other").file.display().to_string();
     // A sentinel that has not joined a cluster gives status 2. Status 1 would mean that the request failed.

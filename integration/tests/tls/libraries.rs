@@ -11,7 +11,7 @@ use integration::harness::time::{now, pause_ms};
 use integration::harness::wait::wait_for;
 
 use super::{deployment, knows_all};
-use crate::world::{PATIENCE, World};
+use crate::world::{TIMEOUT, World};
 
 /// node-redis polls the sentinels only every ten seconds.
 const LIBRARY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()
 
 fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -> Result<()> {
     for node in nodes {
-        wait_for("the whole deployment is seen", PATIENCE, || {
+        wait_for("the whole deployment is seen", TIMEOUT, || {
             knows_all(world, node)
         })?;
     }
@@ -75,7 +75,7 @@ fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -
     let old = servers.first_mut().context("no master")?;
     old.process().unwrap().kill9()?;
     let old = old.port();
-    wait_for("all name a new master", PATIENCE, || {
+    wait_for("all name a new master", TIMEOUT, || {
         for node in nodes {
             ensure!(world.master(node)? != old, "{} names the old one", node.name());
         }

@@ -26,7 +26,7 @@ use rustix::process::Signal;
 use tokio_rustls::rustls;
 
 use certs::{Ca, CertAndKey};
-use world::{PATIENCE, World};
+use world::{TIMEOUT, World};
 
 /// Three Redis servers and three sentinels without any plain port.
 fn deployment(world: &World) -> Result<(Vec<Daemon>, Vec<Daemon>)> {
@@ -76,11 +76,11 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
     let (mut servers, nodes) = deployment(&world).unwrap();
     let outcome = (|| -> Result<()> {
         for node in &nodes {
-            wait_for("the whole deployment is seen", PATIENCE, || {
+            wait_for("the whole deployment is seen", TIMEOUT, || {
                 knows_all(&world, node)
             })?;
         }
-        let output = world.tell(&nodes[0], &["SENTINEL", "SENTINELS", GROUP])?;
+        let output = world.cli(&nodes[0], &["SENTINEL", "SENTINELS", GROUP])?;
         for other in &nodes[1..] {
             let port = other.port().to_string();
             ensure!(
@@ -88,7 +88,7 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
                 "no tls-port {port} in:\n{output}"
             );
         }
-        let info = world.tell(&nodes[0], &["INFO", "server"])?;
+        let info = world.cli(&nodes[0], &["INFO", "server"])?;
         let port = nodes[0].port();
         let line = format!("listener2:name=tls,bind=*,bind=-::*,port={port}");
         ensure!(
@@ -103,7 +103,7 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
 
         servers[0].process().unwrap().kill9()?;
         let old = servers[0].port();
-        let new = wait_for("all name one new master", PATIENCE, || {
+        let new = wait_for("all name one new master", TIMEOUT, || {
             let named: Vec<u16> = nodes
                 .iter()
                 .map(|node| world.master(node))
@@ -119,8 +119,8 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
             .iter()
             .find(|server| server.port() == new)
             .context("a survivor")?;
-        wait_for("the other replica follows it", PATIENCE, || {
-            let info = world.tell(master, &["INFO", "replication"])?;
+        wait_for("the other replica follows it", TIMEOUT, || {
+            let info = world.cli(master, &["INFO", "replication"])?;
             ensure!(
                 info.contains("role:master") && info.contains("connected_slaves:1"),
                 "{info}"
@@ -140,7 +140,7 @@ fn a_cluster_with_tls_everywhere_bootstraps_and_fails_over() {
 /// Whether a client with this certificate gets an answer.
 fn is_served(world: &World, node: &Daemon, certificate: Option<&CertAndKey>) -> bool {
     world
-        .ask(node.port(), certificate, &["PING"])
+        .cli_as(node.port(), certificate, &["PING"])
         .is_ok_and(|answer| answer == "PONG")
 }
 
@@ -183,7 +183,7 @@ fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
 #[test]
 fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
     let world = World::new();
-    let mut node = world.alone("node", "maxclients 200\n");
+    let mut node = world.single_sentinel("node", "maxclients 200\n");
     let pid = node.process().unwrap().id();
     let descriptors = |pid| std::fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
     let before = descriptors(pid);
@@ -218,7 +218,7 @@ fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
         "it waited for them: {:?}",
         served.elapsed()
     );
-    wait_for("half-open handshakes are closed", PATIENCE, || {
+    wait_for("half-open handshakes are closed", TIMEOUT, || {
         for stream in &mut half_open {
             stream.set_nonblocking(true)?;
             let end = stream.read(&mut [0; 64]);
@@ -230,8 +230,8 @@ fn garbage_and_half_open_handshakes_block_no_client_and_leak_nothing() {
         Ok(())
     })
     .unwrap();
-    wait_for("nothing is left of them", PATIENCE, || {
-        let info = world.tell(&node, &["INFO", "clients"])?;
+    wait_for("nothing is left of them", TIMEOUT, || {
+        let info = world.cli(&node, &["INFO", "clients"])?;
         ensure!(
             info.contains("connected_clients:1\r") || info.contains("connected_clients:1\n"),
             "{info}"
@@ -316,14 +316,14 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAnyCertificate {
 fn changed_certificates_are_used_without_a_restart() {
     let world = World::new();
     let client = world.ca.issue(world.path(), "client");
-    let mut node = world.alone("node", "");
+    let mut node = world.single_sentinel("node", "");
     let port = node.port();
     assert_eq!(served_certificate(port, &client).unwrap(), world.certificate.der);
 
     // The node notices a renewal because the files change.
     let renewed = world.ca.issue(world.path(), "server");
     let wait_served = |what: &str, pair: &CertAndKey| {
-        wait_for(what, PATIENCE, || {
+        wait_for(what, TIMEOUT, || {
             let actual = served_certificate(port, &client)?;
             ensure!(actual == pair.der, "another certificate is shown");
             Ok(())
@@ -335,7 +335,7 @@ fn changed_certificates_are_used_without_a_restart() {
     // A broken file is logged once, and the previous certificate stays in use.
     let good = std::fs::read_to_string(&renewed.cert).unwrap();
     certs::replace(&renewed.cert, "not a certificate");
-    wait_for("the broken file is told", PATIENCE, || {
+    wait_for("the broken file is told", TIMEOUT, || {
         ensure!(
             node.log().contains("TLS certificates not reloaded"),
             "{}",
@@ -352,7 +352,7 @@ fn changed_certificates_are_used_without_a_restart() {
     let again = world.ca.issue(world.path(), "server");
     node.process().unwrap().signal(Signal::HUP).unwrap();
     let wait_served = |what: &str, pair: &CertAndKey| {
-        wait_for(what, PATIENCE, || {
+        wait_for(what, TIMEOUT, || {
             ensure!(
                 served_certificate(port, &client)? == pair.der,
                 "another certificate is shown"
@@ -488,7 +488,7 @@ fn an_encrypted_key_needs_its_password() {
     let wrong = refused(&world, &lines(&key, "tls-key-file-pass wrong\n"));
     assert!(wrong.contains("the password is wrong"), "{wrong}");
     let right = lines(&key, "tls-key-file-pass \"open sesame\"\n");
-    let node = world.alone("node", &right);
+    let node = world.single_sentinel("node", &right);
     assert!(is_served(&world, &node, Some(&world.certificate)));
     let old = encrypt(&world.certificate, &["ec", "-aes256"]);
     let output = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
@@ -499,7 +499,7 @@ fn an_encrypted_key_needs_its_password() {
 fn a_unix_socket_is_served_and_removed() {
     let world = World::new();
     let path = world.path().join("node.sock");
-    let mut node = world.alone(
+    let mut node = world.single_sentinel(
         "node",
         &format!("unixsocket {}\nunixsocketperm 700\n", path.display()),
     );
@@ -535,9 +535,9 @@ fn links_to_redis_leave_from_the_source_address() {
         "bind-source-addr 127.0.0.9\nsentinel monitor {GROUP} 127.0.0.1 {} 1\n",
         server.port()
     );
-    let node = world.alone("node", &lines);
-    wait_for("the sentinel's links are there", PATIENCE, || {
-        let list = world.tell(&server, &["CLIENT", "LIST"])?;
+    let node = world.single_sentinel("node", &lines);
+    wait_for("the sentinel's links are there", TIMEOUT, || {
+        let list = world.cli(&server, &["CLIENT", "LIST"])?;
         let links: Vec<&str> = list
             .lines()
             .filter(|line| line.contains("name=sentinel-"))
@@ -559,9 +559,9 @@ fn certificates_as_openssl_makes_them_are_good_enough() {
     world.certificate = world.ca.issue_by_openssl(world.path(), "openssl");
     let server = world.redis("redis", Port::reserve().unwrap(), None).unwrap();
     let lines = format!("sentinel monitor {GROUP} 127.0.0.1 {} 1\n", server.port());
-    let node = world.alone("node", &lines);
-    wait_for("the master is seen in TLS", PATIENCE, || {
-        let list = world.tell(&server, &["CLIENT", "LIST"])?;
+    let node = world.single_sentinel("node", &lines);
+    wait_for("the master is seen in TLS", TIMEOUT, || {
+        let list = world.cli(&server, &["CLIENT", "LIST"])?;
         ensure!(list.contains("name=sentinel-"), "{list}");
         let flags = world.field(&node, &["SENTINEL", "MASTER", GROUP], "flags")?;
         ensure!(flags == "master", "{flags}");
@@ -582,7 +582,7 @@ fn a_tls_mismatch_between_sentinels_is_explained() {
         tls.number()
     );
     let program = Program::from_environment().unwrap();
-    let one = world.alone("one", &lines);
+    let one = world.single_sentinel("one", &lines);
     let lines = format!(
         "port {}\nsentinel peer 127.0.0.1 {}\n",
         other.number(),
@@ -593,7 +593,7 @@ fn a_tls_mismatch_between_sentinels_is_explained() {
         (&one, "set 'tls-replication yes'"),
         (&two, "is that its tls-port?"),
     ] {
-        wait_for(text, PATIENCE, || {
+        wait_for(text, TIMEOUT, || {
             ensure!(node.log().contains(text), "{}: {}", node.name(), node.log());
             Ok(())
         })
@@ -605,7 +605,7 @@ fn a_tls_mismatch_between_sentinels_is_explained() {
 fn a_plain_port_and_a_tls_port_side_by_side() {
     let world = World::new();
     let plain = Port::reserve().unwrap();
-    let node = world.alone("node", &format!("port {}\n", plain.number()));
+    let node = world.single_sentinel("node", &format!("port {}\n", plain.number()));
     let mut client = resp::Client::connect(plain.number(), Duration::from_secs(5)).unwrap();
     let info = client.command(&["INFO", "server"]).unwrap().text().unwrap();
     assert!(info.contains(&format!("tcp_port:{}", plain.number())), "{info}");

@@ -8,7 +8,7 @@ use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 
 use crate::certs::{Ca, replace};
-use crate::world::{PATIENCE, World};
+use crate::world::{TIMEOUT, World};
 
 /// rcgen's default expiry, 4096-01-01, as a Unix timestamp.
 const END: &str = "67090118400";
@@ -17,8 +17,8 @@ const END: &str = "67090118400";
 fn a_proxy_without_a_certificate_reloads_its_ca_and_its_password() -> Result<()> {
     let world = World::for_libraries();
     let server = world.redis("redis", Port::reserve()?, None)?;
-    world.tell(&server, &["ACL", "SETUSER", "proxy", "on", ">old", "+@all", "&*"])?;
-    let node = world.alone(
+    world.cli(&server, &["ACL", "SETUSER", "proxy", "on", ">old", "+@all", "&*"])?;
+    let node = world.single_sentinel(
         "node",
         &format!("sentinel monitor {GROUP} 127.0.0.1 {} 1\n", server.port()),
     );
@@ -37,7 +37,7 @@ fn a_proxy_without_a_certificate_reloads_its_ca_and_its_password() -> Result<()>
         format!("sentinel_certificate_expiry_timestamp_seconds{{certificate=\"{certificate}\"}} {END}")
     };
     proxy.await_page("/metrics", 200, &sample("ca"))?;
-    wait_for("the sentinel reports both dates", PATIENCE, || {
+    wait_for("the sentinel reports both dates", TIMEOUT, || {
         let page = get(node.admin_port(), "/metrics")?.1;
         ensure!(
             page.contains(&sample("server")) && page.contains(&sample("ca")),
@@ -46,7 +46,7 @@ fn a_proxy_without_a_certificate_reloads_its_ca_and_its_password() -> Result<()>
         Ok(())
     })?;
 
-    world.tell(&server, &["ACL", "SETUSER", "proxy", "resetpass", ">new"])?;
+    world.cli(&server, &["ACL", "SETUSER", "proxy", "resetpass", ">new"])?;
     proxy.await_metric("login_ok 0")?;
     replace(&password, "new\n");
     proxy.await_metric("login_ok 1")?;
@@ -55,7 +55,7 @@ fn a_proxy_without_a_certificate_reloads_its_ca_and_its_password() -> Result<()>
     let pair = ca.issue(world.path(), "second");
     let (cert, key) = (pair.cert.display().to_string(), pair.key.display().to_string());
     ensure!(
-        world.tell(
+        world.cli(
             &server,
             &["CONFIG", "SET", "tls-cert-file", &cert, "tls-key-file", &key]
         )? == "OK"

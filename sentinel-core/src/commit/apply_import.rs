@@ -127,12 +127,8 @@ pub(super) fn apply_import(
                 stamps: Default::default(),
             });
             changes.push(Change::Monitored(Arc::clone(&group)));
-            changes.extend(
-                group
-                    .replicas
-                    .keys()
-                    .map(|replica| Change::ReplicaAdded(master.clone(), replica.clone())),
-            );
+            let added = |replica: &HostPort| Change::ReplicaAdded(master.clone(), replica.clone());
+            changes.extend(group.replicas.keys().map(added));
             state.groups.insert(master.clone(), group);
         }
     }

@@ -100,10 +100,8 @@ pub(super) fn apply_ledger(
             conclusion,
             at,
         } => {
-            let (failover_epoch, _) = *check_version(ledger)?
-                .chosen
-                .as_ref()
-                .ok_or(Rejection::WrongPhase)?;
+            let chosen = check_version(ledger)?.chosen.as_ref();
+            let (failover_epoch, _) = *chosen.ok_or(Rejection::WrongPhase)?;
             let conclude = Command::Conclude {
                 master: master.clone(),
                 failover_epoch,

@@ -45,6 +45,7 @@ const REPLICA_COPIES: usize = HISTORY_LENGTH + 2;
 /// # Errors
 /// [`Rejection::Limit`], which names the exceeded limit.
 pub fn check(command: &Command) -> Result<(), Rejection> {
+    let check_servers = |count| check_count("The number of servers in one command", count, MAX_REPLICAS + 1);
     match command {
         Command::Monitor {
             master,
@@ -76,26 +77,17 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
         Command::RecordLineage {
             branches, servers, ..
         } => {
-            check_count(
-                "The number of servers in one command",
-                servers.len(),
-                MAX_REPLICAS + 1,
-            )?;
+            check_servers(servers.len())?;
             check_ids(branches)?;
             servers.iter().try_for_each(|(_, of)| check_record(of))
         }
         Command::RecordPositions { groups } => check_positions(groups),
         Command::AcceptLoss { chosen, .. } => {
-            let limit = MAX_REPLICAS + 1;
-            check_count(
-                "The number of servers in one command",
-                chosen.processes.len(),
-                limit,
-            )?;
+            check_servers(chosen.processes.len())?;
             check_count(
                 "The number of replication ids in one command",
                 chosen.ids.len(),
-                limit,
+                MAX_REPLICAS + 1,
             )?;
             let processes = chosen.processes.values();
             processes

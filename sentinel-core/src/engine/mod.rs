@@ -198,10 +198,8 @@ impl Engine {
                 Touched::None
             }
             GroupsInput::Hello(name, hello) => {
-                match take_hello(&mut self.core, &name, &hello, now, effects) {
-                    true => Touched::One(name),
-                    false => Touched::None,
-                }
+                let is_new = take_hello(&mut self.core, &name, &hello, now, effects);
+                if is_new { Touched::One(name) } else { Touched::None }
             }
             GroupsInput::Instance(name, facts) => self.take_instance(name, facts, (now, wall)),
             GroupsInput::Progressed(name, address, progress) => self

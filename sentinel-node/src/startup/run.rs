@@ -122,12 +122,9 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let changes = membership.handle.clone().port();
     let (control, surveys) = proposals(&actors, changes, &view, &raft, &clock, &outgoing);
 
-    let (clients, pulse) = (
-        runtimes.0,
-        ClientThread::pulse(runtimes.0, actors.liveness_check()),
-    );
+    let pulse = ClientThread::pulse(runtimes.0, actors.liveness_check());
     let notify_ready = ready_notifier(&config, pulse, &view, &stop);
-    let shared = (&clock, &stop);
+    let (clients, shared) = (runtimes.0, (&clock, &stop));
     let view_and_hub = (Arc::clone(&view), hub);
     let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
     let queries = (actors.why_port(&context.view), peers.reachability_port());

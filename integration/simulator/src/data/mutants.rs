@@ -83,7 +83,7 @@ const fn seed(seed: u64) -> Option<KnownCase> {
 
 macro_rules! scenario {
     ($name:literal) => {
-        Some(Known::Scenario(include_str!(concat!(
+        Some(KnownCase::Scenario(include_str!(concat!(
             "../../../scripts/rules/",
             $name,
             ".txt"

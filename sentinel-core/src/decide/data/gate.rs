@@ -50,9 +50,7 @@ pub(crate) fn build_operation(
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
     let snapshot = view.last_snapshot(server);
     let recheck = |snapshot: Option<&ServerSnapshot>, condition| {
-        let run_id = snapshot
-            .map(|snapshot| snapshot.run_id.clone())
-            .filter(|run_id| !run_id.is_empty());
+        let run_id = snapshot.map(|s| s.run_id.clone()).filter(|id| !id.is_empty());
         Box::new(Recheck { run_id, condition })
     };
     let same_process = || recheck(snapshot, Condition::None);

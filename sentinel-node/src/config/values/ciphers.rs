@@ -17,7 +17,7 @@ struct Cipher {
 
 macro_rules! cipher {
     ($suite:ident, $name:literal, $($word:literal),*) => {
-        Cipher { suite: CipherSuite::$suite, name: $name, words: &[$($word),*] }
+        Cipher { suite: CipherSuite::$suite, name: $name, keywords: &[$($word),*] }
     };
 }
 
