@@ -15,6 +15,7 @@ pub(crate) struct Disk {
     pub(crate) key: PublicKey,
     pub(crate) myid: SentinelId,
     pub(crate) raft_id: NodeId,
+    /// 0 while the node has not joined a cluster.
     pub(crate) cluster_id: u64,
     /// The cluster's precedence when two clusters meet. The smaller rank wins.
     pub(crate) rank: u64,
@@ -36,6 +37,7 @@ pub(crate) enum Write {
     Vote,
     Log,
     Committed,
+    /// The switch to a new Raft store, when the node changes its cluster.
     Generation,
     Settings,
     FileImported,

@@ -184,7 +184,7 @@ impl World {
         self.nodes.iter().filter(|node| node.is_up())
     }
 
-    /// Models an operator who sends RESET to the nodes that are waiting for expected sentinels.
+    /// Models an operator who sends RESET to the nodes that still wait for sentinels listed in a config file to join.
     fn operator_resets(&mut self, elapsed: u64) {
         if !self.schedule.operator || elapsed < OPERATOR_MS {
             return;
@@ -488,6 +488,7 @@ impl World {
         let lost = live
             .iter()
             .any(|(cluster_id, running)| self.is_lost(*cluster_id, running));
+        // Server number 9 is an unrelated server that is monitored under the same name.
         let other_data = self
             .nodes
             .iter()

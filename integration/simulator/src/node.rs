@@ -28,6 +28,7 @@ use super::servers::Directory;
 pub(crate) struct Link {
     /// A unique ID, shared by both ends.
     pub(crate) connection: u64,
+    /// The peer's `Node::boot` when it connected.
     pub(crate) boot: u64,
     pub(crate) key: PublicKey,
     /// When the other side was last heard.
@@ -41,6 +42,7 @@ pub(crate) struct Link {
 pub(crate) struct Pending {
     pub(crate) topic: Topic,
     pub(crate) commands: VecDeque<Command>,
+    /// The ID of the command in flight, or 0 until the first one is passed to Raft.
     pub(crate) proposal: u64,
     /// By the node's clock.
     pub(crate) since: u64,
@@ -62,6 +64,7 @@ pub(crate) struct Memory {
     pub(crate) raft: Raft,
     /// Indexed by the peer's node number.
     pub(crate) links: Vec<Option<Link>>,
+    /// The slots (hosts) that the core wants to be connected to.
     pub(crate) targets: Vec<usize>,
     pub(crate) next_dial: [u64; SLOTS],
     pub(crate) dial_results: [Option<Dialled>; SLOTS],
@@ -87,6 +90,7 @@ pub(crate) struct Node {
     pub(crate) boot: u64,
     /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
+    /// The reading of its clock at simulation time 0.
     pub(crate) offset: u64,
     pub(crate) file: File,
     pub(crate) storage: Storage,
@@ -116,10 +120,14 @@ pub(crate) enum Out {
 #[derive(Debug, Clone)]
 pub(crate) enum PeerMessage {
     Raft(Envelope),
+    /// Asks to join the cluster with this ID. The answer repeats the ID.
     AskJoin(u64),
     AnswerJoin(u64, JoinAnswer),
+    /// Agrees or objects to an automatic recovery by the recipient.
     Support(sentinel_proto::peer::Support),
+    /// Part of the state of the cluster that the sender has left, for the recipient to merge.
     Offer(sentinel_core::membership::Offer),
+    /// Acknowledges the part of an offer with this number.
     Take(u32),
     Statement(u64, Arc<Statement>),
 }
@@ -162,6 +170,7 @@ pub(crate) struct Context<'a> {
     pub(crate) directory: &'a Directory,
     /// The servers, in histories that model them.
     pub(crate) replication: Option<&'a Replication>,
+    /// A bit set of the masters whose servers refuse PUBLISH.
     pub(crate) hellos_refused: u16,
     /// A bit set of the groups in which a second server claims to be master.
     pub(crate) rivals: u16,

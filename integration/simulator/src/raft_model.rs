@@ -62,6 +62,7 @@ pub(crate) struct Applied {
 pub(crate) struct Raft {
     pub(crate) role: Role,
     votes: BTreeSet<NodeId>,
+    /// The leader, and when it was last heard.
     leader: Option<(NodeId, u64)>,
     elect_at: u64,
     progress: BTreeMap<NodeId, Progress>,
@@ -73,6 +74,7 @@ pub(crate) struct Raft {
     configs: Vec<u64>,
     /// Whether anything in [`RaftFacts`] has changed.
     pub(crate) dirty: bool,
+    /// The results of `leads` and `known_leader` that the core last received.
     reported: Option<(bool, Option<NodeId>)>,
     pub(crate) out: Vec<Envelope>,
     pub(crate) newly_applied: Vec<Applied>,
@@ -424,6 +426,7 @@ impl Raft {
         self.send(storage, from, Message::Voted { granted });
     }
 
+    /// Returns whether the entries were accepted, and the last matching index or, after a mismatch, the highest that may match.
     #[allow(clippy::too_many_arguments)]
     fn take_entries(
         &mut self,

@@ -20,6 +20,7 @@ const REPAIR_MS: u64 = 8_000;
 pub(crate) struct Server {
     number: u8,
     pub(crate) address: HostPort,
+    /// The server that it replicates from, or `None` on a master.
     source: Option<HostPort>,
     /// The cluster under which it last accepted a write as a master.
     pub(crate) written: Option<u64>,

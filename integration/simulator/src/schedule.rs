@@ -143,6 +143,7 @@ pub(crate) struct Schedule {
     pub(crate) kind: Kind,
     pub(crate) masters: usize,
     pub(crate) odown_quorum: [u32; MASTERS],
+    /// The sentinels authenticate to each other. With `mixed_secrets`, every second one has a different secret.
     pub(crate) secret: bool,
     pub(crate) mixed_secrets: bool,
     pub(crate) files: PeerListing,
@@ -151,7 +152,9 @@ pub(crate) struct Schedule {
     pub(crate) nodes: Vec<NodePlan>,
     /// Lost messages per 10,000.
     pub(crate) loss: u32,
+    /// Duplicated messages per 10,000.
     pub(crate) duplicates: u32,
+    /// Delayed messages per 10,000.
     pub(crate) slow: u32,
     /// Crashes per 10,000 steps.
     pub(crate) crash: u32,
@@ -159,6 +162,7 @@ pub(crate) struct Schedule {
     pub(crate) hellos_refused: Bits,
     /// The number of Redis Sentinels for each master.
     pub(crate) redis_sentinel: [u8; MASTERS],
+    /// Healing does not stop the Redis Sentinels.
     pub(crate) redis_sentinel_stays: bool,
     pub(crate) forged_hellos: bool,
     /// An extra delay between any node's start and its connection to the servers, in milliseconds.

@@ -1,6 +1,8 @@
 //! Stands in for `sentinel-node` around the membership core: it executes each effect, and feeds the result back as an input.
 //!
 //! An exchange replaces the node's Raft store, when it bootstraps, joins, leaves or rebuilds a cluster. Cluster ID 0 means unjoined.
+//! A statement is a node's description of itself to its peers. The `bool` of `Input::Proposed` and `Input::ConfigChanged` means
+//! success. A proposal ID of 0 marks a `Pending` that Raft has not received yet, or an entry that no proposer waits for.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -206,6 +208,7 @@ impl Node {
         }
     }
 
+    /// Returns whether the change began. `index` is that of the configuration it is based on, which must be current and committed.
     fn begin_change(
         &mut self,
         change: &ConfigChange,

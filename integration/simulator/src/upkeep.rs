@@ -20,6 +20,7 @@ pub(crate) enum Step {
     Damage(u8),
     /// A node restarts, and its log is found to have been rolled back.
     RollBack(u8),
+    /// An operator rebuilds the cluster from the first node.
     Recover,
     Wait,
     /// Sends a command to the nodes with these numbers.

@@ -2,6 +2,9 @@
 //!
 //! Time is virtual, in milliseconds. Simultaneous events run in the order of their creation. Every message between nodes passes
 //! through this loop, which may delay or drop it.
+//!
+//! An exchange replaces a node's Raft store when it bootstraps, joins, leaves or rebuilds a cluster; Raft is stopped meanwhile.
+//! A statement is a node's description of itself to its peers. A slot is a host for a sentinel. `name` is a master's index.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -25,13 +28,14 @@ use super::rng::Rng;
 use super::schedule::{SLOTS, Schedule};
 use super::servers::Directory;
 
-/// The interval between checks of which clusters act.
+/// The interval between checks of which clusters act, that is, may run failovers.
 pub(crate) const CHECK_MS: u64 = 500;
 /// More pending events than this can only come from a message loop.
 const MAX_PENDING_EVENTS: usize = 100_000;
 const DIAL_MS: u64 = 1_000;
 const TICK_MS: u64 = sentinel_core::membership::TICK_MS;
 
+/// Each `(usize, u64)` is a node's number and its `boot`, which identifies its process. Events for an earlier process are dropped.
 #[derive(Debug)]
 pub(crate) enum Event {
     Start(usize),
@@ -70,6 +74,7 @@ pub(crate) enum Event {
 /// The complete state of one membership history.
 pub(crate) struct World {
     pub(crate) now: u64,
+    /// Each event's time, sequence number and index in `events`. `free` lists the unused indexes.
     queue: BinaryHeap<Reverse<(u64, u64, usize)>>,
     events: Vec<Option<Event>>,
     free: Vec<usize>,
@@ -80,6 +85,7 @@ pub(crate) struct World {
     pub(crate) node_at: [Option<usize>; SLOTS],
     pub(crate) net: Net,
     pub(crate) directory: Directory,
+    /// The first master's servers. Only eviction histories, in which sentinels lose their disks, model them, to check cluster merges.
     pub(crate) replication: Replication,
     pub(crate) rng: Rng,
     pub(crate) mutant: Option<AnyMutant>,
@@ -87,6 +93,7 @@ pub(crate) struct World {
     /// Whether random faults are active. Healing clears it.
     pub(crate) chaotic: bool,
     pub(crate) healed_at: Option<u64>,
+    /// A bit set of the schedule's Redis Sentinels that are running, with four bits per master. All run at first.
     pub(crate) redis_sentinel: u16,
     pub(crate) coverage: Coverage,
     pub(crate) digest: Digest,
@@ -395,6 +402,7 @@ impl World {
         let mut inputs = self.check_links(i);
         self.dial(i, &mut inputs);
         let proposals = self.nodes[i].give_up_proposals(self.now);
+        // `false`: not known to be applied.
         inputs.extend(proposals.into_iter().map(|topic| Input::Proposed(topic, false)));
         let now = self.now;
         self.with_node(i, |node, cx| {
@@ -439,6 +447,7 @@ impl World {
 
     fn send(&mut self, from: usize, to: usize, connection: u64, item: PeerMessage) {
         let mut at = self.now + self.net.delay(&mut self.rng);
+        // Unlike other messages, a lost statement is retransmitted, so the loss only delays it.
         if matches!(item, PeerMessage::Statement(..)) {
             while self.net.is_lost(&mut self.rng) {
                 at += RESEND_MS;

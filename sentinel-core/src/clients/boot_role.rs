@@ -152,6 +152,7 @@ pub fn boot_role(group: &Group, starting: StartingServer<'_>, running: &RunningS
         let is_known = records
             .get(&group.address)
             .is_some_and(|record| record.run_id == master.run_id);
+        // `true`: the master writes its replication ID, so it has everything under that ID, however old its report is.
         let excess = own
             .zip(master.position.as_ref())
             .and_then(|(own, theirs)| group.lineage.chain.excess(own, theirs, true));
@@ -186,6 +187,7 @@ fn master_role(group: &Group, waited_ms: u64, has_data: bool, running: &RunningS
     let is_wait_over = awaited.is_empty() || waited_ms >= group.options.data_grace_ms;
     let can_compare = !running.is_failover_disabled && holders.iter().any(is_running);
     match (is_wait_over, can_compare, has_data) {
+        // The master's own address: it starts parked, until the sentinels have compared it with the replicas.
         (true, true, _) => BootRole::ReplicaOf(group.address.clone()),
         (true, false, true) => BootRole::Master,
         (false, _, true) => BootRole::Wait(BootWait::UnreachableReplicas(awaited)),

@@ -129,6 +129,7 @@ fn of_sentinels(change: &Change, before: NodeState<'_>, view: NodeState<'_>) -> 
         Change::FailoverEnabled(master) => about_monitored(view, master, |_| {
             vec![Event::failover_enabled(master, view.state.membership.cluster_id)]
         }),
+        // A suspension names the other cluster that manages the master, or `BY_OPERATOR` for a pause. `true` gives the `+` event.
         Change::Suspended(master, BY_OPERATOR) => {
             about_monitored(view, master, |_| vec![Event::paused(master, true)])
         }

@@ -207,6 +207,7 @@ impl World {
         }
     }
 
+    /// With `power`, unsynced writes are lost too. A `down_ms` of 0 schedules no restart.
     fn kill(&mut self, server: usize, power: bool, down_ms: u64) {
         self.servers.kill(server, power);
         self.server_gone(server, down_ms);
@@ -221,6 +222,7 @@ impl World {
     }
 
     pub(crate) fn start_server(&mut self, server: usize) {
+        // Under `sync`, every server starts parked, which the model represents as a replica of itself.
         if self.is_sync() {
             self.servers.list[server].disk.follows = Some(server);
         }
@@ -263,6 +265,7 @@ impl World {
         }
     }
 
+    /// Begins a network cut if `on`, and otherwise ends it.
     fn cut(&mut self, fault: Fault, on: bool) {
         match fault {
             Fault::CutServer {

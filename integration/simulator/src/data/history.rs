@@ -45,6 +45,7 @@ pub(crate) struct Step {
 #[derive(Debug)]
 struct Branch {
     parent: u32,
+    /// The depth at which it leaves its parent.
     fork: u32,
     steps: Vec<Step>,
 }

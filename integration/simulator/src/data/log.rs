@@ -31,6 +31,7 @@ pub(crate) struct Log {
     pub(crate) election_at: u64,
     /// Keeps commits in the order in which the Raft leader received the proposals.
     pub(crate) commit_not_before: u64,
+    /// The log index of the initial state.
     base: u64,
 }
 

@@ -28,6 +28,7 @@ pub(crate) enum Inbound {
 /// An operation that is queued for a server's command connection.
 #[derive(Debug)]
 pub(crate) struct Request {
+    /// The core's ID for the operation, which is returned with the result.
     pub(crate) operation: u64,
     pub(crate) what: Operation,
     pub(crate) guard: Box<Guard>,
@@ -61,6 +62,7 @@ pub(crate) struct Monitor {
     /// The `INFO` that is awaited on that link.
     pub(crate) info: Option<super::info::InfoRequest>,
     pub(crate) commands: Commands,
+    /// When its armed timer fires, in simulation time.
     pub(crate) wake: Option<u64>,
 }
 
@@ -98,6 +100,7 @@ pub(crate) struct Node {
     pub(crate) boot: u64,
     /// The speed of its clock, in thousandths of real time.
     pub(crate) rate: u64,
+    /// The reading of its clock at simulation time 0.
     pub(crate) offset: u64,
     /// The total adjustment of its wall clock, in milliseconds.
     pub(crate) wall_shift_ms: i64,

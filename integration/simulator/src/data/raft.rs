@@ -33,6 +33,7 @@ pub(crate) struct Proposal {
     /// The part of the core that awaits the result. `None` if none does, as for a client's command.
     by: Option<Proposer>,
     command: Command,
+    /// Its result or its timeout has been reported. It may still be committed after a timeout.
     answered: bool,
 }
 
@@ -172,6 +173,7 @@ impl World {
             .is_some_and(|leader| self.net.both_ways(node, leader))
     }
 
+    /// `index` is the entry's log index, or `None` if the proposal was rejected or timed out.
     fn answer_proposal(&mut self, proposal: u64, index: Option<u64>) {
         let Some(pending) = self.proposals.get_mut(&proposal).filter(|p| !p.answered) else {
             return;

@@ -162,12 +162,14 @@ pub(crate) struct HandingOver {
 /// The volatile state of a running server.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
+    /// `run_id`.
     pub(crate) run: u64,
     pub(crate) started: u64,
     pub(crate) loading_until: u64,
     pub(crate) hung_until: u64,
     pub(crate) busy_until: u64,
     pub(crate) data: Point,
+    /// `master_replid`.
     pub(crate) id: u64,
     pub(crate) offset: u64,
     /// `master_replid2` and `second_repl_offset`.
@@ -196,6 +198,7 @@ pub(crate) struct Process {
     /// When its master last received an acknowledgement from it.
     pub(crate) acknowledged_at: u64,
     pub(crate) pinged_at: u64,
+    /// When the append-only file was last synced to disk.
     pub(crate) synced_at: u64,
 }
 

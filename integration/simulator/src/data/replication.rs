@@ -175,7 +175,7 @@ impl Servers {
         }
     }
 
-    /// Applies up to `limit` commands of the master's stream. Unless `os_error_text`, only those older than the replica's lag qualify.
+    /// Applies up to `limit` commands of the master's stream. Unless `at_once`, only those older than the replica's lag qualify.
     fn receive(&mut self, replica: usize, limit: u64, at_once: bool) {
         let Some(process) = self.list[replica].process.as_ref() else {
             return;

@@ -50,6 +50,7 @@ impl Servers {
         }
     }
 
+    /// Each online replica, its offset, and the seconds since its last acknowledgement.
     fn attached_with_offsets(&self, server: usize) -> Vec<(HostPort, u64, u64)> {
         let attached = self.attached(server);
         attached
@@ -66,7 +67,7 @@ impl Servers {
             .collect()
     }
 
-    /// INFO of a running server.
+    /// INFO of a running server: all sections if `full`, otherwise only the replication section.
     pub(crate) fn info(&self, server: usize, full: bool) -> Option<String> {
         let process = self.process(server)?;
         let attached = self.attached_with_offsets(server);

@@ -181,6 +181,7 @@ impl World {
         };
         let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
         let (found, _) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
+        // `true`: the guarantee was in force during the survey.
         let input = GroupsInput::Surveyed(self.master.clone(), true, found);
         self.inbox.push_back((node, Inbound::Groups(input)));
     }

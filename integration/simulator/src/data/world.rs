@@ -34,7 +34,7 @@ use super::schedule::{NODES, Schedule};
 /// The interval of the tick that advances the servers and drives the periodic work.
 const TICK_MS: u64 = 10;
 
-/// A scheduled event. `boot` identifies the process of the node that it belongs to.
+/// A scheduled event. `boot` identifies the node's process, `instance` a server at one of its addresses, and `number` a request.
 #[derive(Debug)]
 pub(crate) enum Event {
     Tick,

@@ -105,6 +105,7 @@ impl Invariants {
                 return;
             }
         };
+        // Every member applies the entry, but the remaining checks need it only once.
         if !first {
             return;
         }

@@ -18,6 +18,7 @@ pub(crate) struct ActingLeader {
 
 #[derive(Debug, Default)]
 pub(crate) struct OneActs {
+    /// When each overlap began, by the two cluster IDs and the master's index.
     since: BTreeMap<(u64, u64, usize), u64>,
 }
 

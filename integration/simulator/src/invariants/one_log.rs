@@ -10,7 +10,9 @@ use crate::raft_model::Applied;
 
 #[derive(Debug, Default)]
 pub(crate) struct OneLog {
+    /// Entry IDs by cluster ID and log index.
     committed: BTreeMap<(u64, u64), u64>,
+    /// The cluster ID in which each Raft ID was used.
     used: BTreeMap<NodeId, u64>,
 }
 

@@ -30,6 +30,7 @@ impl Precedence {
         };
         let (other, enabled_there) = match command {
             Command::Suspend { other, .. } => (*other, false),
+            // A forming cluster may dissolve into one that has enabled failover, whatever their ranks.
             Command::Dissolve { into } => (*into, enabled.contains_key(into)),
             _ => return Ok(()),
         };

@@ -1,5 +1,6 @@
 //! Invariant: automatic recovery never runs under `durability sync`, and never takes members from a cluster with a Raft leader.
 //!
+//! Automatic recovery replaces a cluster that has lost its majority with a successor, which a surviving member starts.
 //! Source: docs/dev/MEMBERSHIP.md, R18.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,16 +17,19 @@ pub(crate) struct SuccessorStarted {
     pub(crate) new: u64,
     pub(crate) survivor: NodeId,
     pub(crate) cause: RebuildCause,
+    /// The survivor's log enables `durability sync`, possibly in an uncommitted entry.
     pub(crate) has_sync: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
+    /// The ID of the cluster that each successor replaced, by the successor's ID.
     parents: BTreeMap<u64, u64>,
     /// The clusters that were rebuilt by an operator, or by the survivor of two voters (R10).
     ended: BTreeSet<u64>,
-    /// The clusters that have reported `durability sync` as safe from recovery.
+    /// The clusters that have committed `SyncStored`: every voter has stored the entry that enabled `durability sync`.
     pub(crate) confirmed_sync: BTreeSet<u64>,
+    /// The number of automatic recoveries.
     pub(crate) automatic: u32,
 }
 
@@ -42,6 +46,7 @@ impl Succession {
             return Ok(());
         }
         self.automatic += 1;
+        // `SyncStored` covers only the voters. Any other survivor may never have received the entry that enabled `sync`.
         let is_voter = votes.is_some_and(|votes| votes.voters().contains(&event.survivor));
         match event.has_sync || self.confirmed_sync.contains(&event.old) && is_voter {
             true => Err(format!(

@@ -169,6 +169,7 @@ impl Selector {
 }
 
 /// The category that best matches the remaining commands: the fewest mismatches first, then the most matches.
+/// With `adds`, the allowed commands match, and otherwise the denied ones.
 fn best_category(remaining: &Selector, adds: bool, applied: &[&str]) -> Option<&'static str> {
     let mut best: Option<(&'static str, usize, usize)> = None;
     for category in CATEGORIES.iter().copied().filter(|name| !applied.contains(name)) {

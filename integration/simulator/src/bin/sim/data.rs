@@ -76,6 +76,7 @@ fn variations(count: u64, options: &Options, play: impl Fn(&Options) -> Vec<Fail
     broken == 0
 }
 
+/// Returns whether every check passed, as do the functions that it calls.
 pub(super) fn data(arguments: &Arguments) -> bool {
     let options = match options(arguments) {
         Ok(options) => options,

@@ -33,8 +33,10 @@ struct Arguments {
     data_grace: Option<u64>,
     durability: simulator::data::Durability,
     variations: Option<u64>,
+    /// The indexes of the scheduled events to omit.
     without: Vec<usize>,
     mutant: Option<AnyMutant>,
+    /// The number of seeds to search for each mutation.
     mutants: Option<u64>,
     /// The path of a failover scenario.
     script: Option<String>,

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+/// For each node, the next entry whose events it must publish.
 #[derive(Debug, Default)]
 pub(crate) struct Events(BTreeMap<usize, usize>);
 

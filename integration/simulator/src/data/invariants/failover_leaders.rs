@@ -12,6 +12,7 @@ use super::super::log::node_id;
 use super::super::world::World;
 use super::Kind;
 
+/// The first node that sent a command, by failover epoch and leader generation.
 #[derive(Debug, Default)]
 pub(crate) struct FailoverLeaders(BTreeMap<(u64, u32), usize>);
 

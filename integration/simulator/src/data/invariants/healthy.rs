@@ -72,6 +72,7 @@ impl World {
         heard().unwrap_or(0)
     }
 
+    /// Whether the log's record of the master, if there is one, has this process's run ID.
     pub(super) fn is_recorded(&self, master: usize, process: &Process) -> bool {
         let group = self.log.last().groups.get(&self.master);
         let record = group.and_then(|g| g.lineage.servers.get(&self.servers.list[master].address));

@@ -125,6 +125,7 @@ pub(crate) struct Invariants {
     resources: resources::Resources,
     last_io: healthy::LastIoSamples,
     test_kill: heals::TestKill,
+    /// By node and server.
     reachable_since: BTreeMap<(usize, usize), u64>,
     /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,

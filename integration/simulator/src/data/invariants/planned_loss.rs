@@ -16,6 +16,7 @@ pub(crate) struct Deposed {
     server: usize,
     run: u64,
     epoch: u64,
+    /// The new master's data at the switch.
     successor: Point,
     must_be_lossless: bool,
     /// Its data when an operator undid its demotion. The failover does not account for later writes.
