@@ -48,6 +48,7 @@ fn write_config(cluster: &Cluster, proxy: u16, folder: &Path) -> Result<()> {
 /// A proxy, and a Prometheus that scrapes it and the sentinels.
 struct Monitoring {
     _processes: [Process; 2],
+    /// Prometheus's web port, the proxy's client port, and the proxy's HTTP port.
     ports: [Port; 3],
     folder: tempfile::TempDir,
 }

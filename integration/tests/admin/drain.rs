@@ -130,6 +130,7 @@ fn servers_that_drain_at_once_do_not_pass_the_master_around() {
     });
 }
 
+/// Drains and stops a replica, and returns its port. First checks that `drain` refuses while the other one is in downtime.
 fn stop_a_replica(cluster: &mut Cluster) -> Result<u16> {
     let master = cluster.master_port()?;
     let port = *cluster.ports_except(master).first().unwrap();

@@ -68,7 +68,9 @@ const BYTES_PER_WRITE: u64 = 42;
 struct Tally {
     failovers: usize,
     targets_right: usize,
+    /// Failovers that lost no more bytes than forecast.
     losses_within: usize,
+    /// Failovers whose forecast gave no bound on the loss.
     losses_unknown: usize,
     writes_lost: usize,
     /// How much later than forecast the new address was announced.

@@ -21,6 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 /// An action on the deployment. The second argument is the master's port.
 type Action = fn(&mut Cluster, u16) -> Result<()>;
 
+/// A fault that blocks failover: the reason that `why` must give, and the actions that inject and remove it.
 struct Cause {
     reason: &'static str,
     begin: Action,

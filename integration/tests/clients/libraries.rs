@@ -57,6 +57,7 @@ fn user_of(library: &Library) -> String {
 /// A library with its program and the folder to run it in.
 type Installed = (Library, Vec<PathBuf>, PathBuf);
 
+/// Installs the selected libraries, except those with any of the limitations in `lacks`.
 fn install_all(lacks: &[Lack]) -> Result<Vec<Installed>> {
     let mut installed = Vec::new();
     for library in libraries::wanted()? {
@@ -135,6 +136,7 @@ fn wait_all(
     }
 }
 
+/// Reads that a replica answered, plus the stray ones, which a master answered.
 fn all_reads(client: &Client) -> usize {
     client.driver.reads() + client.driver.stray_reads()
 }

@@ -41,6 +41,7 @@ fn every_directive_of_the_installed_server_loads() {
         if name.ends_with("of") && value.is_empty() {
             continue;
         }
+        // These directives take several arguments, so their values must not be quoted as one.
         let several = [
             "client-output-buffer-limit",
             "oom-score-adj-values",

@@ -60,6 +60,7 @@ impl Deployment {
         let port = ports[0];
         let own: Vec<u16> = ports[1..].to_vec();
         let server_ip = |index: usize| match index {
+            // Without a private hosts file, the master must be reachable as `localhost`.
             0 if !private => "127.0.0.1".to_owned(),
             _ => ip(index),
         };

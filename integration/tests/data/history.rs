@@ -17,6 +17,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const KEYS: i64 = 50;
 
 /// Creates a directory with the snapshot of an unrelated database.
+/// With `with_replica`, a replica syncs from that database before the snapshot is saved.
 fn foreign_data(cluster: &Cluster, name: &str, with_replica: bool) -> Result<PathBuf> {
     let dir = cluster.base().join(name);
     std::fs::create_dir_all(&dir)?;

@@ -97,6 +97,7 @@ fn set_masterauth(cluster: &Cluster, ports: &[u16], password: &str) -> Result<()
 }
 
 /// Returns whether all data survived. If not, the group must hold exactly what the master loaded.
+/// The master restarts empty or from an older snapshot. With `is_late`, its replicas cannot reconnect until it is replaced.
 fn restart(cluster: &mut Cluster, is_empty: bool, is_late: bool, round: &mut i64) -> Result<bool> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;

@@ -13,7 +13,7 @@ use integration::harness::{Cluster, ClusterOptions, scenario};
 const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS: i64 = 300;
 
-/// A group with `KEYS` keys on each server.
+/// Puts `KEYS` keys on each server, with AOF enabled if `has_aof`. Returns the ports of the master and its two replicas.
 fn fill_group(cluster: &mut Cluster, has_aof: bool) -> Result<(u16, u16, u16)> {
     let master = cluster.master_port()?;
     if has_aof {
@@ -62,6 +62,7 @@ enum StaleStart {
 
 /// The master dies while the sentinels are down, and one replica is promoted manually and written to. After a power loss,
 /// that server and the other, stale replica restart.
+/// Data survives in AOFs if `has_aof`, otherwise in snapshots. With `is_rewritten`, `CONFIG REWRITE` saves the promotion.
 fn manual_promotion(name: &str, has_aof: bool, is_rewritten: bool, stale_start: StaleStart) {
     scenario(name, short_grace(), |cluster| {
         let (old, manual, stale) = fill_group(cluster, has_aof)?;

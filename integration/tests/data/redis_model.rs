@@ -65,6 +65,7 @@ enum Action {
     Busy,
 }
 
+/// The modelled servers, and a pending expiry: the server and the number of keys that the next `EXPIRED` wait removes.
 #[derive(Debug)]
 struct Model(ModelServers, Option<(usize, u64)>);
 
@@ -145,8 +146,11 @@ impl Servers for Model {
 
 struct Real {
     daemons: Vec<Daemon>,
+    /// The text of each server's config file.
     lines: Vec<String>,
+    /// The connections that run endless Lua scripts, kept open.
     scripts: Vec<Client>,
+    /// The number of keys written so far, which makes each key name unique.
     written: u64,
     /// Ports and folder live as long as the servers.
     _ports: Vec<Port>,
@@ -294,7 +298,9 @@ fn replication_of(fields: &Fields) -> Vec<(&String, &String)> {
 /// A comparable transcript: replication IDs become letters, and offsets are given relative to the script's marks.
 #[derive(Default)]
 struct Transcript {
+    /// Replication IDs in order of appearance. The first is shown as `A`.
     ids: Vec<String>,
+    /// The offsets that the script has named.
     marks: Vec<(&'static str, i64)>,
     lines: Vec<String>,
 }

@@ -25,9 +25,11 @@ use rand::{Rng, SeedableRng};
 
 /// How long the group may be without a master, beyond the last start and `data-grace`.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of keys written in each step of `fill`.
 const STEP: u64 = 100;
 /// The time that restarted sentinels need to form their cluster and probe the servers.
 const SETTLING_MS: u64 = 5_000;
+/// The key that holds the number of the latest write.
 const LAST: &str = "last";
 
 /// What the servers keep on disk.
@@ -42,8 +44,10 @@ enum Persistence {
 /// Counts the outcomes of the rounds, for soak runs.
 #[derive(Default, Debug)]
 struct Tally {
+    /// The master has the latest write that was on any disk.
     best: usize,
     wiped_by_the_returning_master: usize,
+    /// Those of the wipes above in which a majority of the sentinels was ready before the two servers met.
     wiped_while_monitored: usize,
     hidden_by_append_only_files: usize,
     no_persistence: usize,
@@ -207,6 +211,7 @@ fn run_outage(
 }
 
 /// Checks that each server that returned with more data than the master still has it, or copied the old master unprompted.
+/// `better` has the port of each such server and the number of the last write on its disk.
 fn check_loss(
     cluster: &Cluster,
     better: Vec<(u16, u64)>,

@@ -26,8 +26,11 @@ const BLOCKED_FOR: Duration = Duration::from_secs(4);
 
 pub(crate) struct Group<'w> {
     pub(crate) world: &'w mut Deployment,
+    /// The relay in front of each server. Sentinels and replicas know a server by its relay's address.
     pub(crate) relays: Vec<Relay>,
+    /// Makes the relays withhold one kind of role change.
     pub(crate) delay: Arc<Delay>,
+    /// The `ip:port` of each sentinel.
     pub(crate) sentinels: Vec<String>,
     admin_ports: Vec<u16>,
     pub(crate) server_program: PathBuf,
@@ -112,6 +115,7 @@ pub(crate) fn with_sync(test: impl Fn(&mut Group, [usize; 3]) -> Result<()> + Sy
 }
 
 impl Group<'_> {
+    /// Adds a server behind a new relay, and starts it. `master` is as in `start`.
     pub(crate) fn add_server(&mut self, master: Option<usize>) -> Result<()> {
         let (index, port) = (self.relays.len(), self.world.port()?);
         let relay = crate::network::relay(format!("127.0.0.1:{port}"), &self.delay)?;
@@ -138,6 +142,7 @@ impl Group<'_> {
         self.start(index, master, "")
     }
 
+    /// Starts `server` as a replica of `master`, or as a master for `None`. Its own index as `master` parks it.
     pub(crate) fn start(&mut self, server: usize, master: Option<usize>, options: &str) -> Result<()> {
         let role = master
             .map(|master| format!("--replicaof {}", self.host_port(master)))
@@ -228,12 +233,14 @@ impl Group<'_> {
         };
         self.writers = vec![
             Writer::through(direct, every, crate::barrier),
+            // The proxy sends the barrier, so each of its replies is already confirmed.
             Writer::through(move || Client::connect(proxy_port, timeout), every, |_| Ok(true)),
         ];
         self.proxy = Some(proxy);
         self.await_writes()
     }
 
+    /// The number of confirmed writes of each writer so far.
     pub(crate) fn confirmed(&self) -> Vec<u64> {
         self.writers.iter().map(Writer::acknowledged).collect()
     }
@@ -244,6 +251,7 @@ impl Group<'_> {
             .try_for_each(|writer| writer.wait_more(5, crate::TIMEOUT))
     }
 
+    /// Checks that the server has each writer's first writes, as many as `confirmed` gives for that writer.
     pub(crate) fn expect_writes(&self, server: usize, confirmed: &[u64]) -> Result<()> {
         self.writers
             .iter()
@@ -276,6 +284,7 @@ impl Group<'_> {
         self.expect_writes(master, &self.confirmed())
     }
 
+    /// Partitions two servers from each other.
     pub(crate) fn cut(&self, one: usize, other: usize) {
         self.relays[one].cut(&[SERVERS[other]]);
         self.relays[other].cut(&[SERVERS[one]]);

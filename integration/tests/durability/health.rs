@@ -163,6 +163,7 @@ fn the_guarantee_returns_after_a_recovery_without_one_server() {
         group.await_state("degraded")?;
         group.await_writes()?;
         group.expect_writes(master, &group.confirmed())?;
+        // The new server has index 3, so it starts as a replica of itself, which parks it.
         group.add_server(Some(3))?;
         group.expect_cli(
             &format!("add-replica {GROUP} {}", group.relays[3].address()),

@@ -27,7 +27,9 @@ pub(crate) enum RoleChange {
 /// Delays one kind of role change, from the first sentinel that sends it.
 #[derive(Default)]
 pub(crate) struct Delay {
+    /// The `RoleChange` to delay, as a number, or 0 for none.
     kind: AtomicUsize,
+    /// The last byte of the IP that first sent it, or 0 if none has yet.
     sender: AtomicUsize,
 }
 

@@ -71,6 +71,7 @@ fn a_destroyed_replica_is_replaced_at_another_address() {
         wait("the replica is released", || {
             contains(group.why(0)?, "fewer than two sync replicas")
         })?;
+        // The new server has index 3, so it starts as a replica of itself, which parks it.
         group.add_server(Some(3))?;
         group.expect_cli(
             &format!("add-replica {GROUP} {}", group.relays[3].address()),

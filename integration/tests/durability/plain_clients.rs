@@ -64,12 +64,14 @@ fn crash_and_switch_back(group: &mut Group, master: usize, is_sync: bool) -> Res
     group.kill(master)?;
     let new = group.await_failover(master)?;
     await_writes(&mut drivers)?;
+    // Under `sync` a server must start parked, here as a replica of itself.
     group.start(master, Some(if is_sync { master } else { new }), "")?;
     group.await_info(master, "master_link_status:up")?;
     await_writes(&mut drivers)?;
     group.switch_to(master)?;
     await_writes(&mut drivers)?;
     drivers.iter().try_for_each(|driver| {
+        // Under `async` the crash may lose writes, so only the latest one is checked.
         let promised = if is_sync { usize::MAX } else { 1 };
         expect_members(
             &group.world.servers[master],

@@ -24,7 +24,9 @@ enum Victim {
 
 #[derive(Default)]
 struct Load {
+    /// The current port of each proxy. A restarted proxy gets a new one.
     ports: [AtomicU16; 2],
+    /// The number of correct replies that each client has received.
     answered: [AtomicU64; CLIENTS],
     is_over: AtomicBool,
 }
@@ -105,6 +107,7 @@ fn expect_no_repeats(group: &mut Group) -> Result<()> {
 fn kill_at_each_step(group: &mut Group, load: &Load, victim: Victim) -> Result<()> {
     let mut proxies = [start_proxy(group, "")?, start_proxy(group, "")?];
     for step in [
+        // The hold of the proxies' clients, which comes before these commands.
         None,
         Some(RoleChange::Pause),
         Some(RoleChange::Promote),

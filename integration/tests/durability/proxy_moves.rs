@@ -300,6 +300,7 @@ fn mixed_versions_of_proxy_and_sentinels_work_together() {
     work_together("957bfe04", true);
 }
 
+/// Pairs the proxy of `release` with current sentinels, and the reverse. `has_holds`: that release knows `SENTINEL HOLD`.
 fn work_together(release: &str, has_holds: bool) {
     let earlier = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../target/releases")

@@ -158,6 +158,7 @@ fn libraries_read_without_an_error_while_all_servers_restart() {
         for server in [1, 0, 2] {
             await_reads()?;
             let (status, text) = group.cli(&format!("drain {}", group.relays[server].address()))?;
+            // Status 3 means done with warnings.
             ensure!([0, 3].contains(&status), "{text}");
             group.restart_from_snapshot(server)?;
             group.await_ready()?;

@@ -64,6 +64,7 @@ fn stall(cluster: &mut Cluster, node: usize, period_ms: u64) -> Result<()> {
         "TILT lasted {lasted:.0} ms, not {wanted:.0}"
     );
     latency::check("TILT beyond its period", lasted - wanted, 300.0)?;
+    // A short TILT may have ended before `during` was read.
     if period_ms > 2_000 {
         ensure!(during["sentinel_tilt"] == "1", "INFO: {during:?}");
         ensure!(during["sentinel_tilt_since_seconds"] != "-1", "INFO: {during:?}");

@@ -45,6 +45,7 @@ const RIGHTS: &[&str] = &[
 struct TestLink {
     link: LinkHandle,
     requests: UnboundedSender<ProbeRequest>,
+    /// The probe connection's events, in their `Debug` form.
     inputs: Receiver<String>,
     hello_events: Receiver<HelloEvent>,
     _runtime: Runtime,

@@ -84,6 +84,7 @@ fn priority_and_role_changes_are_noticed() {
                 let node = cluster.node(1)?;
                 let replicas = node.command(&["SENTINEL", "REPLICAS", GROUP])?.to_string();
                 let cache = node.command(&["SENTINEL", "INFO-CACHE", GROUP])?.to_string();
+                // `txt:` is the prefix of a RESP3 verbatim string, which must not reach the cache.
                 ensure!(
                     cache.contains("slave_priority:77") && !cache.contains("txt:"),
                     "{replicas}"

@@ -101,6 +101,7 @@ fn expect_recovery(
     })?;
     for (node, (before, after)) in switches_before.iter().zip(switches(cluster)?).enumerate() {
         let published = after - before;
+        // The failover leader may have crashed before it logged the switch.
         let wanted = if node == failover_leader { 0..=1 } else { 1..=1 };
         ensure!(
             wanted.contains(&published),

@@ -91,6 +91,7 @@ fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
             &format!("down-after-milliseconds {GROUP} 1500"),
         )?;
         node.start()?;
+        // Our cluster replicates the edit. Redis Sentinel needs it in every file.
         if ours {
             break;
         }

@@ -83,6 +83,7 @@ fn an_idle_masters_offset_rests(world: &mut Deployment) -> Result<()> {
 }
 
 /// The sentinels' ACL user may not use the hello channel.
+/// With `peer_lines`, the files name all peers and share a password, so the cluster must form even without hellos.
 fn refused_hellos(world: &mut Deployment, rights: &str, peer_lines: bool) -> Result<()> {
     let base = "~* +multi +slaveof +replicaof +ping +exec +subscribe +config|rewrite +role +publish +info +hello \
                 +client|setname +client|kill +client|list +client|pause +script|kill +psync +replconf";

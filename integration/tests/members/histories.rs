@@ -69,6 +69,7 @@ struct Chaos<'a> {
     world: &'a mut Deployment,
     observer: &'a Observer,
     rng: StdRng,
+    /// For each node, when its freeze ends, or `None` if it is not frozen.
     thaw_at: Vec<Option<Instant>>,
     wipes: usize,
 }

@@ -83,6 +83,7 @@ fn one_failover(world: &mut Deployment, stage: usize, nodes: &[usize]) -> Result
         new
     };
     let executed = selection_count(world) - before;
+    // If the Redis Sentinels replaced their new master too, they selected more than one replica.
     ensure!(
         executed == 1 || last != new,
         "stage {stage}: {executed} sentinels chose a replica"

@@ -54,8 +54,10 @@ fn two_thousand_sessions_get_the_replies_of_valkey() {
 
 #[derive(Debug, Default)]
 struct Tally {
+    /// Sessions that the proxy closed before their last reply.
     closed: u64,
     switchovers: u64,
+    /// Switchovers that were accepted but did not change the master.
     aborted: u64,
 }
 
@@ -171,6 +173,7 @@ fn round(
 }
 
 /// A switchover, perhaps during a write pause, to a replica that lags, or while the proxy stalls.
+/// The chances are out of 10,000.
 fn disturb(group: &mut Group, proxy: &mut Proxy, rng: &mut Rng, tally: &mut Tally) -> Result<()> {
     let master = group.await_ready()?;
     let target = (master + rng.pick(&[1, 2])) % 3;

@@ -23,6 +23,7 @@ const SETTINGS: [&str; 9] = [
 pub(super) struct Side {
     pub(super) port: u16,
     pub(super) servers: Vec<u16>,
+    /// Whether to wait out each batch's pause, so that switchovers fall within the session.
     pub(super) has_pauses: bool,
 }
 
@@ -72,6 +73,7 @@ impl Side {
             }
             for request in &batch.requests {
                 let (reply, request) = (read(&mut reader)?, String::from_utf8_lossy(request));
+                // The numbers that `CLIENT ID` and `WAIT` return depend on the server, so they are not compared.
                 let is_local =
                     reply.starts_with(':') && (request.ends_with("ID\r\n") || request.contains("WAIT"));
                 replies.push(if is_local { ":".to_owned() } else { reply });
@@ -136,6 +138,7 @@ fn read(reader: &mut BufReader<TcpStream>) -> Result<String> {
         ("*" | "~" | ">" | "%", Ok(count)) => {
             let count = if kind == "%" { 2 * count } else { count };
             let mut elements = (0..count).map(|_| read(reader)).collect::<Result<Vec<_>>>()?;
+            // The client ID in the reply to `HELLO`.
             if let Some(at) = elements.iter().position(|element| element == "$id") {
                 elements[at + 1].clear();
             }

@@ -1,4 +1,5 @@
 //! Draws a client's session from a seed. Its keys and scripts are its own, so its replies do not depend on other sessions.
+//! All chances are out of 10,000.
 
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ const RARE: &[&str] = &[
     "AUTH limited secret", "MULTI; SELECT 1; EXEC", "MULTI; HELLO 3; DISCARD", "MULTI; DISCARD x", "MULTI x", "RESET x", "WATCH", "HSCAN @h 5",
     "DISCARD; WAIT 0 1", "DISCARD; CLIENT TRACKING on OPTIN", "DISCARD; SUBSCRIBE @c; RESET", "MULTI; SCRIPT FLUSH; DISCARD",
 ];
+/// Requests after which Redis closes the connection: protocol errors and `QUIT`.
 const ENDINGS: &[&[u8]] = &[
     b"*3000000000\r\n",
     b"*1\r\n:1\r\n",
@@ -117,6 +119,7 @@ impl Session {
         }
     }
 
+    /// Appends the requests of a table entry. With `is_fed`, each gets its own batch with a `feed_list`, which unblocks it.
     fn add(&mut self, rng: &mut Rng, lines: &str, is_fed: bool) {
         let body = script(self.seed, u64::from(rng.chance(2_000)));
         for line in lines.split("; ") {
