@@ -16,6 +16,7 @@ use crate::deadlines::{DISK_PROBE_INTERVAL, DISK_STALLED, RESTART_INTERVAL};
 struct Times {
     /// When each unfinished write began.
     pending: Vec<Instant>,
+    /// How long the last finished write took.
     last: Duration,
     /// The last test found the disk read-only or broken.
     is_failing: bool,

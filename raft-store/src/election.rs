@@ -35,6 +35,7 @@ pub(crate) async fn campaign(
                 (timeout, doublings) = (lease, 0);
             } else {
                 timeout = lease / 4;
+                // `true` runs a Pre-Vote first.
                 if raft.trigger().elect(true).await.is_err() {
                     return;
                 }

@@ -81,17 +81,21 @@ pub(crate) struct ClusterEngine {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) observer: Observer,
+    /// The latest applied state and its index.
     pub(crate) view: watch::Receiver<View>,
     /// This channel closes when the engine stops.
     pub(crate) status: watch::Receiver<RaftStatus>,
     /// The node refuses to vote until this time, because it has just restarted.
     pub(crate) no_votes_until: Option<Instant>,
+    /// The Raft leader from which this node last accepted an append or a snapshot, and when.
     pub(crate) heard_leader: watch::Sender<Option<(u64, Instant)>>,
     /// The term in which this node last began a leadership transfer, or 0.
     pub(crate) transferred_term: AtomicU64,
     pub(crate) log: LogStore,
     snapshots: SnapshotStore,
+    /// This engine's sending end of the `applied` channel.
     outlet: Outlet,
+    /// The task that publishes the status, runs the election timer and tests the disk.
     observing: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -234,6 +238,7 @@ impl ClusterEngine {
 
     /// Elects this node in a single-node cluster. Returns whether its first entry was applied in time.
     pub(crate) async fn elect_sole_voter(&self) -> bool {
+        // `false` skips the Pre-Vote.
         if let Err(e) = self.raft.trigger().elect(false).await {
             tracing::warn!(error = %e, "raft: first election of a new cluster");
             return false;
@@ -313,6 +318,7 @@ pub(crate) struct Stores {
     pub(crate) log: LogStore,
     pub(crate) recovered: Recovered,
     pub(crate) snapshots: SnapshotStore,
+    /// Entries up to this index count as published before this start, and are marked as replayed.
     pub(crate) replay_until: Option<u64>,
 }
 

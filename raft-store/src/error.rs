@@ -131,7 +131,8 @@ impl OpenError {
     }
 }
 
-/// Why a node could not bootstrap, join, leave or rebuild a cluster. Nothing has changed unless the variant says so.
+/// Why a node could not bootstrap, join, leave or rebuild a cluster. Each of these *exchanges* the node's engine and generation
+/// (its Raft ID and log) for new ones. Nothing has changed unless the variant says so.
 #[derive(Debug, thiserror::Error)]
 pub enum ExchangeError {
     /// Only an unjoined node can bootstrap or join a cluster.

@@ -223,6 +223,8 @@ impl Shared {
         Ok(joined.generation.clone())
     }
 
+    /// `why` decides what the local settings inherit from the cluster. After a dissolved or half-formed one, that is the masters'
+    /// options and the masters added by `SENTINEL MONITOR`. If a successor has replaced it, that is its masters, to hand over later.
     async fn leave<F>(
         &self,
         why: LeaveReason,
@@ -276,6 +278,7 @@ impl Shared {
         let Some(dir) = slot.as_ref() else {
             return Err(ExchangeError::ShutDown);
         };
+        // `true` sends the settings on `applied`.
         let unjoined = start_unjoined(&self.context, dir, settings, true).await;
         let running = self.put_running(dir.generation().clone(), Engine::Unjoined(unjoined));
         Ok(running.generation.clone())
@@ -417,6 +420,7 @@ impl Shared {
         let Some(dir) = slot.as_ref() else {
             return self.mark_stopped(slot, &self.running.load_full(), &error);
         };
+        // `false` sends nothing on `applied`, because the settings have not changed.
         let unjoined = start_unjoined(&self.context, dir, settings, false).await;
         self.put_running(dir.generation().clone(), Engine::Unjoined(unjoined));
         error
@@ -546,7 +550,7 @@ fn initial_snapshot(next: &Generation, mut state: State) -> Result<Content, Exch
     Ok(Content::Bootstrapped(meta, Arc::new(state)))
 }
 
-/// Runs `work` on the data directory, on a blocking thread.
+/// Runs `work` on the data directory, on a blocking thread. `slot` is `None` once the store has shut down.
 pub(crate) async fn with_dir<T, W>(slot: &mut Option<DataDir>, work: W) -> Result<T, ExchangeError>
 where
     T: Send + 'static,

@@ -83,7 +83,7 @@ pub(crate) struct Shared {
     pub(crate) context: Context,
     /// An unjoined node's initial settings, from the configuration file. Kept encoded, because most nodes never need them again.
     pub(crate) unjoined_base: Arc<[u8]>,
-    /// Held while the engine is exchanged; `None` once shut down.
+    /// Locked while the engine is being replaced; `None` once shut down.
     pub(crate) dir: Mutex<Option<DataDir>>,
     /// Engines always run on this runtime, regardless of the caller's.
     pub(crate) runtime: runtime::Handle,
@@ -314,6 +314,7 @@ pub(crate) fn open_files(dir: &DataDir, base: &State) -> Result<(Arc<State>, Opt
     Ok((Arc::new(unjoined), stores))
 }
 
+/// Starts the engine of a node without a cluster. If `announce` is set, `state` is first sent on `applied` as a change.
 pub(crate) async fn start_unjoined(
     context: &Context,
     dir: &DataDir,

@@ -463,6 +463,7 @@ fn open_generation(path: &Path) -> Result<Generation, OpenError> {
 fn first_generation(path: &Path) -> Result<Generation, OpenError> {
     for number in generation::list_numbers(path)? {
         let dir = generation::path(path, number);
+        // `gen-0` holds only the files of a converted release.
         let used = number > 0 && dir.join(LOG).exists();
         if used {
             return Err(OpenError::Corrupt {

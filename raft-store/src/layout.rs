@@ -40,7 +40,7 @@ const LEDGERS: u32 = 5;
 const RECOVERY: u32 = 6;
 /// The strays of all ledgers: replicas that were released without being fenced.
 const STRAYS: u32 = 7;
-/// [`Group::draining`] of all groups.
+/// For all groups, the servers that `SENTINEL DRAIN` is preparing to be stopped.
 const DRAINING: u32 = 8;
 /// For all groups, the entry that last changed each setting.
 const STAMPS: u32 = 9;
@@ -218,6 +218,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
     })
 }
 
+/// Returns the first part's number, its contents, and the bytes after it.
 fn next_part(bytes: &[u8]) -> Option<(u32, &[u8], &[u8])> {
     let (number, rest) = bytes.split_first_chunk::<NUMBER_BYTES>()?;
     let (length, rest) = rest.split_first_chunk::<NUMBER_BYTES>()?;

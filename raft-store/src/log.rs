@@ -44,6 +44,7 @@ const MAX_APPEND_BYTES: usize = 2 * 1024 * 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct LogStore {
     mirror: Arc<RwLock<Mirror>>,
+    /// The last log ID, and the entries that the status reports before they are applied.
     tail: Arc<watch::Sender<Tail>>,
     writer: Writer,
     committed_file: Arc<CommittedFile>,
@@ -66,7 +67,7 @@ pub(crate) struct Recovered {
 }
 
 impl LogStore {
-    /// Opens the log at `path`. Blocks on the disk.
+    /// Opens the log at `path`, which must belong to the Raft ID `owner`. Blocks on the disk.
     pub(crate) fn open(
         path: &Path,
         committed_path: &Path,

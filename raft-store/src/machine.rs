@@ -1,4 +1,4 @@
-//! Implements openraft's state machine with `sentinel_core::commit`: `apply` for commands, and `configured` for memberships.
+//! Implements openraft's state machine with `sentinel_core::commit`: `apply` for commands, `apply_raft_config` for memberships.
 //!
 //! The state lives in memory; on disk it is the last snapshot plus the log after it. What is applied goes to
 //! the node in log order over a bounded channel; when that is full, applying waits.
@@ -47,6 +47,7 @@ pub(crate) struct Machine {
     snapshots: SnapshotStore,
     view: watch::Sender<View>,
     out: Outlet,
+    /// Entries up to this index count as published before this start. They are marked as replayed, so their events do not repeat.
     replay_until: Option<u64>,
     recovering: Arc<AtomicBool>,
 }

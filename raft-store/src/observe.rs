@@ -173,7 +173,7 @@ impl Observer {
             && (self.recent_leader(&metrics).is_some() || self.is_majority(&metrics, is_heard))
     }
 
-    /// Whether this node and the others that pass the test are a majority.
+    /// Whether this node and the others for which `counts` is true are a majority of each voter set.
     fn is_majority(&self, metrics: &Metrics, counts: impl Fn(u64) -> bool) -> bool {
         let voter_sets = metrics.membership_config.membership().get_joint_config();
         let counted = |voters: &BTreeSet<u64>| {
@@ -241,6 +241,7 @@ impl Observer {
     }
 
     fn unreachable(&self, voters: &BTreeSet<NodeId>, leading: bool, has_majority: bool) -> BTreeSet<NodeId> {
+        // A follower that hears its Raft leader does not contact the other voters, so their silence means nothing.
         if !leading && has_majority {
             return BTreeSet::new();
         }

@@ -55,6 +55,7 @@ pub fn read_state(dir: &Path) -> Result<Option<State>, OpenError> {
         .iter()
         .filter(|entry| entry.log_id.index > snapshot_index)
         .for_each(|entry| exchange::replay(&mut state, entry));
+    // A node that has joined but received no entry yet still uses its local settings.
     Ok(if state.is_unjoined() {
         unjoined
     } else {
@@ -106,6 +107,7 @@ fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
         sealed::read_value::<Identity>(&dir.join(IDENTITY), Kind::Identity),
         Ok(Some(_))
     );
+    // `gen-0` holds the files of a converted release, and stays.
     let mut files: Vec<PathBuf> = generation::list_numbers(dir)?
         .into_iter()
         .filter(|n| *n > 0)

@@ -53,6 +53,7 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
     let (settings, stores): (_, Option<Stores>) = opened.await?;
     let dir = slot.as_ref().ok_or(ExchangeError::ShutDown)?;
     let (context, generation) = (&shared.context, dir.generation().clone());
+    // Outside a change of cluster, the node already knows the state. After a failed change, the state may be new to it.
     let announce = match generation == before.generation && !matches!(before.engine, Engine::Stopped(..)) {
         true => Announce::Replayed,
         false => Announce::Changes,
@@ -61,6 +62,7 @@ async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), Exch
         Some(stores) => Engine::Cluster(
             ClusterEngine::start(context, &generation, stores, before.state(), announce).await?,
         ),
+        // `true` sends the settings to the node as a change.
         None => Engine::Unjoined(start_unjoined(context, dir, settings, true).await),
     };
     shared.put_running(generation, engine);

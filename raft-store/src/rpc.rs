@@ -52,17 +52,17 @@ pub(crate) enum Request {
     /// Forwards a proposal to the Raft leader.
     Propose {
         command: Command,
-        /// How long to wait at least.
+        /// How long the receiver waits for the commit. It waits longer while it hears a majority.
         deadline_ms: u64,
     },
     /// Asks the Raft leader for the index that the sender must apply before it may act.
     ReadIndex {
-        /// How long to wait at least.
+        /// How long the receiver waits for a majority's confirmation. It waits longer while it hears a majority.
         deadline_ms: u64,
     },
     /// ReadIndex for client reads. It is sent continuously, so it waits for the regular heartbeats instead of causing more.
     ReadIndexSoon {
-        /// How long to wait at least.
+        /// As in `ReadIndex`.
         deadline_ms: u64,
     },
     /// Asks the Raft leader to remove members, unless the membership has changed since `config_index`.
@@ -71,7 +71,7 @@ pub(crate) enum Request {
         nodes: BTreeSet<NodeId>,
         /// The index of the membership that the request is based on.
         config_index: u64,
-        /// How long to wait at least.
+        /// How long the receiver waits for the removal to be committed.
         deadline_ms: u64,
     },
     /// Asks which of these nodes the receiver has heard recently.

@@ -39,7 +39,7 @@ pub(crate) enum Kind {
     OldClusterId,
     /// The start counter.
     Boot,
-    /// A local fact of the node.
+    /// A small named value of this node that is not replicated.
     Fact,
     /// A snapshot of the state machine.
     Snapshot,

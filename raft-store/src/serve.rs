@@ -154,6 +154,7 @@ impl ClusterEngine {
         }
     }
 
+    /// Records that this node's log lacks entries which it had acknowledged. Only the Raft leader last heard is believed.
     fn note_reverted(&self, from: u64) -> Reply {
         if self
             .heard_leader

@@ -117,7 +117,8 @@ pub struct RaftStatus {
     pub enable_in_log: bool,
     /// An entry that is not applied yet asks for `durability sync`.
     pub has_unapplied_sync: bool,
-    /// The cluster is dissolved, or the log has an unapplied `Dissolve`, committed or not.
+    /// The cluster is dissolved (ended, so that its members can join another), or the log has an unapplied `Dissolve`,
+    /// committed or not.
     pub dissolve_in_log: bool,
     /// The voters of each unapplied membership entry, from both sets of a joint one.
     pub unapplied_voters: Vec<BTreeSet<NodeId>>,

@@ -14,6 +14,7 @@ use crate::types::{Entry, LogId, nodes};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notable {
     EnableFailover,
+    /// Ends the cluster, so that its members can join another.
     Dissolve,
     /// A command that asks for `durability sync`.
     Sync,
@@ -36,6 +37,7 @@ impl Notable {
 pub(crate) struct Tail {
     /// The last entry, or the last one purged.
     pub(crate) last: Option<LogId>,
+    /// By log index.
     notable: BTreeMap<u64, Notable>,
 }
 

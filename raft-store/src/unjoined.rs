@@ -70,6 +70,7 @@ impl UnjoinedEngine {
         let generation = Arc::new(generation.clone());
         if announce {
             let state = Arc::clone(&state);
+            // `false`: not marked as replayed, so the node treats the state as new.
             outlet.send(state.last_applied, state, Vec::new(), false).await;
         }
         let (snapshot_sender, published) = watch::channel(Published { state, failed: None });
@@ -165,6 +166,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::Import { .. }
         | Command::CorrectAddress { .. }
         | Command::MonitorByAll { .. } => true,
+        // This records a sentinel. Without a cluster, a node may record only itself.
         Command::Admit { node, .. } => *node == me,
         Command::Attributed { command, .. } => is_setting(command, me),
         _ => false,

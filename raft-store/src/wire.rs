@@ -189,9 +189,11 @@ impl From<Append> for AppendEntriesRequest<TypeConfig> {
     }
 }
 
+/// The reply to AppendEntries.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Appended {
     All,
+    /// Partial success. No release sends it, but it keeps the positions of the later variants.
     UpTo(Option<LogId>),
     /// The log lacks the request's previous entry.
     Conflict,

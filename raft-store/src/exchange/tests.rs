@@ -102,6 +102,7 @@ async fn wait(node: &RaftHandle, condition: impl FnMut(&RaftStatus) -> bool) {
     tokio::time::timeout(10 * SECOND, met).await.unwrap().unwrap();
 }
 
+/// An operation that replaces the node's engine and generation (its Raft ID and log).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exchange {
     Bootstrap,
@@ -117,6 +118,7 @@ impl Exchange {
         matches!(self, Self::Leave | Self::Rebuild)
     }
 
+    /// The names of its durable steps, in order. Writing `CURRENT` is the commit point.
     fn steps(self) -> &'static [&'static str] {
         match self {
             Self::Bootstrap | Self::Rebuild => &["directory", "snapshot", "log", "CURRENT"],
@@ -244,6 +246,7 @@ async fn a_disk_error_at_any_step_is_reported_and_loses_nothing() {
             let error = exchange.perform(&live).await.unwrap_err();
             assert!(error.to_string().contains("the disk is gone"), "{error}");
             failing.store(false, Ordering::SeqCst);
+            // A rebuild stops its engine before it writes. After a failed write of `CURRENT`, either generation may be active.
             let keeps_running = match exchange {
                 Exchange::Bootstrap | Exchange::Join => *step != "CURRENT",
                 Exchange::Leave => *step == "directory",

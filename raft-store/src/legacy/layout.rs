@@ -37,6 +37,7 @@ pub(super) struct OldState {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OldGroup {
     pub(super) name: MasterName,
+    /// The log index of the group's `Monitor` command.
     pub(super) incarnation: u64,
     pub(super) options: OldOptions,
     pub(super) address: HostPort,
@@ -68,6 +69,7 @@ pub(super) struct OldOptions {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct OldLineage {
     pub(super) ids: Vec<String>,
+    /// The `config_file` paths of the group's servers. The conversion drops them.
     pub(super) files: Vec<String>,
 }
 

@@ -158,6 +158,7 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
         cluster.nodes.iter().map(|n| n.handle.clone()).collect(),
     ));
     let (out, mut answers) = mpsc::unbounded_channel();
+    // The masters that may be added per step, so that the state's limit lasts for the whole run.
     let share = (MAX_GROUPS - LAST_ATTEMPTS) / (steps as usize + 1);
     let master_slots = Arc::new(Semaphore::new(share));
     let mut tasks: Vec<_> = (0..3)

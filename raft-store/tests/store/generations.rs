@@ -1,4 +1,7 @@
 //! Tests bootstrapping, joining, leaving and rebuilding a cluster, and changing its members, while the process runs.
+//!
+//! A *generation* is one Raft ID and its log. `bootstrap` and `join` take a cluster ID and then a rank, which is the cluster's
+//! precedence when two clusters meet. `voter_history` lists the voter sets that a cluster has had.
 
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 #![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]

@@ -33,7 +33,7 @@ pub enum ClientRequest {
     KillAddress(String),
     /// KILL with filters; the reply is the number of clients killed.
     Kill(KillFilter),
-    /// NO-EVICT: nothing is ever evicted here.
+    /// NO-EVICT, with `true` for ON. Nothing is ever evicted here.
     NoEvict(bool),
     /// REPLY.
     Reply(ReplyMode),

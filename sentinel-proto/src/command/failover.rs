@@ -19,7 +19,7 @@ pub enum FailoverKind {
     To {
         /// The replica.
         target: HostPort,
-        /// ACCEPT-LOSS.
+        /// ACCEPT-LOSS: promote it even if writes are lost.
         accept_loss: bool,
     },
 }
@@ -124,6 +124,7 @@ pub(super) fn accept_loss(words: &[Bytes]) -> Parsed {
     })
 }
 
+/// `HOLD <master> <number>`. The number names the last hold for which the proxy has finished its pending requests, or is 0.
 pub(super) fn hold(words: &[Bytes]) -> Parsed {
     match text_at(words, 3).parse() {
         Ok(drained) => request(SentinelRequest::Hold(text_at(words, 2), drained)),

@@ -94,7 +94,9 @@ pub struct Tracking {
     optin: bool,
     optout: bool,
     noloop: bool,
+    /// CLIENT CACHING was given for the next command: YES under OPTIN, or NO under OPTOUT.
     caching: bool,
+    /// The ID of the REDIRECT client; 0 = none.
     redirect: u64,
     prefixes: BTreeSet<Bytes>,
 }
@@ -120,6 +122,7 @@ impl Tracking {
                 .iter()
                 .map(|prefix| Bytes::copy_from_slice(prefix)),
         );
+        // BCAST without PREFIX covers all keys, which is the empty prefix.
         if request.bcast && request.prefixes.is_empty() {
             prefixes.insert(Bytes::new());
         }

@@ -158,7 +158,7 @@ pub enum PeerBody {
     Hello(PeerHello),
     /// Second frame in both directions: the signature (Ed25519, 64 bytes) of both hellos.
     Proof(#[serde(with = "as_bytes")] Vec<u8>),
-    /// Third frame in both directions, and again when anything in it changed.
+    /// The sender's description of itself, its cluster and its masters. Third frame in both directions, and sent again on change.
     Statement(Box<Statement>),
     /// Liveness of the connection; echoed.
     Ping,

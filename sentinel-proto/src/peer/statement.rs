@@ -125,7 +125,7 @@ pub struct ClusterStatement {
     pub raft_leader_key: Option<KeyHash>,
     /// The sender's log enables failover for some master. The entry may be uncommitted.
     pub enable_in_log: bool,
-    /// The cluster was dissolved.
+    /// The cluster was ended, so that its members can join another.
     pub dissolved: bool,
     /// The clusters from which this one was rebuilt.
     pub predecessors: Vec<u64>,

@@ -16,7 +16,9 @@ pub struct FrameDecoder {
     limits: Limits,
     stack: Vec<OpenAggregate>,
     blob: Option<Blob>,
+    /// How many bytes of the input were already searched for the current line's end.
     scanned: usize,
+    /// The bytes of the current reply that count against `Limits::max_total`.
     total: usize,
     failed: Option<ProtocolError>,
 }
@@ -24,6 +26,7 @@ pub struct FrameDecoder {
 /// An aggregate whose elements are still coming.
 #[derive(Debug)]
 struct OpenAggregate {
+    /// The RESP type byte.
     kind: u8,
     missing: usize,
     items: Vec<Frame>,

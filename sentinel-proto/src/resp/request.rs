@@ -16,7 +16,9 @@ pub struct RequestDecoder {
     limits: Limits,
     authenticated: bool,
     state: State,
+    /// How many bytes of the input were already searched for the current line's end.
     scanned: usize,
+    /// The bytes of the current request that count against `Limits::max_total`.
     total: usize,
     words: Vec<Bytes>,
     failed: Option<ProtocolError>,

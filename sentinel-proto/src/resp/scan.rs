@@ -20,8 +20,10 @@ pub struct Malformed;
 /// The number on a header line, in canonical form.
 #[derive(Debug, Default)]
 struct Number {
+    /// `None` until the first digit.
     magnitude: Option<i64>,
     is_negative: bool,
+    /// The line's carriage return has been read.
     has_return: bool,
 }
 
@@ -31,6 +33,7 @@ impl Number {
         while let Some((&byte, rest)) = input.split_first() {
             *input = rest;
             match (byte, self.magnitude, self.has_return) {
+                // `-0` and leading zeros are not canonical.
                 (b'0', None, _) if self.is_negative => return Err(Malformed),
                 (b'0'..=b'9', None | Some(1..), false) => {
                     let tens = self.magnitude.unwrap_or(0).checked_mul(10);
@@ -81,7 +84,9 @@ enum ReplyPart {
     Type,
     /// Inside a line. The flag is set if the previous byte was a carriage return.
     Line(bool),
+    /// Inside the length or count that follows this type byte.
     Header(u8),
+    /// Inside a bulk body, with this many bytes left, including its line ending.
     Body(usize),
 }
 
@@ -140,6 +145,7 @@ impl ReplyScanner {
 
     /// Returns whether the value ends with its header. The elements of an aggregate are values of their own.
     fn open(&mut self, kind: u8, number: i64) -> Result<bool, Malformed> {
+        // A null bulk string or array of RESP2.
         if number == -1 {
             return Ok(true);
         }
@@ -179,6 +185,7 @@ pub struct RequestScanner {
     number: Number,
     /// Words that have not ended yet.
     words_left: u64,
+    /// `Scanned::Named` has been returned for the current request.
     is_named: bool,
     name: [u8; NAME_BYTES],
     name_length: usize,
@@ -192,7 +199,9 @@ pub struct RequestScanner {
 enum RequestPart {
     #[default]
     Start,
+    /// Inside an inline command, with its line so far.
     Inline(Vec<u8>),
+    /// After an inline command's line. Its arguments wait here until the caller has decided whether to keep them.
     InlineArguments(Vec<Vec<u8>>),
     Count,
     Dollar,
@@ -295,6 +304,7 @@ impl RequestScanner {
             Target::Skipped
         };
         self.at = RequestPart::Word(bytes, target);
+        // A name that is too long to matter is reported as empty at once, without waiting for its end.
         (!self.is_named && target == Target::Skipped).then_some(Scanned::Named)
     }
 

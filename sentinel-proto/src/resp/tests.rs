@@ -8,6 +8,7 @@ type Requests = Vec<Vec<Bytes>>;
 
 /// Feeds `input` cut at `cuts` and collects everything until the first error.
 fn requests(limits: Limits, input: &[u8], cuts: &[usize]) -> (Requests, Option<ProtocolError>) {
+    // `true`: the client counts as authenticated.
     let mut decoder = RequestDecoder::new(limits, true);
     let mut buffer = BytesMut::new();
     let mut found = Vec::new();
