@@ -24,6 +24,7 @@ fn main() -> ExitCode {
             println!("{}", cli::version(Some(program)));
             ExitCode::SUCCESS
         }
+        // The flag is false for help, and true for a usage error.
         Invocation::Message(text, false) => {
             print!("{text}");
             ExitCode::SUCCESS
@@ -72,6 +73,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     }
+    // Setting the title restarts the program, which could not read stdin again.
     if !stdin {
         title::reexec_with_title(&config);
     }

@@ -52,6 +52,7 @@ pub(super) struct Logins(Vec<(Bytes, oneshot::Sender<()>)>);
 
 impl Logins {
     pub(super) fn add(&mut self, user: Bytes, open: oneshot::Sender<()>) {
+        // Forget the connections that have ended, without closing any.
         self.close(|_| false);
         self.0.push((user, open));
     }

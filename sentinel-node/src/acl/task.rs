@@ -39,6 +39,7 @@ pub(super) enum Message {
     },
     LogIn {
         user: Bytes,
+        /// Dropped to close the connection of the sentinel that logged in.
         open: oneshot::Sender<()>,
         reply: Reply<()>,
     },
@@ -48,6 +49,7 @@ pub(super) enum Message {
     },
     Denied {
         denial: Denial,
+        /// The client's line in `CLIENT LIST`.
         client: String,
     },
     Log {

@@ -189,6 +189,7 @@ async fn predict_kept(
     let group = state.groups.get(&name).ok_or(ControlError::Rejected(
         sentinel_core::commit::Rejection::NoSuchMaster,
     ))?;
+    // The default is the master. Under `durability sync`, which keeps a ledger, it is the server with the most data.
     let kept = match server {
         None if group.ledger.is_some() => admin.context.control.would_keep(name).await?,
         server => server,

@@ -55,7 +55,8 @@ fn member(snapshot: &MemberSnapshot) -> model::Member {
     }
 }
 
-/// The ID of the other sentinel cluster that manages this master, if there is one.
+/// The ID of the other sentinel cluster that manages this master, if there is one. `suspended_for` may instead hold a
+/// reserved value, for an operator's pause or a merge of clusters.
 pub(super) fn other_cluster(snapshot: &MasterSnapshot) -> Option<String> {
     snapshot
         .suspended_for

@@ -45,6 +45,7 @@ pub(super) async fn export(State(admin): State<Admin>, headers: HeaderMap) -> Js
     );
     let text = config::export(&state, &parameters, is_admin);
     Json(Export {
+        // Compare with an export that includes the passwords, because there may be none to leave out.
         lacks_passwords: text != config::export(&state, &parameters, true),
         text,
     })

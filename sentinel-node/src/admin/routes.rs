@@ -94,6 +94,7 @@ pub(super) fn api() -> OpenApiRouter<Admin> {
 
 /// Probes need no token. Each has two paths.
 pub(super) fn probes() -> OpenApiRouter<Admin> {
+    // Moves a route to `path`. `route.1` holds its OpenAPI paths, whose operation IDs must stay unique.
     let alias = |path: &str, mut route: utoipa_axum::router::UtoipaMethodRouter<Admin>| {
         if let Some((_, mut item)) = route.1.paths.pop_first() {
             item.get

@@ -17,6 +17,7 @@ const ACL_USER: &[u8] = b"user ";
 /// Capacity of the save queue. Further saves are refused with a warning.
 const QUEUE_CAPACITY: usize = 64;
 
+/// The credentials now in use, and the channel for the result of storing them.
 type Save = (Credentials, oneshot::Sender<Result<(), String>>);
 
 /// Stores this sentinel's credentials in its data directory. The default stores nothing.
@@ -119,6 +120,7 @@ fn apply(
     Ok(())
 }
 
+/// Stores how each save differs from `file`, the credentials that were configured at startup.
 async fn write(facts: LocalFacts, file: Credentials, mut saves: mpsc::Receiver<Save>) {
     while let Some((runtime, done)) = saves.recv().await {
         let (facts, changes) = (facts.clone(), runtime_changes(&file, &runtime));

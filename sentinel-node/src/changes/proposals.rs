@@ -102,7 +102,7 @@ async fn propose(raft: &RaftHandle, command: Command) -> Result<u64, ControlErro
     let cluster_id = raft.cluster_id();
     let mut proposal = raft.propose(command.clone(), NO_MAJORITY).await;
     if matches!(proposal, Proposal::NoMajority(_)) && raft.cluster_id_after_exchange().await != cluster_id {
-        // The request arrived while this sentinel was joining or leaving a cluster, so retry once.
+        // The request arrived during an exchange, in which this sentinel joins or leaves a cluster, so retry once.
         proposal = raft.propose(command, NO_MAJORITY).await;
     }
     match to_result(proposal) {

@@ -82,6 +82,7 @@ async fn forget_in(raft: &RaftHandle, gone: &GoneReplicasPort, group: Arc<Group>
             at,
         }
     } else if !gone.is_empty() {
+        // Despite its name, this command also forgets replicas that are gone.
         Command::ForgetAliases {
             master,
             address,

@@ -54,6 +54,7 @@ pub struct RewriteSource {
 enum Outcome {
     Saved,
     Unchanged,
+    /// Not written, because that would overwrite an operator's edit.
     Edited,
     Failed(String),
 }
@@ -64,6 +65,7 @@ struct Writer {
     /// The file as this process last read or wrote it.
     last_text: Arc<str>,
     warned_of_edit: bool,
+    /// The last write failed, so it is retried after `RETRY`.
     failed: bool,
 }
 
@@ -210,7 +212,8 @@ fn is_switching(state: &State) -> bool {
 }
 
 impl Writer {
-    /// Returns false if the write failed. An explicitly requested write happens even if the text is unchanged.
+    /// Returns false if the write failed. `force` overwrites an operator's edits. `is_explicit` marks a write from the request
+    /// queue, which happens even if the text is unchanged.
     async fn write(&mut self, force: bool, is_explicit: bool) -> bool {
         let (source, last_text) = (Arc::clone(&self.source), Arc::clone(&self.last_text));
         let written =

@@ -34,7 +34,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How often to check for a log version that supports `durability sync`. A new or upgraded cluster needs a moment to commit it.
 const VERSION_TRIES: u32 = 20;
 
-/// Applies the file, attributed to `by`, and retries while there is no majority. Returns the edits that are not yet safe.
+/// Applies the file, attributed to `by`, and retries while there is no majority. Returns the edits that could disable failover
+/// if applied now, such as a password that the servers reject. `facts` is the data directory's key-value store.
+///
+/// An edited address is `disputed` if the master has failed over since the line was written. It is applied only if a master
+/// answers there, and none at the committed address.
 pub async fn run(
     config: &crate::config::Config,
     facts: &LocalFacts,
@@ -271,6 +275,7 @@ fn warn(warnings: &[String], warned: &mut Vec<String>) {
 
 async fn load_baseline(config: &crate::config::Config, facts: &LocalFacts) -> Comparison {
     let (facts, lines) = (facts.clone(), seed::to_lines(&config.masters));
+    // Under `rewrite-config yes`, unlike `auto`, deleting a line that only this node wrote counts as an edit.
     let is_explicit = config.sentinel.rewrite_config == Some(true);
     let read = tokio::task::spawn_blocking(move || {
         let remembered = StoredLines::new(&facts);
@@ -285,6 +290,7 @@ async fn load_baseline(config: &crate::config::Config, facts: &LocalFacts) -> Co
     read.unwrap_or_default()
 }
 
+/// Records `lines` as applied. `operator`, if given, replaces the stored copy of the operator's own lines.
 async fn store_applied(facts: &LocalFacts, lines: String, operator: Option<String>) {
     let facts = facts.clone();
     let written = tokio::task::spawn_blocking(move || {

@@ -26,6 +26,7 @@ const GROUPS_AT_ONCE: usize = 8;
 pub type SurveyPort = Arc<dyn Fn(&Group) -> BoxFuture<'static, Vec<Surveyed>> + Send + Sync>;
 
 /// Checks a requested command. If it asks for `sync`, returns the command that then puts the guarantee in force.
+/// The guarantee is that every later master has each confirmed write. It is in force once the group has a `ledger`.
 pub(super) async fn admit(
     state: &State,
     survey: &SurveyPort,
@@ -80,6 +81,7 @@ async fn review(
     let _ = quorum_actor
         .send(ToQuorum(GroupsInput::Surveyed(
             name.clone(),
+            // Whether the guarantee was in force when the survey began.
             group.ledger.is_some(),
             found,
         )))

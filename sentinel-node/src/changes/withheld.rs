@@ -26,6 +26,7 @@ pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Each server gets two connections. Without a limit, a large file could exhaust the descriptors, or the servers' `maxclients`.
 const GROUPS_AT_ONCE: usize = 16;
 
+/// `auth-user` and `auth-pass`.
 type Login = (Option<String>, Option<String>);
 
 fn login(options: &GroupOptions) -> Login {
@@ -96,6 +97,8 @@ impl Edit {
         }
     }
 
+    /// `has_waited` is false at startup, and true once the edit has been withheld. Some server must then accept an edited login:
+    /// stopping the one that rejected it is not enough. `via` holds this sentinel's ID and connection settings.
     async fn is_safe(
         &self,
         group: &Group,
@@ -141,10 +144,12 @@ impl Edit {
 pub struct WithheldEdit {
     /// The master's configuration as written in the file.
     master: MasterConfig,
+    /// The group's value when the edit was withheld.
     committed: Edit,
     edited: Edit,
 }
 
+/// Whether each server accepts the committed login and the edited one. An answer is `None` if the server cannot be asked.
 async fn try_logins(
     group: &Group,
     edited: &Login,
@@ -161,7 +166,7 @@ async fn try_logins(
     join_all(answers).await
 }
 
-/// Takes the edits that must wait out of `masters`.
+/// Takes the edits that are not yet safe out of `masters`. `remembered` holds the lines before the edits.
 pub(super) async fn withhold(
     masters: &mut [MasterConfig],
     remembered: Option<&str>,

@@ -80,6 +80,7 @@ fn check_data_dir(dir: &Path) -> Result<(), String> {
     })
 }
 
+/// Warns of certificates that have expired or soon will. `tls::expiry` lists each one's name and end, in Unix seconds.
 fn expiring(config: &Config, now: WallTime) -> Vec<String> {
     let now = now.0 / 1_000;
     let soon = tls::expiry(&config.tls)

@@ -50,7 +50,7 @@ pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
     }
 }
 
-/// `dir` is a `raft-<port>` directory, or contains exactly one.
+/// Exports the state with its passwords. `dir` is a `raft-<port>` directory, or contains exactly one.
 fn export_from_dir(dir: &Path) -> Result<String, String> {
     let entries =
         std::fs::read_dir(dir).map_err(|error| format!("cannot read {}: {error}", dir.display()))?;

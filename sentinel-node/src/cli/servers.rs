@@ -62,6 +62,7 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
         };
         let (drain, printed): (Drain, _) = match (client.post_within(&path, limit), last) {
             (Ok(drain), last) => (drain, last.map(|last| last.text)),
+            // `--timeout` ran out during the request, so report the previous answer.
             (Err(_), Some(last)) if remaining().is_zero() => break last,
             (Err(text), _) => return progress.suspend(|| failed(&text)),
         };
@@ -85,7 +86,7 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
     })
 }
 
-/// Exits with 0 after printing the line, 2 if the server must wait, and 1 if the server is unknown or the request fails.
+/// Exits with 0 after printing the line, 2 if the server has no role yet, and 1 if the server is unknown or the request fails.
 pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
     let mut path = format!("/v1/boot-role?server={}", url_encode(&args.server.to_string()));
     match args.dir.as_deref().map(has_data).transpose() {
@@ -117,7 +118,8 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
                 return ExitCode::SUCCESS;
             }
             Ok(boot) => {
-                // Failed requests do not count towards `data-grace`: without an answer, the awaited servers cannot start either.
+                // `data-grace` limits the wait for servers that may have more data. Failed requests do not count towards it:
+                // without an answer, those servers cannot start either.
                 waited = waited.saturating_add(began.elapsed() + PERIOD);
                 (boot.reason.unwrap_or_default(), 2)
             }

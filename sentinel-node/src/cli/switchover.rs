@@ -61,6 +61,7 @@ fn run(client: &Client, args: &SwitchoverArgs) -> Result<ExitCode, String> {
     }
     let before: Master = client.get(&path(&master))?;
     print(&format!("{}\n", tree(&before)));
+    // `true` requests a dry run.
     let predict = |wanted: &FailoverArgs| client.post::<Prediction>(&request_path(wanted, true));
     let mut predicted = predict(&wanted)?;
     if wanted.to.is_none() && !args.yes {

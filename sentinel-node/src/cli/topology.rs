@@ -41,6 +41,7 @@ pub(super) fn is_healthy(master: &Master) -> bool {
         .instances
         .iter()
         .all(|server| state(server).0 || in_downtime(server));
+    // The first instance is the master, which may be down during its downtime.
     let is_expected = master.instances.first().is_some_and(in_downtime);
     up && (master.summary.status == "ok" || is_expected)
 }

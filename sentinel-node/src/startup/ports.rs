@@ -55,8 +55,9 @@ pub(super) fn reconfigured(scripts: Scripts, resolver: Resolver) -> ReconfigSink
     })
 }
 
-/// Runs operations. One that changes a server needs a freshly confirmed majority and a guard that still holds. They run on
-/// the caller's thread, which is also the links' thread, because each thread switch would delay paused clients.
+/// Runs operations. One that changes a server needs a freshly confirmed majority, and the applied state must still meet its
+/// guard, the conditions under which it was decided. Operations run on the caller's thread, which is also the thread of the
+/// Redis connections, because each thread switch would delay paused clients.
 #[must_use]
 pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: SharedClock) -> ExecutePort {
     Arc::new(move |link, operation, guard| {

@@ -198,6 +198,7 @@ fn members_parts(
     }
 }
 
+/// Also returns the state at startup. `base` is the state built from the file, for a node that has not joined a cluster.
 async fn open_log(
     dir: DataDir,
     peers: &Peers,
@@ -367,7 +368,7 @@ fn peer_settings(
     })
 }
 
-/// The local facts that the membership core starts with.
+/// The local facts that the membership core starts with. `imported_by` is the cluster that last imported the file, or 0.
 async fn local_facts(config: &Config, dir: &DataDir, base: &State) -> anyhow::Result<Local> {
     let facts = dir.facts();
     let masters = config.masters.clone();

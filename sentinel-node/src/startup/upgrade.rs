@@ -27,6 +27,7 @@ pub(super) async fn refuse_old_peers(
         crate::dns::system(),
         Default::default(),
     ));
+    // Request a peer connection from each member. The wording of the refusal identifies the old release.
     let request = crate::peers::upgrade_request(0, &super::run::peer_secret(config));
     let ask = async |address: &HostPort| {
         let refusal = crate::peers::refusal(&outgoing, address, &request, Duration::from_secs(1)).await?;

@@ -81,7 +81,7 @@ impl Freshness {
 
     /// Whether the applied state is certainly current. Beyond the lease, it waits for a confirmation that begins after this call.
     pub async fn is_certain(&self) -> bool {
-        // The confirmation that is under way may have begun earlier.
+        // Wait for two confirmations, because the one that is under way may have begun before this call.
         for _ in 0..2 {
             let renewed = self.renewed.notified();
             if self.is_before(|confirmed| confirmed.requested_at.plus(confirmed.lease)) {

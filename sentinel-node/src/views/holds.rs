@@ -22,6 +22,7 @@ pub struct HoldStatus {
 #[derive(Debug)]
 struct Proxy {
     master: MasterName,
+    /// The failover epoch of the hold for which it has drained its requests.
     drained_epoch: u64,
     polled: Moment,
 }

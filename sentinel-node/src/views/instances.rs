@@ -39,12 +39,16 @@ pub(crate) struct Reader<'a> {
     groups: Guard<Arc<BTreeMap<MasterName, Arc<ArcSwap<GroupView>>>>>,
     peers: Guard<Arc<BTreeMap<NodeId, Arc<PeerView>>>>,
     pub(crate) now: MonoTime,
+    /// A majority has confirmed `state` recently enough for it to be served as current.
     is_fresh: bool,
     has_majority: bool,
     stale_reads: StaleReads,
 }
 
 /// Whether clients may be given the master's address. `is_fresh` must have been read before `state`.
+///
+/// If the state is not fresh, `stale_reads` decides: `Known` serves the committed address unless the servers show that the master
+/// was replaced, and `Auto` serves it only if this node can verify it.
 pub(crate) fn may_serve_address(
     view: &NodeView,
     (is_fresh, state): (bool, &State),
@@ -66,7 +70,7 @@ pub(crate) fn may_serve_address(
         && observe(&group.address).is_some_and(|master| {
             master.follows_another(&group.address) && (master.is_linked || stale_reads != StaleReads::Known)
         });
-    // What the monitors last saw may predate a suspension.
+    // What the monitors last saw may predate a suspension of this process.
     let rule = match stale_reads {
         StaleReads::Known if view.freshness.is_catching_up() => StaleReads::Auto,
         other => other,
@@ -145,7 +149,7 @@ impl<'a> Reader<'a> {
         self.now.ms_since(since)
     }
 
-    /// Whether clients may be given the master's address. See [`StaleReads::may_name`].
+    /// Whether clients may be given the master's address. See `StaleReads::may_return_address`.
     pub(crate) fn may_serve_address(&self, group: &Group) -> bool {
         may_serve_address(
             self.view,

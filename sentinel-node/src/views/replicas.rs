@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use super::instances::Reader;
 use crate::clock::Moment;
 
+/// How long a proxy counts as using its replicas after its last request.
 const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
 
 /// What this sentinel's monitor sees of one server.

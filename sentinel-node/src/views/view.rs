@@ -70,7 +70,7 @@ pub struct NodeView {
     /// Trusted, connected sentinels that are not members yet, by the masters that both nodes monitor.
     pub unjoined_peers: ArcSwap<UnjoinedPeers>,
     /// Whether a majority has confirmed [`NodeView::state`] recently (see `sentinel stale-reads`). A node that has not joined
-    /// is never fresh: see `StaleReads::may_name`.
+    /// is never fresh: see `instances::may_serve_address`.
     pub freshness: Freshness,
     /// When TILT was entered, in [`MonoTime`] milliseconds; 0 = not in TILT.
     pub tilt_since: AtomicU64,
@@ -210,6 +210,7 @@ impl NodeView {
 /// monitor updates these in place: a new snapshot would cost more than the probe.
 #[derive(Debug, Default)]
 pub struct LastAnswer {
+    /// When the probe was sent, shifted left by `BITS`, and its round trip, both in milliseconds; 0 = not set.
     times: AtomicU64,
     offset: AtomicU64,
 }

@@ -35,6 +35,7 @@ pub(super) enum Action {
 pub(super) enum Next {
     Quit,
     Refresh,
+    /// Send the command for the master with this name.
     Send(Action, String),
 }
 
@@ -43,7 +44,7 @@ pub(super) struct Screen {
     snapshot: Option<Snapshot>,
     /// The selected master, by name, so that the cursor follows it when the rows are reordered.
     selected: Option<String>,
-    /// The command that awaits confirmation with `y`.
+    /// The command that awaits confirmation with `y`, and its master's name.
     unconfirmed: Option<(Action, String)>,
     /// The result of the last command, for the status line.
     message: Option<String>,

@@ -219,6 +219,7 @@ fn per_master(
         "config-epoch" | "leader-epoch" => 2..=2,
         "rename-command" | "known-replica" | "known-slave" => 3..=3,
         "known-sentinel" => 3..=4,
+        // In a file, only the `monitor` line sets the ODOWN quorum.
         sub if sub != QUORUM && option_named(sub).is_some() => 2..=2,
         _ => return Err(line.error(UNRECOGNIZED)),
     };

@@ -71,7 +71,8 @@ struct Lines<'a> {
 }
 
 impl Lines<'_> {
-    /// Adds a line, unless an included file or the command line has an identical one.
+    /// Adds a line, unless an included file or the command line has an identical one. A line that is not `needed` only replaces
+    /// an existing one, and is never appended.
     fn push(&mut self, line: String, needed: bool) {
         let Some(words) = words_of(&line) else {
             return;

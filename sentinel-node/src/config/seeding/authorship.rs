@@ -17,7 +17,8 @@ pub(crate) struct Comparison {
     pub(crate) operator: Option<String>,
 }
 
-/// `last` is what this node last applied or wrote. With `resets_own`, deleting a line that only this node wrote is an edit.
+/// `current` is the file now, `last` is what this node last applied or wrote, and `operator` is the operator's last version.
+/// With `resets_own`, deleting a line that only this node wrote is an edit.
 pub(crate) fn compare(
     current: &str,
     last: Option<String>,

@@ -264,6 +264,8 @@ pub(crate) fn set_ciphers(policy: &mut CipherPolicy, value: &str) -> Result<Opti
     for word in words(value) {
         // Ignore `@STRENGTH`, since the suites are already in that order, and `@SECLEVEL`, since all have at least 112 bits.
         let word = word.split('@').next().unwrap_or_default();
+        // `+` moves the matching ciphers to the end, `-` removes them, and `!` also bars later terms from adding them.
+        // A space stands for no operator, which appends them.
         let (operator, term) = match word.chars().next() {
             Some(sign @ ('!' | '-' | '+')) => (sign, word.get(1..).unwrap_or_default()),
             _ => (' ', word),

@@ -53,7 +53,8 @@ impl Learned {
         text
     }
 
-    /// Applies one line. `args` begins with the master's name.
+    /// Applies one `sentinel` line, whose subcommand is `sub`. `args` begins with the master's name, and `hostnames` is the value
+    /// of `resolve-hostnames`.
     pub(in crate::config) fn apply_line(
         &mut self,
         line: &Line,
@@ -66,6 +67,7 @@ impl Learned {
             // Both epochs only increase (sentinel.c `sentinelHandleConfiguration`).
             "config-epoch" => self.config_epoch = self.config_epoch.max(parse_epoch(arg(1))),
             "leader-epoch" => self.leader_epoch = self.leader_epoch.max(parse_epoch(arg(1))),
+            // Both lists stop growing at one entry over the limit, by which `finish` recognises too many replicas.
             "known-sentinel" if self.sentinels.len() > MAX_REPLICAS => {}
             "known-replica" | "known-slave" if self.replicas.len() > MAX_REPLICAS => {}
             "known-sentinel" => {

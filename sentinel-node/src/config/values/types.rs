@@ -279,13 +279,13 @@ pub struct Config {
     pub sentinel: SentinelConfig,
     /// `admin-*` lines.
     pub admin: AdminConfig,
-    /// `admin-open-metrics`.
+    /// `admin-open-metrics`: `/metrics` needs no token. `None` means yes only for a data directory converted from the first release.
     pub open_metrics: Option<bool>,
     /// Monitored masters in file order.
     pub masters: Vec<MasterConfig>,
     /// Warnings to log at startup, such as for directives that have no effect.
     pub warnings: Vec<String>,
-    /// The warnings about numbers such as `5s`, which `apply` treats as errors.
+    /// The warnings about numbers such as `5s`, which `sentinel-node apply` treats as errors.
     pub misread_numbers: Vec<String>,
 }
 
