@@ -116,6 +116,7 @@ impl Group {
     }
 
     /// The median of the longest gaps, in milliseconds, of clients that write through the proxy every millisecond.
+    /// Meanwhile the master is killed if `is_crash`, and otherwise replaced by a planned failover.
     fn interruption(&mut self, is_crash: bool, clients: usize) -> Result<f64> {
         let (old, port) = (self.wait_healthy()?, self.proxy.port());
         let writer = |_| {

@@ -46,9 +46,11 @@ fn main() -> ExitCode {
     }
 }
 
+/// Returns whether every run succeeded and every budget was met.
 fn run() -> Result<bool> {
     let words: Vec<String> = std::env::args().skip(1).collect();
     if let [command, numbers @ ..] = words.as_slice() {
+        // The benchmark starts itself with this subcommand to host the simulated servers.
         if command == "serve" {
             let numbers = numbers.iter().map(|word| word.parse::<usize>());
             let numbers = numbers.collect::<Result<Vec<_>, _>>().context("serve")?;

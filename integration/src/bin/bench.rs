@@ -113,8 +113,10 @@ fn arguments() -> Result<Arguments> {
     Ok(parsed)
 }
 
+/// Returns whether every budget was met, none of our runs failed, and none of our planned failovers lost a write.
 fn run() -> Result<bool> {
     let arguments = arguments()?;
+    // Each side is a label, a program and its `crash-down-after-milliseconds`, where 0 leaves that unset.
     let mut sides: Vec<(&str, Program, u64)> = Vec::new();
     let wanted = |name: &str| arguments.only.as_deref().is_none_or(|only| only == name);
     if wanted("ours") {

@@ -138,6 +138,7 @@ fn switch_over(paint: &Paint, cluster: &mut Cluster, old: u16) -> Result<()> {
     let proxy = Proxy::start(&sentinels, "")?;
     proxy.await_hold_polling(cluster.node(0)?, 1)?;
     let (mut client, mut sent, mut errors) = (proxy.session()?, 0, 0);
+    // `after` counts the requests since sentinel 0 named the new master.
     let (began, mut last, mut longest, mut after) = (now(), now(), 0.0_f64, 0);
     let mut operator = cluster.node(0)?.client()?;
     while after < 100 {
@@ -255,6 +256,7 @@ fn show_failover(
     Ok(new)
 }
 
+/// Prints the main events from index `from` on, with times since `zero`. Returns the next call's `from`.
 fn print_events(paint: &Paint, events: &mut Events, zero: Instant, from: usize) -> usize {
     let all = events.all();
     let is_first =

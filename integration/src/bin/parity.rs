@@ -55,6 +55,7 @@ struct Row {
     setup: Setup,
     /// The number of the rule in `docs/DATA.md` that makes this row differ from Redis Sentinel on purpose.
     rule: Option<u8>,
+    /// A planned failover, whose write pause may make the outage longer than under Redis Sentinel.
     is_planned: bool,
     /// The sentinels may have to recover from a lost majority, which can take up to 30 s more.
     may_take_longer: bool,

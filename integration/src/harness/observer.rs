@@ -93,12 +93,15 @@ struct PolledNode {
     port: u16,
     /// How often the test has wiped this node's disk. Its config epoch may decrease after a wipe.
     wipes: Arc<AtomicU32>,
+    /// The value of `wipes` at the last poll.
     known_wipes: u32,
+    /// The config epoch that it last reported.
     epoch: Option<u64>,
     client: Option<Client>,
 }
 
 impl PolledNode {
+    /// Returns the node's view of the cluster, and the master's config epoch and address.
     fn ask(&mut self, name: &str) -> Option<(Members, u64, String)> {
         let mut client = match self.client.take() {
             Some(client) => client,

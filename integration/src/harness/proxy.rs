@@ -133,6 +133,7 @@ impl Proxy {
     }
 
     /// Waits until the proxy has a master, and at least `proxies` proxies poll this sentinel with `SENTINEL HOLD`.
+    /// That command tells a proxy when to hold its clients' requests for a planned failover.
     pub fn await_hold_polling(&self, sentinel: &super::Daemon, proxies: usize) -> Result<()> {
         self.await_metric("ready 1")?;
         wait_for("the proxy polls for holds", TIMEOUT, || {

@@ -36,6 +36,7 @@ type Filter = dyn Fn(Link, &mut Vec<u8>) -> Verdict + Send + Sync;
 struct Shared {
     target: String,
     filter: Box<Filter>,
+    /// Indexed by `Link::host`.
     is_cut: [AtomicBool; 256],
     accepted: AtomicUsize,
     is_closed: AtomicBool,
@@ -136,6 +137,7 @@ impl Shared {
             host: ip.octets()[3].into(),
             is_request,
         };
+        // A client that is cut off or delayed must not reach the server, even with an empty connection.
         self.await_passage(link(true), &mut Vec::new());
         let server = TcpStream::connect(&self.target)?;
         client.set_nodelay(true)?;

@@ -111,6 +111,7 @@ pub fn demotion(port: u16, credentials: Option<Credentials>) -> Watch<Demotion> 
     })
 }
 
+/// The server's role, and whether a sentinel is connected to it.
 fn role_and_contact(client: &mut Client) -> Result<(String, bool)> {
     client.send(&["ROLE"])?;
     client.send(&["CLIENT", "LIST"])?;

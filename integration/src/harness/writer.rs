@@ -112,6 +112,7 @@ impl Written {
 /// Writes until it is stopped or dropped.
 #[derive(Debug, Default)]
 pub struct Writer {
+    /// The flag that stops the thread, and the results so far.
     shared: Arc<(AtomicBool, tokio::sync::watch::Sender<Written>)>,
     thread: Option<JoinHandle<()>>,
 }

@@ -1,4 +1,5 @@
 //! Tests failovers over slow links, on slow and hung disks, with stalling servers and with TLS. `make soak` runs longer variants.
+//! In `d.cli(sentinel, args, status)`, `status` is the expected exit status. `d.http` returns the HTTP status and the body.
 
 use std::time::Duration;
 
@@ -92,6 +93,7 @@ fn stays_calm(d: &Topology) -> Result<()> {
     )
 }
 
+/// `measurement` is the field of `/v1/members` that must show the injected delay, `least_us`, for at least two members.
 fn is_calm_and_fails_over(conditions: &str, measurement: &str, least_us: u64) -> Result<()> {
     deployed(setup(conditions)?, |d| {
         stays_calm(d)?;

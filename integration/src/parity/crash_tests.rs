@@ -107,6 +107,7 @@ fn failovers(d: &Topology) -> usize {
     d.deployment.nodes[0].logged("+new-epoch")
 }
 
+/// Repeats `fault`, whose last argument is the master's index, and checks that no failover starts.
 fn is_no_crash(
     conditions: &str,
     fault: impl Fn(&mut Topology, &Firewall, usize) -> Result<()>,

@@ -85,8 +85,8 @@ impl Outcome {
         self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
     }
 
-    /// Whether data rule `rule` kept the loss and the outage within bounds. Only rule 2 may wait for `data-grace`, and only
-    /// rule 4 may need an operator.
+    /// Whether data rule `rule` kept the loss and the outage within bounds. Only rule 2, which awaits an unreachable server that
+    /// was in sync, may wait for `data-grace`. Only rule 4, which protects a server from being overwritten, may need an operator.
     #[must_use]
     pub fn follows_rule(&self, rule: u8, other: &Self, conditions: Conditions) -> bool {
         let slowness_ms = 8 * (conditions.rtt_ms + conditions.fsync_ms) + conditions.stall_ms;
@@ -182,6 +182,7 @@ fn measure(
     // Sentinels that still disagree are a result, which `needs_operator` records.
     let master = deployment.master().or_else(|_| deployment.network.master_at(0))?;
     let masters = deployment.writable_masters();
+    // The number of lost writes, by the step during which they were acknowledged.
     let mut missing = std::collections::BTreeMap::<usize, usize>::new();
     for write in written.lost(&mut deployment.connect(master)?)? {
         *missing

@@ -1,5 +1,7 @@
 //! Tests sentinels that third-party scripts such as Helm charts manage: without volumes, with regenerated files, shared between
 //! masters, or partly migrated from Redis Sentinel.
+//!
+//! In `d.cli(sentinel, args, status)`, `status` is the expected exit status. `d.http` returns the HTTP status and the body.
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -478,6 +480,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
 }
 
 /// Sentinels 0 and 1 monitor the group, sentinel 3 another master, and sentinel 2 both.
+/// With `starts_late`, sentinel 2 starts only after sentinel 3 has formed a cluster of its own.
 fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
     let mut d = Topology::without_sentinels(quick()?, &Program::from_environment()?)?;
     d.start_from_template(OUTSIDER, None)?;

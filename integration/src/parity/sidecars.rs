@@ -37,6 +37,7 @@ pub struct Chart {
 }
 
 /// The operations that the random mode chains. Each leaves all pods running.
+/// The flag of `replace_pods` is `true` for a graceful stop, which runs the chart's stop hook, and `false` for a crash.
 pub(super) const ROUTINE: [(&str, Operation); 9] = [
     ("the master's pod is evicted", |d| {
         d.replace_pods(&d.roles()?[..1], true)

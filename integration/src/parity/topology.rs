@@ -192,6 +192,7 @@ pub(super) struct Topology {
     /// The sentinel whose disk hangs.
     pub(super) hung: Option<usize>,
     pub(super) disks: Option<SlowDisks>,
+    /// The servers take turns to stall until this is dropped.
     stalls: Option<Sender<()>>,
     pub(super) names: Option<PrivateNames>,
     /// Our sentinels start with an admin token.
@@ -300,6 +301,7 @@ impl Topology {
             ensure!(role_of(&mut master)? == "master", "not a master");
             Ok(master)
         };
+        // Every acknowledged write counts, without further confirmation.
         self.client = Writer::through(connect, Duration::from_millis(20), |_| Ok(true));
     }
 

@@ -81,7 +81,8 @@ impl Topology {
         })
     }
 
-    /// Replaces each sentinel in turn.
+    /// Replaces each sentinel in turn. With `starts_first`, the new one starts before the old one stops. With `resets`, all
+    /// sentinels get `SENTINEL RESET` after each replacement.
     pub(super) fn replace_sentinels(
         &mut self,
         master: usize,

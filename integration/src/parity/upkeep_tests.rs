@@ -1,4 +1,5 @@
 //! Tests sentinel maintenance: replacement, address changes, damaged storage, recovery from a lost majority, and export.
+//! In `d.cli(sentinel, args, status)`, `status` is the expected exit status. The subcommand `found` bootstraps a cluster.
 
 use std::fs;
 use std::process::Command;
@@ -81,6 +82,7 @@ fn an_overwritten_log_is_set_aside() -> Result<()> {
 fn rolling_replacements_end_with_three_voters() -> Result<()> {
     survives(|d| {
         for round in 0..runs(2, 10) {
+            // Even rounds start each new sentinel before stopping the old one. Rounds 2 to 5 also send `SENTINEL RESET`.
             d.replace_sentinels(0, round % 2 == 0, (2..6).contains(&round))?;
             await_parallel_syncs(d, "7")?;
             fail_over(d)?;

@@ -95,6 +95,7 @@ fn compare() -> Result<()> {
         bail!("not ours");
     };
     let text = |line: &str| line.replace("\\n", "\n").replace("\\r", "\r");
+    // The first three lines of `files.txt` are its header.
     let files = REFUSED.lines().skip(3).map(|line| (text(line), &[][..]));
     let options = OPTIONS.iter().filter(|(_, refused)| *refused);
     let all = files.chain(options.map(|(words, _)| (String::new(), *words)));

@@ -73,6 +73,7 @@ struct Side {
 }
 
 impl Side {
+    /// With `locked`, the sentinel requires a password, and this waits only until it accepts `AUTH`.
     fn start(program: Program, options: ClusterOptions, locked: bool) -> Result<Self> {
         let options = ClusterOptions {
             program: Some(program),

@@ -108,6 +108,7 @@ fn run_session(port: u16, placeholders: &Placeholders, case: &str) -> Result<Str
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let client = clients.get_mut(who).context("nobody of that name")?;
         client.send(&words)?;
+        // The SUBSCRIBE commands reply once per channel.
         let confirmations = words[0].ends_with("SUBSCRIBE").then(|| words.len() - 1);
         for reply in client.replies(confirmations.unwrap_or(1).max(1))? {
             // Redis 7.2 added these fields.
@@ -126,6 +127,7 @@ fn run_session(port: u16, placeholders: &Placeholders, case: &str) -> Result<Str
 
 fn compare() -> Result<()> {
     require("redis-sentinel");
+    // `false`: neither sentinel requires a password.
     let stock = Side::start(Program::Stock, single(&[]), false).context("redis-sentinel")?;
     let ours = Side::start(Program::built_here()?, single(&[]), false).context("sentinel-node")?;
     let mut failures = Vec::new();

@@ -38,6 +38,7 @@ fn start(world: &World, nodes: &[Daemon]) -> Result<Vec<(&'static str, Driver)>>
 
 /// Waits until each library has done 20 more writes and another read.
 fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()> {
+    // Reads count whether a replica answered them or, for `stray_reads`, another server.
     let reads = |driver: &Driver| driver.reads() + driver.stray_reads();
     let before: Vec<(usize, usize)> = drivers
         .iter()

@@ -155,6 +155,7 @@ fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
     let ours = Program::from_environment().unwrap();
     require("redis-sentinel");
     let programs = [("ours", &ours), ("stock", &Program::Stock)];
+    // For each mode: whether a client without a certificate is served, and whether one with another CA's is.
     for (mode, none, other) in [
         ("yes", false, false),
         ("optional", true, false),

@@ -1,4 +1,5 @@
 //! Tests the admin API over HTTP, and the subcommands that call it, against a node with fixed snapshots.
+//! `server.writes` records requested changes as text, and `freshness.end()` simulates the loss of the Raft majority.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -52,6 +53,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
     }]
 }
 
+/// Starts the admin server. An admin `token` also enables the reader token `look` and the operator token `steer`.
 async fn serve(server: &Server, token: Option<&str>) -> SocketAddr {
     serve_as_if_on(server, token, "127.0.0.1").await
 }

@@ -66,6 +66,7 @@ async fn client_pause_blocks_clients_until_unpause() {
     assert_eq!(message.elements().unwrap()[2].as_str(), Some("7"));
     let mut peer = Client::connect(&server).await;
     peer.send(b"SENTINEL PEER 1 -\r\n").await;
+    // Element 3 is the cluster ID that the peer sent.
     assert_eq!(server.peers.recv().await.unwrap().3, "-");
     drop(subscriber);
     eventually("one has left", || blocked(&server) == 1).await;

@@ -1,4 +1,5 @@
 //! Tests the RESP server over TCP: reply formats, reply order, and isolation from hostile or slow clients.
+//! `server.writes` records requested changes as text, and `freshness.end()` simulates the loss of the Raft majority.
 #![allow(
     missing_docs,
     clippy::unwrap_used,
@@ -209,6 +210,7 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
 
 #[tokio::test]
 async fn without_a_majority_replies_follow_the_stale_reads_setting() {
+    // `verified`: a recent probe found the server to be a master. `answered`: the client gets its address.
     for (setting, verified, answered) in [
         (StaleReads::Auto, true, true),
         (StaleReads::Auto, false, false),
@@ -669,6 +671,7 @@ async fn peers_can_connect_when_maxclients_is_reached() {
     assert_eq!(refusal.as_error(), Some("ERR max number of clients reached"));
     let mut peer = Client::connect(&server).await;
     peer.send(b"SENTINEL PEER 1 -\r\n").await;
+    // Element 3 is the cluster ID that the peer sent.
     assert_eq!(server.peers.recv().await.unwrap().3, "-");
     assert_eq!(server.context.counters.rejected.load(Ordering::Relaxed), 2);
 }
@@ -676,6 +679,7 @@ async fn peers_can_connect_when_maxclients_is_reached() {
 #[tokio::test]
 async fn maxclients_and_shutdown() {
     let server = start(|config| config.maxclients = 2);
+    // Without members, no connection counts as a possible peer.
     server.view.state.store(Arc::default());
     let mut first = Client::connect(&server).await;
     let mut second = Client::connect(&server).await;

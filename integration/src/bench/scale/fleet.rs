@@ -48,6 +48,7 @@ pub(super) struct Fleet {
     servers: Vec<Server>,
     /// The index of this fleet's first server among the servers of all processes.
     first: usize,
+    /// The counter from which run IDs and replication IDs are generated.
     last_id: u64,
 }
 
@@ -130,6 +131,7 @@ impl Fleet {
             None if server.replica_of.is_none() => {
                 server.offset + now_ms.saturating_sub(server.since_ms) * BYTES_PER_S / 1_000
             }
+            // A replica does not advance while its link is down, or while its master is itself a replica.
             _ => server.offset,
         }
     }

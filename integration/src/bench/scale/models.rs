@@ -21,6 +21,7 @@ pub(super) struct SimulatedServers {
 
 #[derive(Debug)]
 struct Shard {
+    /// The number of the first group that this process hosts.
     first: usize,
     child: Child,
     commands: ChildStdin,

@@ -86,7 +86,7 @@ pub struct Figures {
     pub deaths: BTreeMap<String, Deaths>,
 }
 
-/// Measures one program.
+/// Measures one program. The simulated servers listen in `127.<net>.0.0/16`.
 pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<Figures> {
     let own = std::env::current_exe().context("own path")?;
     let is_alone = !program.is_ours() && plan.masters >= plan.alone_from;
@@ -94,6 +94,7 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
         deaths: plan.deaths.iter().filter(|_| !is_alone).cloned().collect(),
         ..plan.clone()
     };
+    // The replicas of one extra group act as the two simulated sentinels.
     let mut servers = SimulatedServers::start(&own, net, plan.masters + usize::from(is_alone))?;
     let config = SentinelConfig {
         groups: plan.masters,
@@ -119,6 +120,7 @@ pub fn measure(label: &str, program: &Program, net: u8, plan: &Plan) -> Result<F
     })
 }
 
+/// The fields `ready_s`, `rest` and `deaths` of `Figures`.
 type Measured = (f64, IdleCost, BTreeMap<String, Deaths>);
 
 fn measure_in(

@@ -47,6 +47,7 @@ struct ClientState {
 
 #[derive(Default)]
 struct ServerSockets {
+    /// The listener's task, or `None` while the server is dead.
     accepting: Option<AbortHandle>,
     clients: BTreeMap<u64, ClientState>,
 }
@@ -300,7 +301,9 @@ struct Session {
     server: usize,
     id: u64,
     protocol: Protocol,
+    /// The commands since MULTI, or `None` outside a transaction.
     queued: Option<Vec<Vec<Bytes>>>,
+    /// Encoded Pub/Sub messages for this client, once it has subscribed.
     messages: Option<mpsc::UnboundedReceiver<Bytes>>,
 }
 
@@ -318,6 +321,7 @@ impl Session {
 
     async fn run(&mut self, mut stream: TcpStream) -> Result<()> {
         stream.set_nodelay(true)?;
+        // `true` treats the client as authenticated, which lifts the stricter size limits.
         let mut decoder = RequestDecoder::new(Limits::CLIENT, true);
         let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
         loop {

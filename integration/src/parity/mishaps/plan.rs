@@ -72,6 +72,7 @@ pub(super) enum Step {
     Shortage(Vec<usize>, Shortage),
     EndShortage(Vec<usize>, Shortage),
     /// `SENTINEL` commands, separated by semicolons. `$m` is the master's name, and `$address` its address.
+    /// `$login` sets `auth-pass`, if the servers have a password.
     Command {
         sentinels: Vec<usize>,
         line: &'static str,

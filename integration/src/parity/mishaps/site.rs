@@ -92,6 +92,7 @@ impl Site {
     }
 
     /// Starts a master with its replicas, and writes the files of their sentinels.
+    /// With `is_apart`, no sentinel shares a host with a server.
     pub(super) fn add_roster(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Roster> {
         let mut roster = Roster::default();
         for _ in 0..servers {
@@ -317,6 +318,7 @@ impl Site {
             directory.send_modify(|directory| directory.master = Some(ip));
             Ok(master)
         };
+        // Every acknowledged write counts, without further confirmation.
         self.client = Writer::through(connect, Duration::from_millis(20), |_| Ok(true));
         Ok(())
     }
@@ -330,6 +332,7 @@ impl Site {
         let is_there = |server: &usize| Some(Hosts::ip(self.servers[*server].host)) == ip;
         let running = |server: &usize| self.deployment.servers[*server].is_started();
         let mut found: Vec<usize> = (0..self.servers.len()).filter(is_there).collect();
+        // Several servers may have used this address. Prefer the one that runs.
         found.sort_by_key(running);
         found.pop().unwrap_or(0)
     }

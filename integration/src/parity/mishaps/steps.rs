@@ -1,4 +1,5 @@
 //! Applies the steps of a mishap plan, such as faults, restarts and operator commands, to a running site.
+//! A slot is a position in the site's roster, which a replacement inherits. A role is 0 for the master, and higher for a replica.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -180,6 +181,7 @@ fn close_port(
 /// Starts the second deployment one pod short, which still leaves a majority. `reuse_address` adds the last pod.
 fn second_deployment(site: &mut Site, state: &mut StepState) -> Result<Roster> {
     if state.second.is_none() {
+        // Two servers. The `false` lets sentinels share their hosts.
         let roster = site.add_roster(2, site.setup.sentinels - 1, false)?;
         site.deployment.servers[roster.servers[0]].expect_ok(&["SET", "second", "deployment"])?;
         site.start_sentinels(&roster.sentinels)?;
@@ -188,9 +190,11 @@ fn second_deployment(site: &mut Site, state: &mut StepState) -> Result<Roster> {
     state.second.clone().context("no second deployment")
 }
 
+/// Replaces the host of `server`, and gives its old address to a new server and sentinel of the second deployment.
 fn reuse_address(site: &mut Site, state: &mut StepState, server: usize) -> Result<()> {
     let (mut second, host) = (second_deployment(site, state)?, site.servers[server].host);
     replace_hosts(site, state, &[server])?;
+    // The old processes cannot return, because their address is taken.
     state
         .retired
         .servers

@@ -398,6 +398,7 @@ fn retired_sentinels_adopt_the_changes_that_they_missed() -> Result<()> {
     running(APART, |case| {
         case.apply(&Step::ReplaceSentinels(vec![1, 2]))?;
         case.await_ready()?;
+        // One new server, without sentinels of its own.
         let other = case.site.add_roster(1, 0, true)?.servers[0];
         let address = Hosts::ip(case.site.servers[other].host);
         case.sentinel_command(0, &format!("MONITOR other {address} {SERVER_PORT} 2"))?;

@@ -42,6 +42,7 @@ async fn boot_role_returns_the_role_for_a_starting_server() {
     assert_eq!(format!("{reply:?}").matches("6379").count(), 1, "{reply:?}");
     let reply = client.ask("SENTINEL BOOT-ROLE 127.0.0.1 6380 NONSENSE").await;
     assert!(format!("{reply:?}").contains("takes DATA or EMPTY"), "{reply:?}");
+    // The node loses contact with the Raft majority.
     server.view.freshness.end();
     let (status, _) = http(address, &format!("GET {}", role(6380, "")), "").await;
     assert_eq!(status, 503, "may be out of date");
@@ -69,6 +70,7 @@ async fn drain_fails_over_a_master_but_not_a_replica() {
         assert!(server.writes.try_recv().is_err(), "{request}");
     }
     assert_eq!(http(address, &path(6379), ADMIN).await.0, 200);
+    // The trailing `false` is the failover's `accept_loss` flag.
     for write in [
         "would fail over m to 127.0.0.1:6380",
         "failover m to 127.0.0.1:6380 false",
