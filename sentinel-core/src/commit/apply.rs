@@ -30,7 +30,7 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
     if may_enable_sync && state.has_sync() {
         state.recovery.unstored_sync = Some(index);
     }
-    // A merge carries the stamps of the cluster that made each change.
+    // A stamp names the cluster and the entry that last changed a setting. A merge brings its own stamps.
     if let (Ok(changes), false) = (&applied, matches!(command, Command::Merge(_))) {
         super::provenance::stamp(state, index, changes);
     }
@@ -289,6 +289,7 @@ fn conclude(state: &mut State, command: &Command) -> Applied {
                 lineage.chain.insert(branch.clone());
             }
             lineage.servers.insert(address.clone(), Record::clone(process));
+            // After a switch with `ACCEPT-LOSS`, record the process whose data was kept.
             if let Some(given_up) = lineage
                 .given_up
                 .as_mut()

@@ -158,6 +158,7 @@ fn record_loss(
     Ok(Vec::new())
 }
 
+/// Changes the used part of `data-grace`, the wait for an unreachable server with more data, from `before_ms` to `held_ms`.
 fn record_grace_used(
     state: &mut State,
     master: &MasterName,

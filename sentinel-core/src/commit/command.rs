@@ -302,7 +302,8 @@ pub enum Command {
         /// Its replication ID, if the history lacks it. The server takes a new ID when it is released.
         branches: Vec<Branch>,
     },
-    /// Records how much of `data-grace` the candidates have spent waiting, or resets that time when the master is back.
+    /// Records how much of `data-grace` has been spent waiting for an unreachable server that may have more data than the
+    /// candidates for promotion, or resets that time when the master is back.
     RecordGraceUsed {
         /// The master's name.
         master: MasterName,
@@ -367,7 +368,8 @@ pub enum Command {
         Box<super::LedgerChange>,
         crate::model::durability::Strays,
     ),
-    /// Marks a server as draining. Needs [`sentinel_proto::peer::DRAIN_MARKS_SINCE`].
+    /// Marks a server that the `drain` command is preparing for shutdown, so that no other `drain` promotes it. Needs
+    /// [`sentinel_proto::peer::DRAIN_MARKS_SINCE`].
     Drain(MasterName, Box<super::Drain>),
     /// A step of merging another cluster's state. Needs [`sentinel_proto::peer::MERGE_SINCE`].
     Merge(Box<super::merge::MergeStep>),

@@ -194,6 +194,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
         .iter()
         .filter(|(server, _)| **server != group.address)
     {
+        // Protecting a server discards the ledger of `durability sync`, which an open failover still needs.
         if group.ledger.take().is_some() && group.plan.is_some() {
             return Err(Rejection::PlanOpen);
         }

@@ -258,7 +258,7 @@ pub struct Group {
     /// The replicas that may have confirmed a write, while `durability sync` is in force. Stored apart from the group.
     #[serde(skip)]
     pub ledger: Option<Box<crate::model::durability::Ledger>>,
-    /// The servers that are draining. Stored apart from the group.
+    /// The servers that the `drain` command is preparing for shutdown. Stored apart from the group.
     #[serde(skip)]
     pub draining: Option<Box<Draining>>,
     /// Which entry last changed each setting. Stored apart from the group.

@@ -179,6 +179,7 @@ pub(super) fn objection(
     } else if let Some((_, member)) = duplicate {
         Some(JoinRefusal::SameId(member.address.clone()))
     } else if statement.cluster_id != 0 {
+        // The masters are compared only while the peer is in no cluster (ID 0).
         None
     } else if !known.is_related(key, peer) {
         Some(JoinRefusal::NothingInCommon)

@@ -140,7 +140,8 @@ impl Announcer {
         }
     }
 
-    /// The hello about one master, if it is due or answers a sentinel outside the cluster.
+    /// The hello about one master, if it is due or answers a sentinel outside the cluster. `may_reply` means that such a sentinel's
+    /// hello has just arrived.
     ///
     /// A hello normally goes to one replica, and to all replicas during discovery or as an answer. It also goes to the master if
     /// discovery has stalled: this node is still unjoined, or is still answering outsiders, after `STARTUP_MS`.

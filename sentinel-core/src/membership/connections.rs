@@ -18,6 +18,7 @@ const UNTRUSTED_MS: u64 = 10_000;
 pub(super) struct Connections {
     targets: BTreeSet<HostPort>,
     statement: Option<Arc<Statement>>,
+    /// The untrusted peers for which `Effect::Close` has been issued already.
     closing: BTreeSet<PublicKey>,
 }
 

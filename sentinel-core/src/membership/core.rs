@@ -30,6 +30,8 @@ pub struct MembershipCore {
     pub(super) known: Knowledge,
     phase: Phase,
     announcer: Announcer,
+    /// While there is no Raft leader, supports the member with the newest log in recovering the cluster automatically. That member
+    /// receives the support, or a veto, as `Input::Supported`.
     supporter: Supporter,
     connections: Connections,
     pending: Pending,
@@ -124,6 +126,7 @@ impl MembershipCore {
                     unjoined.offering.acknowledge(key, part);
                 }
             }
+            // The proposal was applied, so this part of the state that the peer offered from its former cluster is merged.
             Input::Proposed(Topic::Merged(key, part), true) => {
                 self.pending.proposals.remove(&Topic::Merged(key, part));
                 known.peers.record_offer(&key, None, now);
@@ -220,12 +223,16 @@ impl MembershipCore {
         }
     }
 
+    /// Returns whether Raft's new status needs a decision before the next tick.
     fn record_raft(&mut self, raft: RaftFacts, now: MonoTime, effects: &mut Vec<Effect>) -> bool {
         let is_urgent = pace::is_urgent(&raft, &self.known.raft);
+        // `set_raft` returns whether this node has entered or left a cluster.
         if !self.known.set_raft(raft, now) {
             self.phase = take(&mut self.phase).with_log(self.known.raft.has_log);
             return is_urgent;
         }
+        // Start the first phase after that change. `has_file` means that the new cluster's first state already contains this
+        // node's configuration file, as after a bootstrap, so that the cluster need not import it.
         let (phase, has_file) = take(&mut self.phase).arrive(&self.known.raft);
         (self.phase, self.pending) = (phase, Pending::default());
         if has_file {
@@ -235,6 +242,7 @@ impl MembershipCore {
         true
     }
 
+    /// Returns whether the proposal's result needs a decision before the next tick.
     fn record_proposal(&mut self, topic: &Topic, is_applied: bool) -> bool {
         if let (Phase::Joined(joined), Topic::File, true) = (&mut self.phase, topic, is_applied) {
             joined.import.applied();

@@ -1,6 +1,7 @@
 //! Decides when a member leaves or rebuilds a cluster that has ended, has removed it, or cannot elect a Raft leader.
 //!
 //! These are R7, R10 and R16 in docs/dev/MEMBERSHIP.md. A cluster is half-formed if it has never enabled failover.
+//! A statement is the description of itself that a peer sends. Of two clusters, the one with the smaller rank has precedence.
 //! Each `Mutant` check is a deliberate fault for the simulator to detect, and is false in production.
 
 use std::collections::BTreeSet;

@@ -188,6 +188,7 @@ fn merge_options(known: &Knowledge, own: &Group, out: &mut Output<'_>) -> Option
     let defaults = GroupOptions::with_quorum(0);
     let base = known.local.file_options.get(&own.name).unwrap_or(&defaults);
     let mut changes = Vec::new();
+    // `base` is the file's value, `ours` includes the changes made on this sentinel since, and `theirs` is the cluster's.
     for (option, [base, ours, theirs]) in option_versions([base, &own.options, &group.options]) {
         if ours != base && theirs == base || is_lower_quorum(known, own, group, &ours) {
             changes.push(ours);

@@ -43,6 +43,7 @@ pub(super) struct Hellos {
     senders: BTreeMap<MasterName, LiteMap<KeyHash, Sender>>,
     redis_sentinel: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
     echoes: BTreeMap<MasterName, Echo>,
+    /// When the group's servers last refused this node's `PUBLISH`, and their error.
     refused: BTreeMap<MasterName, (MonoTime, String)>,
 }
 

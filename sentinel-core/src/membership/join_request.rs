@@ -100,6 +100,7 @@ impl JoinRequest {
             return None;
         }
         let is_unjoined = raft.cluster_id == 0;
+        // An answer matters only to an unjoined node, or to one that has entered this cluster and still waits for its log.
         if cluster_id == 0 || !(is_unjoined || cluster_id == raft.cluster_id && !raft.has_log) {
             return None;
         }

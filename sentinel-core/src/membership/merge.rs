@@ -212,8 +212,10 @@ impl MasterMerge<'_> {
             ),
         };
         let recorded_at = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);
+        // Whether the losing side has the newer record of its own master.
         let has_served = (recorded_at(self.their_group) > recorded_at(own)) != is_adopted
             && recorded_at(self.their_group) != recorded_at(own);
+        // `roles` lacks an unreachable server, and has `None` for one that runs as a master.
         let may_have_writes = roles.get(rival).map_or(is_unknown || has_served, Option::is_none);
         let mut protected = self.their_group.lineage.protected.clone();
         // This cluster may have released a server that the other has not seen since.

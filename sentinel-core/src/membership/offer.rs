@@ -38,7 +38,9 @@ pub(super) struct Offering {
     cluster_id: u64,
     /// Since when that cluster has had a Raft leader, or when it last acknowledged a part.
     since: Option<MonoTime>,
+    /// The Raft leader to which the current part was last sent, and when.
     sent: Option<(PublicKey, MonoTime)>,
+    /// The first part that is not acknowledged, or `u32::MAX` once the hand-over is given up.
     part: u32,
 }
 

@@ -38,7 +38,9 @@ pub fn status_delay_ms(took_ms: u64) -> u64 {
 
 #[derive(Debug)]
 pub(super) struct Pace {
+    /// An input that needs a full tick has arrived since the last one.
     pub(super) has_input: bool,
+    /// How many more ticks may only publish hellos before a full one is due.
     idle_ticks: u8,
 }
 

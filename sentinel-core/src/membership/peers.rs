@@ -37,6 +37,7 @@ pub(super) struct Peer {
 #[derive(Debug, Clone)]
 pub(super) struct ReceivedOffer {
     pub(super) offer: Offer,
+    /// When this part of the offer first arrived.
     pub(super) since: MonoTime,
     repeated_at: MonoTime,
 }

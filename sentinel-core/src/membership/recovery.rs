@@ -21,7 +21,7 @@ const EPOCH_JUMP: u64 = 1_000_000;
 /// A sentinel that has just started needs this long to reach the others and the servers.
 const CONNECT_MS: u64 = 2_000;
 
-/// The reachable servers of a group, each with the server that it replicates from.
+/// The reachable servers of a group, each with the server that it replicates from, or `None` if it is a master.
 pub type Roles = BTreeMap<HostPort, Option<HostPort>>;
 
 /// The last `INFO` of each server that reports the master role, by group.
@@ -74,6 +74,7 @@ pub(super) fn check(known: &Knowledge, now: MonoTime) -> Result<(), RecoverRefus
 #[must_use]
 pub fn real_master<'a>(group: &'a Group, roles: &'a Roles) -> Option<&'a HostPort> {
     let is_master = |server: &HostPort| roles.get(server) == Some(&None);
+    // A head is where a chain of replicas ends: a master, or an unreachable server.
     let is_head = |server: &&HostPort| is_master(server) || !roles.contains_key(*server);
     let mut heads: BTreeSet<&HostPort> = roles.values().flatten().filter(is_head).collect();
     if heads.is_empty() {
@@ -220,6 +221,7 @@ fn successor(group: &Group, roles: &Roles, reports: &Reports) -> Option<(HostPor
         .servers
         .get(&group.address)
         .and_then(|record| record.position.as_ref());
+    // `false`: the fork is a fixed position, and not the report of a master that still writes under that replication ID.
     let has_everything = recorded
         .and_then(|position| lineage.chain.excess(position, &fork, false))
         .is_some_and(|excess| excess.bytes == 0);

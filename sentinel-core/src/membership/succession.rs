@@ -33,6 +33,7 @@ const SUPPORT_LASTS_MS: u64 = 3_500;
 /// This node's support for a survivor.
 #[derive(Debug, Default)]
 pub(super) struct Supporter {
+    /// The survivor to which this node last sent its support, and when.
     last: Option<(PublicKey, MonoTime)>,
 }
 
@@ -78,7 +79,9 @@ impl ConditionTimer {
 /// The timers that a member runs before it yields to another cluster or starts a successor.
 #[derive(Debug, Default)]
 pub(super) struct Succession {
+    /// Runs while this node has neither a Raft leader nor a connected majority.
     stranded: ConditionTimer,
+    /// Runs while this node also meets every condition for starting a successor.
     supported: ConditionTimer,
 }
 

@@ -68,6 +68,7 @@ impl Strategy for Automatic {
             promotion.restart(cx);
         }
         let flow = keep_master(cx, plan, promotion, has_recovered).and_then(|()| {
+            // `true`: a report of the master role counts as the promotion.
             promotion.observe(cx, plan, true);
             match &rollback {
                 // A promotion that succeeds late is kept, unless the master is back.
@@ -99,6 +100,7 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
     match (has_recovered, may_be_promoted(cx, promotion)) {
         (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
         (true, None) => cx.wait(REEVALUATE_MS),
+        // No leader has sent a promotion, so there is nothing to roll back.
         (true, Some(false)) if plan.leader_generation <= 1 => {
             cx.close(plan, PlanOutcome::MasterReturned);
             Err(Stop::Wait)

@@ -91,9 +91,10 @@ pub(super) struct Context<'a> {
     pub(super) observations: &'a GroupObservations,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
-    /// See [`crate::observe::infrastructure::Infrastructure::slack_ms`].
+    /// The measured network and disk latency of one step. See [`crate::observe::infrastructure::Infrastructure::slack_ms`].
     pub(super) slack_ms: u64,
     pub(super) work: &'a mut Work,
+    /// The number of the last command sent, counted over all groups. It matches replies to commands.
     pub(super) last_command: &'a mut u64,
     pub(super) effects: &'a mut Vec<GroupsEffect>,
 }

@@ -52,8 +52,9 @@ const SLOW_POLL_MS: u64 = 25;
 pub(super) struct Coordinated {
     stage: Stage,
     promotion: Promotion,
-    /// For a master that returns after the fallback has promoted the replica.
+    /// Stops writes on a master that returns after the fallback has promoted the replica.
     revocation: Revocation,
+    /// After the hand-over, both servers disconnect their clients, end the pause and rewrite their files.
     releases: Releases,
     /// The ID of the replication stream that the master hands over.
     replid: Option<SmolStr>,
@@ -66,6 +67,7 @@ enum Stage {
     Ready,
     /// `FAILOVER TO` may have been sent: ask the master.
     Unknown {
+        /// If the master turns out not to be handing over, resume writes and give up instead of sending the command again.
         was_refused: bool,
     },
     Waiting(Waiting),

@@ -50,6 +50,7 @@ impl Strategy for Forced {
             revocation,
         } = self;
         revocation.observe(cx, plan, &promotion.replica);
+        // `true`: a report of the master role counts as the promotion.
         promotion.observe(cx, plan, true);
         let outcome = rollback.or_else(|| aborted(promote(cx, plan, promotion, revocation)))?;
         rollback::step(cx, plan, promotion, Some(revocation), outcome)

@@ -83,6 +83,7 @@ enum Due {
     Send(NodeId, u64, HostPort, Operation, Guard),
     /// The command has been sent, and reaches the server.
     Arrive(NodeId, u64, HostPort, Operation, Guard),
+    /// A proposal is committed. The flag is false if the proposer never gets the answer.
     Commit(NodeId, Proposer, Command, bool),
 }
 

@@ -28,6 +28,7 @@ const REPLY_TIMEOUT_MS: u64 = 15_000;
 #[derive(Debug, Default)]
 pub(crate) struct Reconciler {
     groups: BTreeMap<MasterName, Box<GroupReconciler>>,
+    /// The number of the last command sent, counted over all groups. It matches replies to commands.
     last_command: u64,
 }
 
@@ -104,6 +105,7 @@ impl Reconciler {
         time: (MonoTime, WallTime),
         effects: &mut Vec<GroupsEffect>,
     ) -> Option<MonoTime> {
+        // The replica's process as this node saw it, if it proposed a plan that already names the replica.
         let opened_with = node.groups.get_mut(name)?.own_plan.opened_with.take();
         let (mut cx, procedure) = self.context(node, name, time, effects)?;
         if opened_with.is_some() {
@@ -298,6 +300,7 @@ fn route(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>, reply: &R
     // If the server refuses to list or kill connections, only the guard protects it.
     let is_cut =
         matches!(reply.command.operation, Operation::CutConnections { .. }) && reply.result.is_answer();
+    // This node's own connections are closed first. With no unanswered command, those closed were the previous leader's.
     if is_cut && !cx.work.term.unanswered.remove(reply.server) {
         cx.work.term.predecessor_cut.insert(reply.server.clone());
     }

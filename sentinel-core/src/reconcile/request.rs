@@ -22,6 +22,7 @@ const MAX_PENDING_REQUESTS: usize = 16;
 /// A client's request that waits for fresh reports from the replicas.
 #[derive(Debug)]
 pub(super) struct PendingRequest {
+    /// Identifies the request in its answer.
     number: u64,
     requested: FailoverRequest,
 }
@@ -204,6 +205,7 @@ pub fn open(
         choice: requested
             .target
             .as_ref()
+            // Under `durability sync` the master itself may be named, but a plan can choose only a replica.
             .filter(|target| group.ledger.is_none() || **target != group.address)
             .map(named),
         at,

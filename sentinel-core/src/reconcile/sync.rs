@@ -292,6 +292,7 @@ impl SyncFailover {
         let mut next = match named_target(plan).filter(|_| accepts_loss(plan)) {
             Some(kept) => ledger.overridden(fenced.get(kept)?, fenced, &cx.group.address),
             None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
+            // `false`: an automatic failover need not keep the old master's unconfirmed writes.
             None => ledger.released(fenced, false).ok()?,
         };
         let allowed = |server: &HostPort| {
@@ -401,7 +402,8 @@ fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
     }
 }
 
-/// Whether every sync replica is fenced, destroyed, or so clearly unreachable that the master should vouch for it.
+/// Whether every sync replica is fenced, destroyed (it has no run ID), or so clearly unreachable that the fenced master's receipt
+/// should stand in for its own.
 fn is_sealed(cx: &Context<'_>, ledger: &Ledger) -> bool {
     ledger.replicas.iter().all(|(server, replica)| {
         replica.run_id.is_none()

@@ -33,6 +33,7 @@ pub(super) struct Work {
     /// Meaningful while a procedure runs.
     pub(super) term: LeaderTerm,
     pub(super) hold: Option<Box<super::steps::hold::ProxyHold>>,
+    /// The latest round of INFO requests to the replicas, which precedes a choice.
     pub(super) inquiry: Option<Inquiry>,
     pub(super) requests: Vec<PendingRequest>,
     /// This process has granted a request while no plan was open, and has not led a plan since.

@@ -1,6 +1,7 @@
 //! Merges the state that sentinels bring from another branch of this cluster. The Raft leader suspends repairs and failovers of the
 //! disputed masters meanwhile. This is the receiving side of R20 in docs/dev/MEMBERSHIP.md; `offer.rs` is the sending side.
 //!
+//! An offer is the state that such a sentinel sends, in numbered parts. Its statement is its description of itself.
 //! Two clusters are branches if an automatic recovery has left both running. A master is disputed if they disagree on its address.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,7 +59,7 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
     }
 }
 
-/// The cluster with precedence that manages a master.
+/// The cluster with precedence that has enabled failover for a master, which is what `true` in its `masters` means.
 fn manager<'a>(known: &Knowledge, reports: &'a Reports, master: &MasterName) -> Option<&'a KnownCluster> {
     let mut clusters = reports.clusters.iter();
     clusters.find(|other| other.masters.get(master) == Some(&true) && has_precedence(known, other))

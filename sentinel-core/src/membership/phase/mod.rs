@@ -33,7 +33,7 @@ pub(super) enum Phase {
 pub(super) struct Leaving {
     /// The phase that resumes if the store fails.
     previous: Box<Phase>,
-    /// The new cluster's first state already has this node's file.
+    /// The new cluster's first state already contains this node's configuration file, so no import is needed.
     has_file: bool,
 }
 
@@ -153,7 +153,7 @@ impl Phase {
         )
     }
 
-    /// The store has changed its cluster. Returns the new phase, and whether that cluster has this node's file.
+    /// The store has changed its cluster. Returns the new phase, and whether that cluster already contains this node's configuration.
     pub(super) fn arrive(mut self, raft: &RaftFacts) -> (Self, bool) {
         let mut request = std::mem::take(self.request());
         request.asked_at = None;

@@ -24,6 +24,7 @@ const SILENCE_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(in crate::membership) struct Unjoined {
     pub(super) request: JoinRequest,
+    /// Sends the state of this node's former cluster to be merged, before the node asks to join.
     pub(in crate::membership) offering: Offering,
     /// The other unjoined nodes.
     peers: BTreeSet<PublicKey>,

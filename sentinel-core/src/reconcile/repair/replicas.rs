@@ -208,6 +208,7 @@ pub(crate) fn announce_held(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
             }
             // Whether it would still lose data is not known.
             Need::Unknown | Need::Loading => {}
+            // `Some(None)` means that `+data-held` was published for it.
             _ if held.remove(replica) == Some(None) => cx.publish(EventName::DataHeldEnd, replica),
             _ => {}
         }

@@ -27,7 +27,7 @@ const RETRY_MS: u64 = 250;
 const REFUSED_RETRY_MS: u64 = 1_000;
 
 /// No server is attached while a plan replaces the master. Between plans, one is attached only after the ledger has changed.
-/// So a fenced server stays fenced for as long as the scope stays the same.
+/// So a fenced server stays fenced for as long as the scope stays the same. `Ledger` holds the ledger's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Plan { failover_epoch: u64, generation: u32 },
@@ -121,6 +121,7 @@ pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
 pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     for (replica, need) in needs {
         if matches!(need, Need::Demotion | Need::Correction) {
+            // `false`: without `CLIENT UNPAUSE`.
             replicas::send_replicaof(cx, replica, *need, false);
         } else if matches!(need, Need::Nothing | Need::Foreign) && cx.group.plan.is_none() {
             cx.work.repairs.attempts.remove(replica);

@@ -153,6 +153,7 @@ pub(crate) struct CatchUp {
     /// The server stopped taking writes between these two times.
     pub(crate) sent: MonoTime,
     pub(crate) answered: MonoTime,
+    /// The requested length of the pause.
     pub(crate) ms: u64,
     pub(crate) offset: u64,
     pub(crate) replid: Option<SmolStr>,

@@ -44,6 +44,7 @@ const TIMEOUT: Flow = Err(Stop::Abort(PlanOutcome::RevokeTimeout));
 pub(crate) struct Revocation {
     stage: Stage,
     pause: Pause,
+    /// When writes were paused, for the plan's timeline.
     pub(crate) revoked_at: Option<WallTime>,
     /// It was sent a command to become a replica.
     pub(crate) may_be_demoted: bool,

@@ -34,6 +34,7 @@ const FIRST_REPORT_MS: u64 = 1_000;
 #[derive(Debug)]
 pub(crate) struct Inquiry {
     pub(crate) since: MonoTime,
+    /// The replicas that have not replied yet.
     pub(crate) waiting: BTreeSet<HostPort>,
 }
 

@@ -62,6 +62,7 @@ pub(crate) fn conclusion(
         snapshot.update(report, None, cx.now);
     }
     let view = cx.view();
+    // `true` records the process as having been a master.
     Conclusion::SwitchTo {
         address,
         steps,
