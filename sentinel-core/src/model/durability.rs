@@ -268,6 +268,8 @@ impl Ledger {
                 offset: 0,
                 ..master.position.clone()
             }),
+            // A fork means that the process was promoted again, and no switch recorded the new ID. It still has every confirmed
+            // write, so its own position is a safe floor. The older entries do not cover writes under the new ID.
             Some(_) => self.floor = vec![master.position.clone()],
         }
     }

@@ -100,6 +100,7 @@ pub fn stand_in(
     connected: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
     let (of_repairer, _) = opinions.get(&repairer)?;
+    // `Foreign` means that the repairer does reach the master's address, and wants the server there replaced.
     if !of_repairer.down || of_repairer.class == EvidenceClass::Foreign {
         return None;
     }

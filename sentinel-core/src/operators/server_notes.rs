@@ -24,9 +24,11 @@ enum NoteKind {
     /// The master is parked. The field is a reachable server with more data, if any. `data-park no` then does not release the
     /// master, because its new writes would be lost when that server is promoted.
     Parked(Option<HostPort>),
+    /// Holds the reason, as `+data-held` words it.
     Protected(&'static str),
     /// A `FAILOVER` command on the master blocks its writes.
     HandingOver,
+    /// An unrelated server is at a replica's address.
     Foreign,
     /// An unrelated server is at the master's address, and no replica can replace it.
     ForeignMaster,

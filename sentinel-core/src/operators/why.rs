@@ -213,6 +213,7 @@ impl GroupsCore {
     }
 
     /// The first obstacle, in the order in which the rules are applied.
+    /// `subject` has the observations with the master down: the actual ones, or a copy with a simulated crash.
     fn first_obstacle(
         &self,
         group: &Group,
@@ -305,6 +306,7 @@ impl GroupsCore {
                 Some(group.options.data_grace_ms.saturating_sub(group.lineage.held_ms))
             }
             Delay::AnotherMaster(_) => {
+                // `true` assumes that the second master has replicas, which gives the longest wait.
                 let at = crate::observe::repair_delay::enabled_at(
                     group,
                     observations.config_since,

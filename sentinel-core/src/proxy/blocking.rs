@@ -21,6 +21,7 @@ pub(super) enum Timeout {
 pub(super) struct Blocking {
     name: Vec<u8>,
     arguments: Words,
+    /// The index of the timeout in `arguments`.
     timeout_at: usize,
     is_in_seconds: bool,
     /// 0 means no timeout.

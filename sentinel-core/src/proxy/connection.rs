@@ -8,6 +8,8 @@
 //! did not run. Otherwise the command's reply goes to the client, and the command is not resent.
 //!
 //! Once requests and replies can no longer be matched, as after `SUBSCRIBE`, the bytes are only *copied* and the connection never moves.
+//!
+//! `memory` is what all of the proxy's connections share: the scripts to load on a new server, and the targets of tracking redirects.
 
 use sentinel_proto::resp::{Malformed, RequestScanner, Scanned};
 
@@ -37,6 +39,7 @@ pub struct Connection {
     is_watching: bool,
     settings: History,
     scripts: Scripts,
+    /// A request of the client has been forwarded, so attaching to another server counts as a move.
     has_forwarded: bool,
     has_moved: bool,
     has_quit: bool,
@@ -346,6 +349,7 @@ impl Connection {
     fn expect_scan(&mut self, cursor: Option<u64>) -> Expected {
         match cursor {
             Some(0) => Expected::Cursor,
+            // The cursor came from this server, so the scan may continue even after a move.
             Some(_) if cursor == self.server.cursor => {
                 self.pinned.get_or_insert(Reason::Scan);
                 Expected::Cursor
@@ -509,6 +513,7 @@ impl Connection {
             }
             Expected::Script(script) | Expected::QueuedScript(script) => {
                 match is_queued || matches!(reply.first(), Some(b'-' | b'!')) {
+                    // `EVALSHA`, which has no body, has proved that the server lacks the script.
                     true if script.bytes() == 0 && reply.starts_with(b"-NOSCRIPT") => {}
                     true => scripts.mark_uncertain(script, memory),
                     false => scripts.confirm(script, memory),
@@ -527,6 +532,7 @@ impl Connection {
         Ok(())
     }
 
+    /// Ends the reply to a blocking command. Returns whether it has released a withheld reply to the client.
     fn end_blocking(
         &mut self,
         command: Option<Box<Blocking>>,

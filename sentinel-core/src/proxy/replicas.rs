@@ -20,6 +20,7 @@ pub struct Report {
 /// Whether the log allows clients on a replica. A failover reattaches every replica, which closes its clients.
 #[must_use]
 pub fn is_in_service(group: &Group, replica: &HostPort, run_id: &str, now: WallTime) -> bool {
+    // The `drain` command marks a server that is about to be stopped.
     let mark = group
         .draining
         .as_ref()

@@ -28,7 +28,9 @@ pub(super) enum Unblock {
 pub(super) enum Delivery {
     #[default]
     Forwarded,
+    /// A RESP3 push, which is forwarded but answers no request.
     Push,
+    /// The reply to one of the proxy's own requests, which the client never sees.
     Hidden,
     /// An error that may be the result of the proxy's `CLIENT UNBLOCK`.
     Withheld,

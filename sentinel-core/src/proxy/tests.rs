@@ -125,6 +125,7 @@ struct Run {
     unsent: Vec<u8>,
     received: Vec<u8>,
     is_held: bool,
+    /// `Some(None)` once `CLIENT UNBLOCK` is sent, and `Some(Some(was_blocked))` once the server has run it.
     unblock: Option<Option<bool>>,
     config_epoch: u64,
 }

@@ -1,5 +1,8 @@
 //! Implements data rule 4: a server is not overwritten while it has data that no failover wrote off. Instead it is *protected*:
 //! parked as a read-only replica of an unreachable address until an operator sends `ACCEPT-LOSS`. See `docs/DATA.md`.
+//!
+//! A failover *writes off* the writes that its new master lacks: they count as lost, and may be overwritten. The *tip* is the end of
+//! the committed replication history.
 
 use sentinel_proto::HostPort;
 

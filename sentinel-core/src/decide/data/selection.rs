@@ -224,6 +224,7 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_up_to_date) {
         return Vec::new();
     }
+    // A candidate that restarted with data suggests that the other servers are persistent too.
     let all_persist = candidates
         .iter()
         .any(|x| view.has_restarted(x) && view.has_data(x));
@@ -244,9 +245,11 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
     narrow(&mut pool, |x, _| successor(view) == Some(x));
     if !view.are_rules_off() {
         narrow(&mut pool, |x, _| has_more_than_master(view, x));
+        // Avoid replicas that have copied an unrelated master.
         narrow(&mut pool, |x, _| {
             !is_unrelated(view, &view.group.address) || !view.is_streaming(x)
         });
+        // A replica that fell out of sync must have everything that the in-sync ones have.
         narrow(&mut pool, |x, all| {
             let mut in_sync = all.iter().filter(|y| view.stayed_in_sync(y));
             view.stayed_in_sync(x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
@@ -262,6 +265,7 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
         let is_comparable =
             |x: &&HostPort| view.stayed_in_sync(x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
         if !pool.iter().all(is_comparable) {
+            // Without comparable offsets, prefer a process that kept running, then one recorded as in sync, then more keys.
             let rank = |x: &HostPort| {
                 let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
                 (

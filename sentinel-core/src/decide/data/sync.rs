@@ -3,6 +3,9 @@
 //!
 //! A failover chooses by the receipts of parked servers. The same choice made from the monitors' reports is a forecast: it
 //! decides whether a failover is worth opening, and is what `why` shows.
+//!
+//! `ledger.released(&servers, false)` is the ledger without its sync replicas, with the floor raised to cover what they may have
+//! confirmed. The `false` means that the master's unconfirmed writes need not be kept.
 
 use std::cmp::Reverse;
 
@@ -217,6 +220,7 @@ pub(crate) fn requested(
 ) -> Result<HostPort, NoChoice> {
     let (servers, master) = (reported(view), &view.group.address);
     let is_planned = is_serving(view, ledger);
+    // With `ACCEPT-LOSS`, the floor is not checked, and even the master may be named.
     match &requested.target {
         _ if requested.coordinated => return Err(NoChoice::Coordinated),
         Some(target) if !view.group.has_server(target) || target == master && !requested.accept_loss => {

@@ -46,6 +46,7 @@ pub struct GroupView<'a> {
     /// The committed history, plus the forks that the servers show.
     pub(super) chain: Cow<'a, IdChain>,
     pub(super) redis_sentinel: Option<&'a RedisSentinel>,
+    /// How much of `data-grace` has been spent waiting for unreachable servers.
     waited_ms: u64,
     pub(super) now: MonoTime,
     pub(super) wall: WallTime,
@@ -113,6 +114,7 @@ impl<'a> GroupView<'a> {
         let snapshot = self
             .snapshot(server)
             .filter(|snapshot| !(snapshot.is_unsynced && snapshot.is_empty))?;
+        // After a restart, only a snapshot or a new sync restores a position; an AOF does not.
         let has_history = match self.has_restarted(server) && !snapshot.memory.was_linked {
             true => !snapshot.has_aof && (snapshot.offset > Some(0) || self.chain.knows(&snapshot.id)),
             false => true,
@@ -233,6 +235,7 @@ impl<'a> GroupView<'a> {
             _ => return false,
         };
         let failed_at = match self.last_snapshot(master) {
+            // The replica has already copied the restarted master.
             Some(new) if self.has_restarted(master) && new.id == snapshot.id && new.follows.is_none() => {
                 return false;
             }

@@ -26,12 +26,14 @@ pub struct GroupsCore {
     pub(crate) has_majority: bool,
     pub(crate) connected: BTreeSet<NodeId>,
     pub(crate) infrastructure: crate::observe::infrastructure::Infrastructure,
+    /// Since when all expected sentinels have been connected.
     pub(crate) presence: Presence,
     /// The highest failover epoch proposed. Proposals for several groups may be in flight at once.
     pub(crate) proposed_epoch: u64,
     pub(crate) probe_levels: ProbeLevels,
     pub(crate) tilt: Tilt,
     pub(crate) times: Times,
+    /// Set by `SENTINEL SIMULATE-FAILURE`.
     pub(crate) armed_crashes: BTreeSet<Crash>,
     /// Groups whose proposals were applied at an index that this core has not seen yet.
     pub(crate) awaiting_apply: BTreeMap<u64, Vec<MasterName>>,

@@ -11,10 +11,13 @@ use crate::time::MonoTime;
 /// The state of the digest exchange.
 #[derive(Debug, Default)]
 pub(crate) struct Refresh {
+    /// When to send the next digest, or to resend the opinions.
     pub(crate) due: MonoTime,
+    /// Alternates at each refresh, to select which half of the healthy groups is resent.
     pub(crate) is_odd_turn: bool,
     /// The hash of this node's opinions that each peer last echoed, and when.
     pub(crate) echoes: BTreeMap<NodeId, (u64, MonoTime)>,
+    /// At the last refresh, every connected peer had echoed this node's current hash.
     pub(crate) was_echoed: bool,
     /// The hash of each sentinel's opinions, cached until one of them changes.
     pub(crate) hashes: BTreeMap<NodeId, u64>,

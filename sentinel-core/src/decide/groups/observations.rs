@@ -34,7 +34,7 @@ pub struct GroupObservations {
     pub instances: Instances,
     /// A master's address, and the replicas that it lists.
     pub(crate) listed: Option<(HostPort, Listing)>,
-    /// See [`super::GroupsInput::Surveyed`].
+    /// The last regular check of the servers under `durability sync`: whether the guarantee was in force then, and the findings.
     pub surveyed: (bool, Vec<Finding>),
     /// The last opinion of each sentinel, including this one.
     pub opinions: Opinions,

@@ -10,9 +10,11 @@ use crate::time::MonoTime;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OdownState {
     agreeing: u32,
+    /// When the first sentinel reported the master down.
     first_down: Option<WallTime>,
     reached_since: Option<MonoTime>,
     since: Option<MonoTime>,
+    /// The start of ODOWN on the wall clock, for the timeline.
     at: Option<WallTime>,
 }
 
@@ -44,6 +46,7 @@ impl OdownState {
             .collect()
     }
 
+    /// Takes a new count of the opinions. `is_suspected`: at least one sentinel reports the master down.
     pub(crate) fn count(&mut self, tally: &Tally, is_suspected: bool, now: MonoTime, wall: WallTime) {
         self.agreeing = tally.agreeing;
         // A suspicion that has passed is not the beginning of the next failover.

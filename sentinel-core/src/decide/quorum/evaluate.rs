@@ -80,6 +80,7 @@ impl GroupsCore {
             let before = observations.opinions.insert(self.me, (opinion.clone(), now));
             self.refresh
                 .note_opinion(me, &opinion, before.as_ref().map(|(before, _)| before));
+            // A peer has just reported the master down. If this node disagrees, it says so even though its opinion is unchanged.
             let contradicts = observations.evaluation.complete(now) && !opinion.down;
             if contradicts || before.is_none_or(|(before, _)| differs(&before, &opinion)) {
                 changed.push(opinion);
@@ -152,6 +153,7 @@ impl GroupObservations {
     }
 
     /// The next time at which the group needs an evaluation without any input, apart from its regular schedule.
+    /// `leads`: this node is the Raft leader. `is_idle`: the reconciler has no work for the group.
     pub(crate) fn next_evaluation(&self, leads: bool, is_idle: bool, now: MonoTime) -> Option<MonoTime> {
         let times = [
             (leads && self.odown.since().is_some() && !self.probing.is_deferred()).then(|| now.plus(50)),

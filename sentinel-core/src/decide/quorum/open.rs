@@ -242,6 +242,7 @@ pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, n
             .instances
             .get(&group.address)
             .is_some_and(gets_replies)
+        // `true`: the master replies to a sentinel, namely this one.
         && linked_replica(&observations.replicas(group), &group.address, true, recent).is_some()
 }
 
@@ -273,6 +274,7 @@ pub(crate) const RETURN_NOTICED_MS: u64 = 1_000;
 /// Within this time every sentinel notices that a master does not answer.
 const NOTICED_MS: u64 = 500;
 
+/// The failover leader, and the selection of a replica; `None` leaves the selection to that leader.
 pub(crate) type Decision = (NodeId, Option<Selection>);
 
 /// The sentinels, as this node sees them.

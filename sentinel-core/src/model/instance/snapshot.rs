@@ -103,6 +103,7 @@ pub struct Memory {
     pub(crate) ready_at: MonoTime,
     pub(crate) was_loading: bool,
     pub(crate) had_data: bool,
+    /// It was seen to save a snapshot, or started from one.
     pub(crate) has_saved: bool,
     pub(crate) was_linked: bool,
     /// The master that it last had, linked or not.
@@ -111,6 +112,7 @@ pub struct Memory {
     pub(crate) unwritten: Option<ChangeMark>,
     /// Its last reply on an earlier connection.
     pub(crate) answered_at: MonoTime,
+    /// When the previous process at this address last answered.
     pub(crate) predecessor_seen: Option<MonoTime>,
     pub(crate) predecessor_had_backlog: Option<bool>,
     /// It was already running while its predecessor answered.
@@ -119,6 +121,7 @@ pub struct Memory {
     pub rate: u64,
     /// The mean growth; 0 until it has been monitored for long enough.
     pub mean_rate: u64,
+    /// The offset and time at which the current measurement of `mean_rate` began.
     mean_since: Option<(u64, MonoTime)>,
 }
 
@@ -150,6 +153,7 @@ impl Start {
             _ if info.is_empty() => Self::Empty,
             Some(1..) => Self::WithData,
             Some(0) if !has_aof && info.libraries.unwrap_or(0) == 0 => Self::Empty,
+            // The AOF was empty at the start or, without an AOF, the writes since the last save could account for every key.
             _ if has_aof && info.aof_base_size == Some(0) => Self::PossiblyEmpty,
             _ if !has_aof && info.keys > Some(0) && info.rdb_changes_since_last_save >= info.keys => {
                 Self::PossiblyEmpty
@@ -232,6 +236,7 @@ impl ServerSnapshot {
         self.follows = follows.filter(|_| is_replica);
         self.is_linked =
             is_replica && info.master_link_up == Some(true) && info.master_sync_in_progress != Some(true);
+        // Redis reports an offset of 1 for a replica that has neither a master connection nor a cached one.
         self.is_unsynced = is_replica && !self.is_linked && info.slave_repl_offset == Some(1);
         self.former = Position::before(info);
         self.has_backlog = info.repl_backlog_active;

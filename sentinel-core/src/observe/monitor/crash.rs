@@ -17,6 +17,7 @@ pub(super) enum CrashEvidence {
     Closed,
     /// No attempt has been accepted since then. This is when the first began.
     Unaccepted(MonoTime),
+    /// No attempt was accepted within the limit, so the master counts as crashed.
     Complete,
 }
 
@@ -59,6 +60,7 @@ impl CrashEvidence {
     pub(super) fn failed(&mut self, failure: LinkFailure, limit: Limit, now: MonoTime) {
         use LinkFailure as F;
         *self = match (*self, failure) {
+            // A hung handshake or a rejected login shows a running process, and a local fault shows nothing.
             (Self::None, _) | (_, F::HandshakeTimeout | F::Auth | F::OurFault) => Self::None,
             // A dying process may accept one last connection, so the time starts again.
             (_, F::Closed | F::Protocol) => Self::Closed,

@@ -49,6 +49,7 @@ enum State {
 #[derive(Debug)]
 pub(super) struct Link {
     state: State,
+    /// Numbers the connection, so that inputs from an earlier one are ignored.
     generation: u64,
     /// The highest generation so far. An overdue link that replies takes its own generation back.
     newest_generation: u64,
@@ -260,6 +261,7 @@ impl Link {
     ) {
         if let Some(reason) = failure.os_error_text().filter(|_| !self.is_failure_published) {
             self.is_failure_published = true;
+            // `false` selects the event of the command link, not that of the Pub/Sub link.
             let event = Event::link_failed(&server.instance_ref(), false, reason);
             effects.push(MonitorEffect::Event(event));
         }

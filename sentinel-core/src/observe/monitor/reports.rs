@@ -47,7 +47,9 @@ pub(super) struct Reports {
     answered_probe: Option<MonoTime>,
     /// The server made its last report after this time, however much later it was read.
     report_asked: MonoTime,
+    /// The last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
     no_hand_over_after: Option<MonoTime>,
+    /// `replica_announced` of the last full `INFO`.
     announced: bool,
 }
 

@@ -191,6 +191,7 @@ fn cannot_confirm(group: &Group, servers: &[Surveyed]) -> bool {
             Some(true) => !master.attached.is_empty(),
             _ => replica.master_link_down_since_s >= limit_s,
         };
+        // A replica whose master port is 0 is parked, so its link is down on purpose.
         is_link_dead && replica.master_sync_in_progress == Some(false) && replica.master_port != Some(0)
     };
     master.role == Some(ReportedRole::Master)
