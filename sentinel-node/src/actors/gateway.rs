@@ -67,6 +67,7 @@ struct Entries(Vec<(Applied, Option<NodeId>)>);
 /// One notification to the actors, which may cover several entries.
 #[derive(Debug, Default)]
 struct Notice {
+    /// This node's new Raft ID, if it has changed.
     identity: Option<NodeId>,
     applied: Option<StateApplied>,
     /// Groups that changed since the previous notification.

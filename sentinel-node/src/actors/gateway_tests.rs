@@ -16,6 +16,7 @@ enum Recorded {
     Script(String),
     Supervisor(u64),
     Quorum(u64),
+    /// The Raft leader, and whether this node has a majority.
     Raft(Option<NodeId>, bool),
     /// A new Raft ID, sent to the quorum actor.
     Identity(NodeId),
@@ -166,7 +167,7 @@ fn run(recovered: State, entries: Vec<Applied>) -> Vec<Recorded> {
     run_as(recovered, ME, entries.collect(), 1)
 }
 
-/// Like `run`, with this node's Raft ID given for each entry. Up to `os_error_text` entries arrive together.
+/// Like `run`, with this node's Raft ID given for each entry. Up to `batch_size` entries arrive together.
 fn run_as(
     recovered: State,
     me: NodeId,

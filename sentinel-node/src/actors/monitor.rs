@@ -60,6 +60,7 @@ pub struct Monitor {
     snapshot: Arc<ArcSwap<InstanceView>>,
     timer: Timer,
     reconf_flag: Option<Reconf>,
+    /// The replicas that the server listed, until the quorum actor has been sent them.
     unsent_listing: Option<Box<Listing>>,
     needs_report: bool,
     /// A hello that waits until the server confirms its role. On a manually promoted replica, PUBLISH would count as a write.

@@ -48,6 +48,7 @@ pub struct PeersPorts {
 #[rtype(result = "()")]
 enum Notice {
     Input(Box<GroupsInput>),
+    /// A sentinel became subjectively down (`true`), or is back.
     Sdown(Member, bool),
     Changed,
 }

@@ -279,6 +279,8 @@ impl Supervisor {
         self.hello_links.insert(name.clone(), listener);
     }
 
+    /// Publishes on one connected replica in rotation, or on all if `everywhere`. `master_as_fallback` allows the master when no
+    /// replica is connected. With both flags, isolated servers are added, and so is the master if `on_master`.
     fn publish_hello(
         &mut self,
         group: &Group,

@@ -44,6 +44,7 @@ fn find_group<'r>(reader: &'r Reader<'_>, name: &str) -> Result<&'r Arc<Group>, 
     reader.group(name).ok_or_else(ErrorReply::no_such_master)
 }
 
+/// Implements `READABLE`: a proxy lists the replicas that it reads from in `used`, and asks which it may use.
 fn readable(context: &Context, client: u64, name: &str, used: &[HostPort]) -> Result<Frame, ErrorReply> {
     let reader = reader(context);
     let report = reader.readable(find_group(&reader, name)?, (client, used), context.clock.wall());
@@ -137,7 +138,7 @@ fn discover(context: &Context, name: Option<&str>) -> Action {
     }
 }
 
-/// The address of one master, or the list of all.
+/// The address of one master, or the list of all. `is_fresh` says whether a majority has recently confirmed the state.
 pub(super) fn discovery_reply(
     context: &Context,
     (is_fresh, state): (bool, &sentinel_core::commit::State),

@@ -108,6 +108,7 @@ impl Session {
     pub(crate) fn may_listen(&self) -> bool {
         let mut channels = self.channels.iter();
         let mut patterns = self.patterns.iter();
+        // The flag says whether the name is a pattern.
         channels.all(|channel| self.user.may_listen(channel, false))
             && patterns.all(|pattern| self.user.may_listen(pattern, true))
     }

@@ -53,7 +53,9 @@ pub struct Resolver {
 struct Shared {
     snapshot: ArcSwap<Snapshot>,
     changes: watch::Sender<()>,
+    /// `resolve-hostnames`.
     accepts: AtomicBool,
+    /// `announce-hostnames`.
     announces: AtomicBool,
     clock: Option<SharedClock>,
 }

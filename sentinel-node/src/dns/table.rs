@@ -98,6 +98,7 @@ impl Snapshot {
 /// A lookup that is queued or running.
 #[derive(Debug, Default)]
 struct Pending {
+    /// Distinguishes this lookup's timeout from that of an earlier one for the same host.
     number: u64,
     waiting: Vec<oneshot::Sender<Vec<IpAddr>>>,
 }
@@ -270,6 +271,7 @@ impl Table {
         }
     }
 
+    /// `changed` means that the addresses have changed, and not only the status of a lookup.
     fn publish(&mut self, changed: bool) {
         let before = self.shared.snapshot.load();
         let names = if changed {

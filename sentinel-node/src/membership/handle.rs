@@ -255,7 +255,7 @@ impl MembersHandle {
     }
 }
 
-/// Repeats a failing attempt until about `patience` has passed.
+/// Repeats a failing attempt until about `limit` has passed.
 async fn retried<T, F: Future<Output = Result<T, ControlError>>>(
     limit: Duration,
     attempt: impl Fn() -> F,

@@ -1,4 +1,7 @@
 //! Converts peer events and hello messages to inputs for the membership core, and queues them for its task.
+//!
+//! A *statement* is a peer's description of its identity, cluster and masters. *Support* is its consent or objection to this
+//! node rebuilding a cluster that has lost its majority.
 
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The task that feeds the membership core with inputs and runs its effects.
+//!
+//! A *statement* is a sentinel's description of its identity, cluster and masters. *Support* is consent or an objection to a
+//! peer's automatic recovery. An *offer* hands a former cluster's state to the cluster that this node joins.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -401,6 +404,8 @@ impl Task {
         }
     }
 
+    /// Publishes a hello on one replica, or on all if `everywhere`. `on_master` adds the master, and `master_as_fallback` allows
+    /// it when no replica is connected.
     fn publish(
         &self,
         master: &MasterName,

@@ -79,6 +79,7 @@ impl Operations {
             ..starting
         };
         let role = boot_role(group, starting, &running);
+        // The core expresses "parked" as a replica of the server's own address.
         let is_parked = role == BootRole::ReplicaOf(server.clone());
         Ok(BootAnswer {
             master: group.name.clone(),

@@ -49,6 +49,7 @@ impl Operations {
             Some(view.info_text.as_ref().filter(|_| is_fresh)?.report())
         };
         let write = match server {
+            // Only `durability sync` has a ledger. The override promotes a server even if it lacks confirmed writes.
             _ if group.ledger.is_some() => Write::Override(master, server),
             Some(target) if !self.view.resolver.same(&group.address, &target) => Write::Failover(
                 master,

@@ -16,8 +16,8 @@ use crate::views::instances::Reader;
 use crate::views::view::ReportedRole;
 
 impl Operations {
-    /// Says whether the server may be stopped. Unless this is a `dry_run`, marks it as draining, and starts a failover if it is the
-    /// master. The caller asks again until it may stop.
+    /// Says whether the server may be stopped. Unless this is a `dry_run`, marks it in the log as draining (about to be stopped),
+    /// and starts a failover if it is the master. The caller asks again until it may stop.
     pub(crate) async fn drain(
         &self,
         by: Attribution,
@@ -71,6 +71,7 @@ impl Operations {
         }
         let Some(target) = successor else {
             if supports_marks && state.may_stop() {
+                // Let the proxies move their readers off this replica first.
                 self.view.replica_users.wait_unused(server).await;
             }
             // Evaluate again: only now are all drain marks visible that were committed before this one.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// Returns the connection to evict, or `None` if both `total` and `per_ip` are respected. `present` is in order of arrival.
+/// Returns the ID to evict, or `None` if both `total` and `per_ip` are respected. `connections` is in order of arrival.
 pub(super) fn choose_eviction(connections: &[(u64, IpAddr)], total: usize, per_ip: usize) -> Option<u64> {
     let mut counts: BTreeMap<IpAddr, usize> = BTreeMap::new();
     for (_, ip) in connections {

@@ -60,6 +60,7 @@ pub(super) enum Note {
     },
     /// The peer asks to join.
     AskedJoin { connection: u64, cluster_id: u64 },
+    /// The peer offers the state of a cluster that it has left, or acknowledges this node's offer.
     Merge {
         connection: u64,
         message: sentinel_proto::peer::MergeMessage,
@@ -102,6 +103,7 @@ struct Connection {
 /// Where a key is reached, as far as known.
 struct Location {
     address: HostPort,
+    /// Identifies the run of the peer's process that had this address.
     boot: u64,
 }
 

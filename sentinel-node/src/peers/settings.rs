@@ -85,6 +85,7 @@ impl Default for PeerTiming {
 /// The cluster's credentials, as in Redis Sentinel: `sentinel-user` and `sentinel-pass`, or else `requirepass`.
 #[derive(Clone, Default)]
 pub struct PeerSecret {
+    /// `sentinel-user` and `sentinel-pass`.
     sentinel: Option<(Option<String>, String)>,
     requirepass: Option<String>,
 }

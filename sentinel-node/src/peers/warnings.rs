@@ -14,6 +14,7 @@ const FORGET_AFTER_MS: u64 = 600_000;
 pub(super) struct Warnings {
     logged: BTreeSet<(String, String)>,
     since: MonoTime,
+    /// `MAX` was reached, and the notice about suppressed messages has been logged.
     full: bool,
 }
 

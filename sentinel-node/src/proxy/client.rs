@@ -40,6 +40,7 @@ pub(super) struct Frontend {
     pub(super) sessions: watch::Receiver<Offer>,
     /// How long a client waits for a master.
     pub(super) master_wait: Duration,
+    /// `--close-on-switch`: clients are closed instead of moved when the master changes.
     pub(super) closes_on_switch: bool,
     pub(super) gate: Rc<Gate>,
     pub(super) clock: SystemClock,
@@ -53,6 +54,7 @@ pub(super) struct Target {
 }
 
 impl Frontend {
+    /// `is_reader` means that the client connected to `--replica-listen`.
     pub(super) async fn serve(
         self: Rc<Self>,
         stream: TcpStream,
@@ -123,6 +125,7 @@ impl Frontend {
                 End::ServerLost(_) if client.connection.has_quit() => return Ok(()),
                 End::ServerLost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
                 End::ServerLost(reason) => {
+                    // `true` assumes that the next server has the clients' Lua scripts. `attach` checks that.
                     reason.or(client.connection.obstacle(&self.servers.memory.borrow(), true))
                 }
             };

@@ -46,6 +46,7 @@ pub(super) fn down_after(routes: &watch::Receiver<Option<Route>>) -> Duration {
 pub(super) struct Servers {
     pub(super) upstream: Upstream,
     pub(super) routes: watch::Receiver<Option<Route>>,
+    /// The clients' Lua scripts, and the targets of their tracking redirects.
     pub(super) memory: RefCell<Memory>,
     /// The proxy listens beyond loopback.
     pub(super) is_exposed: bool,

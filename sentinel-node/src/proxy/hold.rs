@@ -29,9 +29,11 @@ const LEASE: Duration = Duration::from_millis(HOLD_LEASE_MS);
 /// Tells the connections to pause, and counts those that are still draining.
 #[derive(Default)]
 pub(super) struct Gate {
+    /// The number of sentinels whose hold is in force.
     holds: Cell<usize>,
     is_stopping: Cell<bool>,
     changed: Notify,
+    /// The number of connections with unfinished commands. A hold is drained when this is zero.
     draining: Cell<usize>,
     drained: Notify,
 }
@@ -165,6 +167,7 @@ impl HoldPoller {
                 continue;
             }
             let field = |index: usize| u64::try_from(reply.elements()?.get(index)?.as_i64()?).ok();
+            // A hold's number is its failover epoch, and 0 means no hold. The same number again renews the hold.
             let (number, config_epoch) = field(0).zip(field(1)).context("its answer is not a hold")?;
             if std::mem::replace(last_hold, number) == number {
                 hold.iter_mut().for_each(|hold| hold.renewed_at = Moment::now());

@@ -22,6 +22,7 @@ pub(super) struct Replica {
     pub(super) handshakes: Rc<Handshakes>,
     /// It takes new clients. Otherwise its clients leave if they can.
     is_open: Cell<bool>,
+    /// It has loaded all Lua scripts that the proxy remembers for its clients.
     pub(super) has_scripts: Cell<bool>,
     clients: Cell<usize>,
     gauge: metrics::Gauge,
@@ -47,6 +48,7 @@ impl Drop for Lease {
 pub(super) struct Pool {
     /// The least recently chosen first.
     replicas: RefCell<Vec<Rc<Replica>>>,
+    /// When a replica last opened.
     grown_at: Cell<Option<Moment>>,
     /// Notified when a replica opens or closes.
     pub(super) changed: Notify,

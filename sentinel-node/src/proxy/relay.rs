@@ -2,6 +2,8 @@
 //!
 //! Requests wait during a planned failover (see `hold`). Under `durability sync`, replies wait for a barrier, which confirms
 //! that a replica has the writes (see `control`).
+//!
+//! `memory` is what the proxy remembers across clients: their Lua scripts, and the targets of tracking redirects.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -150,18 +152,22 @@ struct Relay<'a> {
     front: &'a Frontend,
     requests: Outbox,
     sending: Sending,
+    /// The replica that counts this client. `None` on the master.
     lease: Option<&'a Lease>,
+    /// New requests wait: for a planned failover, or until the client has moved to another server.
     is_held: bool,
     /// Under `async`, the first reply waits for this. It runs alongside the first request, so it adds no round trip.
     role_check: Option<LocalBoxFuture<'a, bool>>,
-    /// The client's replies wait for this.
+    /// The client's replies wait for this barrier, or for the role check. A result of `false` closes the client.
     barrier: Option<LocalBoxFuture<'a, bool>>,
+    /// A running `CLIENT UNBLOCK`. It yields whether the client was blocked, or `None` if the server could not be asked.
     unblock: Option<LocalBoxFuture<'a, Option<bool>>>,
     unblock_attempts: u32,
     /// The client is closed once it has its replies.
     closing: Option<Reason>,
     /// Ends a connection whose requests have ended, or that is idle during a shutdown.
     timer: Option<Pin<Box<Sleep>>>,
+    /// Makes a hold wait for this client's unfinished commands and unconfirmed replies.
     draining: Option<Draining<'a>>,
 }
 
@@ -189,6 +195,7 @@ impl Relay<'_> {
             }
         }
         let connection = &self.client.connection;
+        // A hold also waits for replies behind a barrier, unless this connection's bytes are only copied, so that it cannot move.
         let is_draining = connection.is_draining() || self.barrier.is_some() && connection.is_counting();
         if is_draining != self.draining.is_some() {
             self.draining = is_draining.then(|| gate.draining());
@@ -220,6 +227,7 @@ impl Relay<'_> {
             client.connection.resumed();
             self.unblock_attempts = 0;
         }
+        // `true` assumes that the next server has the scripts, which `is_leaving` has checked.
         is_leaving
             && !is_switching
             && client.replies.bytes.is_empty()
@@ -312,6 +320,7 @@ impl Relay<'_> {
             return Poll::Ready(Err(self.lost()));
         };
         self.closing = taken.err();
+        // `Ok(false)` means that these replies need no barrier. `Err` closes the client, but its last replies still need one.
         if self.session.has_barriers && taken != Ok(false) && !replies.bytes.is_empty() {
             self.barrier = Some(self.session.confirm().boxed_local());
         } else if !replies.bytes.is_empty() {

@@ -30,6 +30,7 @@ pub(super) struct Replicas {
     pub(super) master: MasterName,
     pub(super) servers: Rc<Servers>,
     pub(super) pool: Rc<Pool>,
+    /// `--replica-max-lag`, in bytes.
     pub(super) max_lag: u64,
     /// Keyed by sentinel address.
     pub(super) reports: RefCell<BTreeMap<String, Report>>,
@@ -109,6 +110,7 @@ impl Replicas {
     }
 
     async fn serve(&self, name: &HostPort, route: &Route, dropped: &CancellationToken) -> Result<()> {
+        // `true`: the server must answer as a replica.
         let mut control = self.servers.control(&name.to_string(), true).await?;
         let (session, requests) = control.session(route, CancellationToken::new());
         let replica = self.pool.add(name, session);

@@ -56,6 +56,7 @@ impl Session {
         self.request(Request::Scripts).await
     }
 
+    /// Sends `CLIENT UNBLOCK`. Returns whether that client was blocked, or `None` if the command failed.
     pub(super) async fn unblock(&self, id: u64) -> Option<bool> {
         self.request(|done| Request::Unblock(id, done)).await
     }

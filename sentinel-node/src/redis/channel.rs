@@ -12,8 +12,10 @@ pub(super) struct Relayed {
     /// The probe connection that must carry them. `None` means the current one.
     pub(super) generation: Option<u64>,
     pub(super) request: Vec<u8>,
+    /// The number of commands in `request`, and so of replies to collect.
     pub(super) count: usize,
     pub(super) replies: Vec<Frame>,
+    /// Receives the generation of the connection that was used, and the replies.
     pub(super) answer: oneshot::Sender<(u64, Vec<Frame>)>,
 }
 

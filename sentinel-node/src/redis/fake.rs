@@ -127,7 +127,7 @@ impl Reports {
         in_time(self.inputs.recv()).await.unwrap()
     }
 
-    /// The next event, skipping the `Local` event with which each connection starts.
+    /// The next event, skipping the `LocalIp` event with which each connection starts.
     pub(super) async fn hello_event(&mut self) -> HelloEvent {
         loop {
             match in_time(self.hello_events.recv()).await.unwrap() {

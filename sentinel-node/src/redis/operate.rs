@@ -46,6 +46,7 @@ async fn run(channel: &mut Channel, settings: &LinkSettings, operation: &Operati
             }
             read_replication(channel, settings).await
         }
+        // `Release` ends the write pause, and writes must not resume on a second master.
         Operation::Release { demoted: true } => match read_role(channel, settings).await? {
             OperationResult::Done {
                 role: Some(RoleReport::Master { .. }),

@@ -57,7 +57,7 @@ pub(super) async fn run_recheck(
         OperationResult::Done {
             report: Some(report), ..
         } => recheck.check(&report).map_err(OperationResult::Unfit),
-        // The recheck is skipped if the user may not run INFO.
+        // The recheck is skipped if the user may not run INFO, except for a strict (`durability sync`) change.
         OperationResult::Refused(error)
             if error.starts_with("NOPERM") && recheck.condition != Condition::Strict =>
         {
