@@ -374,12 +374,9 @@ pub(super) fn reset(words: &[Bytes]) -> Parsed {
 }
 
 pub(super) fn info_cache(words: &[Bytes]) -> Parsed {
-    let mut names: Vec<String> = Vec::new();
-    for name in rest(words, 2).iter().map(|word| text(word)) {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
+    let mut seen = std::collections::BTreeSet::new();
+    let mut names: Vec<String> = rest(words, 2).iter().map(|word| text(word)).collect();
+    names.retain(|name| seen.insert(name.clone()));
     request(SentinelRequest::InfoCache(names))
 }
 
