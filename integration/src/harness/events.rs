@@ -86,8 +86,13 @@ impl Events {
 
     /// Discards the events received so far.
     pub fn clear(&mut self) {
+        self.take();
+    }
+
+    /// Removes and returns the events received so far.
+    pub fn take(&mut self) -> Vec<Event> {
         self.all();
-        self.received.clear();
+        std::mem::take(&mut self.received)
     }
 
     /// First event for which `wanted` holds.

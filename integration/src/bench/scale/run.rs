@@ -257,7 +257,7 @@ pub(super) struct EventTimes {
 
 impl EventTimes {
     pub(super) fn read(&mut self, events: &mut Events) {
-        for event in events.all() {
+        for event in events.take() {
             let mut words = event.payload.split(' ');
             match event.name.as_str() {
                 "+odown" => {
@@ -274,7 +274,6 @@ impl EventTimes {
                 _ => {}
             }
         }
-        events.clear();
     }
 
     /// For each replaced master in `names`, when the second sentinel announced the switch.
