@@ -75,7 +75,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         &["SENTINEL HELP"],
     ),
     (
-        "lines of later versions (pubsub_clients, eventloop_cycles and others); the others come in the same order, see inform.rs",
+        "lines of later versions (pubsub_clients, eventloop_cycles and others); the others come in the same order, see info.rs",
         &[
             "INFO",
             "INFO all",

@@ -162,13 +162,8 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
     if let Some(adopted) = &merged.adopted {
         group_mut(state, master)?.lineage = Arc::new(adopted.lineage.clone());
         if adopted.is_monitored_by_all {
-            apply_command(
-                state,
-                index,
-                &Command::MonitorByAll {
-                    master: master.clone(),
-                },
-            )?;
+            let master = master.clone();
+            apply_command(state, index, &Command::MonitorByAll { master })?;
         }
     }
     let set_options = Command::SetOptions {

@@ -30,7 +30,7 @@ impl World {
     pub(crate) fn fault(&mut self, fault: Fault) {
         self.trace_line(|| format!("-- {fault:?}"));
         if self.transcript.is_some() {
-            self.record_external(&fault.to_script());
+            self.record_external(&fault.script_line());
         }
         self.coverage.fault(&fault);
         self.note_masters();

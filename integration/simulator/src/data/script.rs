@@ -324,7 +324,7 @@ fn operator_action(words: &[&str]) -> Result<Fault, String> {
 
 impl Fault {
     /// Formats the fault in scenario syntax.
-    pub(crate) fn to_script(&self) -> String {
+    pub(crate) fn script_line(&self) -> String {
         match *self {
             Self::Kill { at, down_ms: 0 } => format!("kill {}", at.label()),
             Self::Kill { at, down_ms } => format!("kill {} for {down_ms}ms", at.label()),
@@ -497,7 +497,7 @@ mod tests {
             "move raft_leader",
         ] {
             let split: Vec<&str> = words.split(' ').collect();
-            assert_eq!(fault(&split).unwrap().to_script(), words);
+            assert_eq!(fault(&split).unwrap().script_line(), words);
         }
     }
 
