@@ -26,6 +26,26 @@ fn idle_job_workers_survive_planned_failovers() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn an_old_master_is_demoted_after_restarts_that_no_sentinel_saw() -> Result<()> {
+    deployed(setup("none")?, |d| {
+        let old = d.master()?;
+        d.stop(old)?;
+        ensure!(d.await_failover(old));
+        d.client.finish()?;
+        d.kill_all_sentinels();
+        d.start_from_template(old, None)?;
+        d.stop(old)?;
+        d.start_from_template(old, None)?;
+        ALL.into_iter()
+            .try_for_each(|sentinel| d.start_sentinel(sentinel))?;
+        d.start_client();
+        d.await_stable();
+        ensure!(!d.is_stuck && d.writable_masters() == 1 && d.master()? != old);
+        Ok(())
+    })
+}
+
 /// Runs `SENTINEL FAILOVER` with the arguments `kind`. Clients may be disconnected, but must not get error replies or lose writes.
 fn only_closes(d: &mut Topology, kind: &[&str]) -> Result<()> {
     let errors = errors_during(d, |d| {

@@ -67,9 +67,7 @@ fn wait_working(drivers: &mut [(&'static str, Driver)], what: &str) -> Result<()
 
 fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -> Result<()> {
     for node in nodes {
-        wait_for("the whole deployment is seen", TIMEOUT, || {
-            knows_all(world, node)
-        })?;
+        wait_for("the whole deployment is seen", TIMEOUT, || knows_all(world, node))?;
     }
     let mut drivers = start(world, nodes)?;
     wait_working(&mut drivers, "at the start")?;

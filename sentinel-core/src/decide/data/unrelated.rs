@@ -93,7 +93,20 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
     let predates = |record: &Record| {
         snapshot.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(MAX_CLOCK_SKEW_MS)
     };
-    snapshot.loaded_snapshot && had_backlog || snapshot.memory.overlapped || record.is_some_and(predates)
+    snapshot.loaded_snapshot && had_backlog && !is_at_failover_offset(view, server, snapshot)
+        || snapshot.memory.overlapped
+        || record.is_some_and(predates)
+}
+
+/// Whether a former master's snapshot ends exactly where its successor took over. Each restart replaces its replication ID, and
+/// in a crash loop the sentinels may miss one, but the offset stays the same.
+fn is_at_failover_offset(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
+    let failover_offset = || {
+        let record = view.record(server).filter(|record| record.was_master)?;
+        view.chain.reach(&view.tip()?, &record.position.as_ref()?.id)
+    };
+    let loaded = snapshot.former.as_ref().filter(|loaded| loaded.offset > 0);
+    loaded.is_some_and(|loaded| Some(loaded.offset) == failover_offset())
 }
 
 /// Whether the master serves and every reachable replica streams from it: at least one, if any is known.
