@@ -40,7 +40,7 @@ const LEDGERS: u32 = 5;
 const RECOVERY: u32 = 6;
 /// The strays of all ledgers: replicas that were released without being fenced.
 const STRAYS: u32 = 7;
-/// For all groups, the servers that `SENTINEL DRAIN` is preparing to be stopped.
+/// For all groups, the servers that `drain` is preparing to be stopped.
 const DRAINING: u32 = 8;
 /// For all groups, the entry that last changed each setting.
 const STAMPS: u32 = 9;

@@ -127,5 +127,6 @@ fn rollback_fails_for_an_unknown_master_or_entry() {
     assert_eq!(why("m", 1), NoRollback::NotMonitored(5));
     let others = options_before(&state, &name("other"), 10).unwrap();
     assert_eq!(others.options, []);
+    // The result does not keep the audit log alive.
     assert_eq!(Arc::strong_count(&state.audit), 1);
 }

@@ -51,6 +51,8 @@ pub(super) fn replica(
 /// Anybody who may `PUBLISH` can forge this. So while our master still reports that role, the announced server must report it too.
 pub(super) fn redis_sentinel(known: &Knowledge, name: &MasterName, hello: &Hello, out: &mut Output<'_>) {
     let raft = &known.raft;
+    // The hello may reach only this node, so any member proposes it. That needs the cluster's state, a Raft leader, and a cluster
+    // that is not about to dissolve.
     let decides =
         (raft.cluster_id == 0 || raft.has_log && raft.raft_leader.is_some()) && !raft.dissolve_in_log;
     let Some(group) = raft.state.groups.get(name).filter(|_| decides) else {

@@ -290,6 +290,7 @@ impl Control for Proposals {
         self.on_main(self.clone().dry_run(failover_request(master, kind)))
     }
 
+    /// Under `durability sync`, `ACCEPT-LOSS` is a failover, and keeps the data of the server that it promotes.
     fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {
         self.on_main(self.clone().dry_run(accept_loss_request(master, None)))
     }

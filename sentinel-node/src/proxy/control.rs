@@ -148,6 +148,7 @@ impl Control<'_> {
             failed.increment(1);
             barriers.retain(|done| !done.is_closed());
             if let Err(error) = replicas {
+                // The refusal may be brief, so retry while clients wait. Ending the connection would close them.
                 ensure!(
                     !barriers.is_empty() || is_busy(&error),
                     "it refuses barriers ({error})"

@@ -47,7 +47,7 @@ pub const LOG_VERSION: u32 = 12;
 /// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
 pub const RESET_KEEPS_SINCE: u32 = 12;
 
-/// The first [`LOG_VERSION`] that records which servers are being drained with `SENTINEL DRAIN`.
+/// The first [`LOG_VERSION`] that records which servers are being drained with `drain`.
 pub const DRAIN_MARKS_SINCE: u32 = 12;
 
 /// The first [`LOG_VERSION`] with [`PeerBody::Merge`], and with the entries that it leads to.

@@ -1,4 +1,7 @@
 //! Runs the membership simulation, and checks its invariants, coverage, detection of mutations, and determinism.
+//!
+//! Automatic recovery replaces a cluster with a successor. If both still run, they are branches, and the one without precedence
+//! suspends its failovers for the other, its rival. `sim --seed N --trace` prints the history of a seed.
 
 use simulator::{AnyMutant, run, run_many};
 

@@ -92,11 +92,13 @@ fn ticks_are_far_apart_until_something_happens_to_the_members() {
     for master in state.groups.keys().cloned().collect::<Vec<_>>() {
         Arc::make_mut(&mut state.membership).enabled.insert(master);
     }
+    // Forget why failover was disabled.
     node.core.reasons.clear();
     let idle = [(); 6].map(|()| {
         node.core.next_tick_delay(0);
         node.core.is_idle()
     });
+    // Every fourth tick is a full one, even if nothing has happened.
     assert_eq!(idle, [false, true, true, true, false, true]);
     assert_eq!(node.core.input_delay_ms(), Some(10));
     take_hellos(&mut node);
