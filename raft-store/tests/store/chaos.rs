@@ -161,16 +161,8 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
     // The masters that may be added per step, so that the state's limit lasts for the whole run.
     let share = (MAX_GROUPS - LAST_ATTEMPTS) / (steps as usize + 1);
     let master_slots = Arc::new(Semaphore::new(share));
-    let mut tasks: Vec<_> = (0..3)
-        .map(|p| {
-            tokio::spawn(propose(
-                Arc::clone(&handles),
-                Arc::clone(&master_slots),
-                p,
-                out.clone(),
-            ))
-        })
-        .collect();
+    let proposer = |p| propose(Arc::clone(&handles), Arc::clone(&master_slots), p, out.clone());
+    let mut tasks: Vec<_> = (0..3).map(proposer).map(tokio::spawn).collect();
     drop(out);
     let leases = tokio::spawn(watch_leases(Arc::clone(&handles)));
     for step in 0..steps {

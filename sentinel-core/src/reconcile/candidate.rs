@@ -28,7 +28,7 @@ impl Candidates {
         if self.at(replica).is_none() {
             let proposed = self.proposed.take();
             let proposed = proposed
-                .filter(|(epoch, proposed)| *epoch == plan.failover_epoch && proposed.replica == *replica);
+                .filter(|(when, proposed)| *when == plan.failover_epoch && proposed.replica == *replica);
             self.committed =
                 Some(proposed.map_or_else(|| Candidate::of(replica, instances), |(_, proposed)| proposed));
         }

@@ -63,13 +63,8 @@ impl World {
             Fault::Busy { at, lasts } => self.with_process(at, lasts, |p, until| p.busy_until = until),
             Fault::DiskFull { at, lasts } => {
                 self.with_process(at, lasts, |p, _| p.disk_full = true);
-                self.at(
-                    self.now + lasts,
-                    Event::EndFault(Fault::DiskFull {
-                        at: Target::Server(self.resolve(at)),
-                        lasts,
-                    }),
-                );
+                let at = Target::Server(self.resolve(at));
+                self.at(self.now + lasts, Event::EndFault(Fault::DiskFull { at, lasts }));
             }
             Fault::CutServer { .. } | Fault::CutReplication { .. } | Fault::CutNodes { .. } => {
                 self.cut(fault, true)
