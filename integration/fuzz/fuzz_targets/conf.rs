@@ -50,7 +50,7 @@ fuzz_target!(|data: &[u8]| {
                 assert_eq!((&again.name, &again.address), (&master.name, &master.address));
                 // `Debug` hides passwords, equality does not.
                 assert!(
-                    again.options == master.options && again.given == master.given,
+                    again.options == master.options && again.explicit_options == master.explicit_options,
                     "{lines}"
                 );
                 assert_eq!(again.learned.replicas, master.learned.replicas);

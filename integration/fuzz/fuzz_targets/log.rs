@@ -97,7 +97,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
                 class: EvidenceClass::Silent,
                 age_ms: 9,
             }],
-            before: vec![(Step::FirstDown, at)],
+            earlier_steps: vec![(Step::FirstDown, at)],
             choice: Some((a.clone(), refused.clone())),
             at,
         },

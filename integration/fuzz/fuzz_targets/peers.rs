@@ -8,8 +8,8 @@ use raft_store::recode_rpc;
 use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
-    ClusterStatement, JoinAnswer, JoinRefusal, LAST_PIECE_BIT, FormerMembership, LeaveReason, KnownCluster, MasterStatement,
-    Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
+    ClusterStatement, FormerMembership, JoinAnswer, JoinRefusal, KnownCluster, LAST_PIECE_BIT, LeaveReason,
+    MasterStatement, Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
@@ -63,7 +63,10 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 key: key.fingerprint(),
             }),
         ),
-        ("refusal", answer(JoinAnswer::Refused(other_data(master, address)))),
+        (
+            "refusal",
+            answer(JoinAnswer::Refused(other_data(master, address))),
+        ),
         ("goodbye", PeerBody::Goodbye("bye".into())),
     ];
     // The first byte of each input controls how it is split into chunks. See `split_seed`.
@@ -81,7 +84,10 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
 }
 
 fn answer(answer: JoinAnswer) -> PeerBody {
-    PeerBody::JoinAnswer { cluster_id: 5, answer }
+    PeerBody::JoinAnswer {
+        cluster_id: 5,
+        answer,
+    }
 }
 
 fn other_data(name: MasterName, ours: HostPort) -> JoinRefusal {

@@ -23,7 +23,7 @@ fn depth(frame: &Frame) -> usize {
 }
 
 /// Encodes `frame` and decodes it again.
-fn is_retry(frame: &Frame, protocol: Protocol) -> Frame {
+fn round_trip(frame: &Frame, protocol: Protocol) -> Frame {
     let mut wire = BytesMut::new();
     encode(frame, protocol, &mut wire);
     let read = FrameDecoder::new(Limits::REPLY).decode(&mut wire);
@@ -47,8 +47,8 @@ fuzz_target!(|data: &[u8]| {
         assert!(depth(frame) <= Limits::REPLY.max_depth + 1);
         // The first round trip can be lossy, because RESP3 has only one null and RESP2 has fewer types. The second must not be.
         for protocol in [Protocol::Resp2, Protocol::Resp3] {
-            let once = again(frame, protocol);
-            assert_eq!(again(&once, protocol), once);
+            let once = round_trip(frame, protocol);
+            assert_eq!(round_trip(&once, protocol), once);
         }
         if let Err(error) = RoleReport::from_frame(frame) {
             drop(error.to_string());

@@ -30,7 +30,7 @@ impl Settings {
             std::process::exit(0);
         });
         // Both client libraries use the process-wide crypto provider.
-        let _ = rustls::crypto::fire::default_provider().install_default();
+        let _ = rustls::crypto::ring::default_provider().install_default();
         let text = |name: &str| document[name].as_str().map(str::to_owned);
         Self {
             sentinels: document["sentinels"]
