@@ -6,6 +6,7 @@ mod session;
 
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::Ordering::SeqCst;
 
 use anyhow::{Context, Result, bail, ensure};
 use integration::harness::proxy::Proxy;
@@ -138,11 +139,13 @@ fn round(
         port: control.port(),
         servers: vec![control.port()],
         has_pauses: false,
+        connected: 0.into(),
     };
     let proxied = &Side {
         port: proxy.port(),
         servers: group.world.servers.iter().map(Daemon::port).collect(),
         has_pauses: true,
+        connected: 0.into(),
     };
     let is_valkey = control.program().to_string_lossy().contains("valkey");
     let mut rng = Rng::new(seeds.start);
@@ -157,6 +160,11 @@ fn round(
             })
         };
         let sessions: Vec<_> = seeds.map(start).collect();
+        // On a busy machine the relay takes seconds to accept them, and a switchover would close all that still wait.
+        wait("most sessions are connected", || {
+            ensure!(proxied.connected.load(SeqCst) * 4 >= sessions.len() * 3);
+            Ok(())
+        })?;
         let mut is_first = true;
         while !sessions.iter().all(|session| session.is_finished()) {
             pause_ms(rng.range(1_000, 2_000));

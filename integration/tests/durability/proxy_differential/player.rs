@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::net::TcpStream;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::redis::role_of;
@@ -25,6 +26,8 @@ pub(super) struct Side {
     pub(super) servers: Vec<u16>,
     /// Whether to wait out each batch's pause, so that switchovers fall within the session.
     pub(super) has_pauses: bool,
+    /// The number of sessions that have had their first reply.
+    pub(super) connected: AtomicUsize,
 }
 
 impl Side {
@@ -76,6 +79,7 @@ impl Side {
                 // The numbers that `CLIENT ID` and `WAIT` return depend on the server, so they are not compared.
                 let is_local =
                     reply.starts_with(':') && (request.ends_with("ID\r\n") || request.contains("WAIT"));
+                self.connected.fetch_add(usize::from(replies.is_empty()), SeqCst);
                 replies.push(if is_local { ":".to_owned() } else { reply });
             }
         }
