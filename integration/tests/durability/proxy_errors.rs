@@ -115,6 +115,19 @@ fn a_login_after_reset_that_the_new_master_rejects_closes_the_connection() {
 }
 
 #[test]
+fn a_connection_that_is_lost_before_its_quit_is_answered_is_counted() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        expect_closed(&mut client_after(&proxy, "QUIT")?)?;
+        let mut waiting = blocked_client(&proxy, "BLPOP jobs 0, QUIT")?;
+        await_blocked(group, 1)?;
+        group.kill(0)?;
+        expect_closed(&mut waiting)?;
+        proxy.await_metric("dropped_total{reason=\"master-lost\"} 1")
+    });
+}
+
+#[test]
 fn a_connection_whose_hello_half_failed_is_not_moved() {
     with_async(|group| {
         (0..3).try_for_each(|server| {

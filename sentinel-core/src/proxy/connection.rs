@@ -42,6 +42,7 @@ pub struct Connection {
     /// A request of the client has been forwarded, so attaching to another server counts as a move.
     has_forwarded: bool,
     has_moved: bool,
+    has_sent_quit: bool,
     has_quit: bool,
     /// Why it can never move.
     pinned: Option<Reason>,
@@ -172,7 +173,7 @@ impl Connection {
             || self.scripts.has_uncertain()
     }
 
-    /// Whether the client has asked the server to close.
+    /// Whether the server has answered the client's `QUIT`.
     #[must_use]
     pub fn has_quit(&self) -> bool {
         self.has_quit
@@ -329,7 +330,7 @@ impl Connection {
             Command::Scan(_) => self.expect_scan(arguments.and_then(|words| parse(words.last()?))),
             Command::Uncounted(reason) => return Err(reason),
             Command::Quit => {
-                self.has_quit = true;
+                self.has_sent_quit = true;
                 return Err(Reason::InFlight);
             }
             _ => Expected::Plain(1),
@@ -393,6 +394,7 @@ impl Connection {
             if self.server.expected.is_empty() && (self.is_copying || is_start && first != b'>') {
                 // For example a protocol error, after which the server closes.
                 self.stop_counting(self.pinned.unwrap_or(Reason::Unsupported));
+                self.has_quit = self.has_sent_quit;
                 to_client.extend_from_slice(input);
                 return Ok(true);
             }

@@ -122,7 +122,7 @@ impl Frontend {
                 End::ClientGone => return Ok(()),
                 End::Moving => continue,
                 End::Closed(reason) => return Err(reason),
-                End::ServerLost(_) if client.connection.has_quit() => return Ok(()),
+                End::ServerLost(None) if client.connection.has_quit() => return Ok(()),
                 End::ServerLost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
                 End::ServerLost(reason) => {
                     // `true` assumes that the next server has the clients' Lua scripts. `attach` checks that.
