@@ -127,6 +127,23 @@ fn a_connection_that_is_lost_before_its_quit_is_answered_is_counted() {
     });
 }
 
+/// Otherwise a client that unsubscribes and writes before the switch would get `-READONLY`.
+#[test]
+fn a_master_closes_its_subscribers_when_it_steps_down() {
+    with_async(|group| {
+        let proxy = start_proxy(group, "")?;
+        let mut subscriber = client_after(&proxy, "SUBSCRIBE news")?;
+        group.server_cmd(0, "CONFIG SET slowlog-max-len 100000 slowlog-log-slower-than 0")?;
+        group.switch_over()?;
+        expect_closed(&mut subscriber)?;
+        // The log lists the newest command first.
+        let log = group.world.servers[0]
+            .command(&words("SLOWLOG GET -1"))?
+            .to_string();
+        contains(log.rsplit_once("SLAVEOF").unwrap_or_default().1, "pubsub")
+    });
+}
+
 #[test]
 fn a_connection_whose_hello_half_failed_is_not_moved() {
     with_async(|group| {

@@ -120,7 +120,9 @@ impl Operation {
                 let role = ReplicaOf(Some(master));
                 vec![InfoReplication, role, KillClients, KillSubscribers, RewriteConfig]
             }
-            Self::StepDown { parking, .. } => vec![KillClients, Info, ReplicaOf(Some(parking))],
+            Self::StepDown { parking, .. } => {
+                vec![KillClients, KillSubscribers, Info, ReplicaOf(Some(parking))]
+            }
             Self::Park { parking, .. } => fence(parking),
             Self::Protect { parking, .. } => [fence(parking), vec![RewriteConfig]].concat(),
             Self::Unpark { .. } => vec![ReplicaOf(None), InfoReplication, KillClients],
