@@ -31,13 +31,13 @@ pub struct Audited {
     pub role: Option<String>,
     /// Where the request came from; null = the configuration file.
     pub from: Option<String>,
-    /// What was asked for.
+    /// The command or HTTP request.
     pub request: String,
     /// `myid` of the sentinel that was asked.
     pub sentinel: String,
-    /// The master that it is about; null = several, or the sentinels themselves.
+    /// The affected master; null = several, or the sentinels themselves.
     pub master: Option<String>,
-    /// The command that does the same, without passwords.
+    /// The equivalent command, without passwords.
     pub what: String,
     /// Options that it changed.
     pub options: Vec<AlteredOption>,
@@ -54,7 +54,7 @@ pub struct AlteredOption {
     pub after: String,
 }
 
-/// Where to begin, and how many.
+/// Pagination parameters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

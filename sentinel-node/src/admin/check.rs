@@ -55,16 +55,16 @@ impl Drop for BusyGuard {
     }
 }
 
-/// Something to be mended.
+/// A configuration problem.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Finding {
-    /// Of this master's group.
+    /// The name of the affected master.
     pub master: String,
-    /// For programs: `small-backlog`, ...
+    /// A stable code, such as `small-backlog`.
     pub code: String,
     /// The server, or the name of the master.
     pub about: String,
-    /// What is the case.
+    /// A description of the problem.
     pub what: String,
     /// Why it matters.
     pub why: String,

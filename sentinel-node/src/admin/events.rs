@@ -27,7 +27,7 @@ const DEFAULT_EVENTS: usize = 100;
 /// Frequent enough for a human reader. Each poll costs one message to the pub/sub hub.
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Where to begin, and how many.
+/// Pagination parameters.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

@@ -141,7 +141,7 @@ async fn predict(admin: &Admin, name: MasterName, kind: FailoverKind) -> Result<
     })
 }
 
-/// Whose data counts; without it, the master's.
+/// Names the server whose data is kept. The default is the master.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

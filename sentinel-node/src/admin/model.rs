@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 /// `GET /v1/status`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// What the token that was sent may do: `reader`, `operator` or `admin`; null = none was sent, or it is not known.
+    /// The role of the request's token: `reader`, `operator` or `admin`; null = no known token was sent.
     #[serde(default)]
     pub role: Option<String>,
     /// The answering node.
@@ -32,13 +32,13 @@ pub struct Node {
     pub node_id: String,
     /// Version of this program.
     pub version: String,
-    /// Since the start.
+    /// Time since the process started.
     pub uptime_ms: u64,
-    /// In touch with a Raft majority.
+    /// Whether it reaches a Raft majority.
     pub has_majority: bool,
-    /// For how long in TILT; null = not.
+    /// Time spent in TILT mode; null = not in TILT mode.
     pub tilt_ms: Option<u64>,
-    /// Why nothing acts at all; null = see the masters.
+    /// Why failover is disabled for all masters; null = see each master.
     pub not_acting: Option<String>,
     /// Index of the last applied log entry.
     pub last_applied: u64,
@@ -61,11 +61,11 @@ pub struct Sentinel {
     pub connected: bool,
     /// Subjectively down.
     pub s_down: bool,
-    /// Age of its last sign of life; null = never, or this node.
+    /// Time since its last message; null = never seen, or this node.
     pub last_seen_ms: Option<u64>,
 }
 
-/// One line about a master.
+/// The summary of a master.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MasterSummary {
     /// Name.
@@ -84,61 +84,61 @@ pub struct MasterSummary {
     pub sentinels: usize,
     /// Sentinels that must agree for ODOWN.
     pub odown_quorum: u32,
-    /// Sentinels with a fresh opinion that it is down.
+    /// Sentinels that currently report it down.
     pub agreeing: usize,
-    /// Phase of the open plan; null = none.
+    /// Phase of the failover in progress; null = none.
     pub plan_phase: Option<String>,
-    /// The group may act on it, unless suspended.
+    /// Whether this cluster may fail it over, unless it is suspended or paused.
     #[serde(rename = "settled")]
     pub enabled: bool,
-    /// The group that acts on it instead; null = not suspended.
+    /// The other sentinel cluster that manages it; null = not suspended.
     pub suspended_for: Option<String>,
-    /// An operator paused the sentinels for it.
+    /// Whether an operator has paused its failover.
     #[serde(default)]
     pub paused: bool,
-    /// Why the group does not act on it, and what to do; null = it acts.
+    /// Why its failover is disabled, with the remedy; null = enabled.
     pub not_acting: Option<String>,
-    /// Its servers on which somebody works.
+    /// Its servers that are under maintenance.
     #[serde(default)]
     pub downtimes: Vec<Downtime>,
 }
 
-/// A server on which somebody works.
+/// A server under maintenance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Downtime {
     /// Its address.
     pub server: String,
     /// The end, in milliseconds since 1970.
     pub until: u64,
-    /// What is done; may be empty.
+    /// The operator's note, which may be empty.
     pub reason: String,
-    /// Who said so.
+    /// Who announced the maintenance.
     pub by: String,
 }
 
 /// `GET /v1/masters/{name}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Master {
-    /// The line of the overview.
+    /// The same summary as in `/v1/status`.
     #[serde(flatten)]
     pub summary: MasterSummary,
-    /// Why ODOWN does not lead to a failover right now; null = nothing holds it.
+    /// What blocks a failover despite ODOWN; null = nothing.
     pub hold: Option<String>,
     /// Options, without passwords.
     pub options: Options,
     /// The master, then its replicas, as this node sees them.
     pub instances: Vec<Instance>,
-    /// What each sentinel thinks of the master.
+    /// Each sentinel's report on the master.
     pub opinions: Vec<Opinion>,
-    /// By what a server of this group is told from one of others.
+    /// What distinguishes this master's servers from unrelated ones.
     pub lineage: Lineage,
-    /// The open plan.
+    /// The failover in progress.
     pub plan: Option<Plan>,
-    /// Finished plans, latest first.
+    /// Finished failovers, latest first.
     pub history: Vec<ClosedPlan>,
 }
 
-/// What the log knows of a group's data and servers.
+/// The committed replication history of a master and its replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Lineage {
     /// Replication ids that its masters had, the newest last.
@@ -147,28 +147,28 @@ pub struct Lineage {
     pub config_files: Vec<String>,
     /// Its servers as they were when last recorded.
     pub servers: Vec<RecordedServer>,
-    /// For how long candidates have been held, or the master parked, of `data-grace`, in milliseconds; as recorded every second.
+    /// How much of `data-grace` has been spent waiting for unreachable servers. Updated every second.
     pub held_ms: u64,
-    /// `run_id` of the master's process if it is parked: read-only, because servers that are away may hold more.
+    /// The master's `run_id` if it is parked, which means read-only because unreachable servers may have more data.
     pub parked: Option<String>,
 }
 
-/// What the log remembers of a data server.
+/// The last committed state of a Redis server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RecordedServer {
     /// Address.
     pub address: String,
-    /// A failover waits for it, as long as `data-grace` says, if it may hold more than any candidate.
+    /// If true, a failover waits up to `data-grace` for it when it may have more data than any candidate.
     pub in_sync: bool,
     /// `run_id` of the process.
     pub run_id: String,
-    /// Replication id and offset; `None` = it showed none of the group's.
+    /// Replication ID and offset; null = it reported none of this master's IDs.
     pub position: Option<(String, u64)>,
-    /// Keys.
+    /// Number of keys.
     pub keys: u64,
-    /// It would come back with them after a restart, as far as can be told.
+    /// Whether it is expected to keep its keys across a restart.
     pub persists: bool,
-    /// When, in milliseconds since 1970.
+    /// When this was recorded, in milliseconds since 1970.
     pub seen_ms: u64,
 }
 
@@ -191,7 +191,7 @@ pub struct Options {
     pub auth_user: Option<String>,
     /// A password is set.
     pub auth_pass_set: bool,
-    /// All of them by the names that `SENTINEL SET` knows, with their values; a password as `******`, and what is not set as nothing.
+    /// Every option, under its `SENTINEL SET` name. A password is `******`, and an unset option is empty.
     #[serde(default)]
     pub all: BTreeMap<String, String>,
 }
@@ -199,19 +199,19 @@ pub struct Options {
 /// One Redis server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Instance {
-    /// `master` or `slave`: what it should be.
+    /// Its intended role: `master` or `slave`.
     pub role: String,
     /// Address.
     pub address: String,
     /// Flags as in SENTINEL MASTER.
     pub flags: String,
-    /// Last evidence, `unknown` without a monitor.
+    /// The result of the last probe, or `unknown` if it is not monitored.
     pub evidence: String,
-    /// For how long this evidence.
+    /// How long probes have had this result.
     pub evidence_ms: u64,
     /// Age of the last acceptable reply; null = no monitor.
     pub last_ok_ms: Option<u64>,
-    /// For how long subjectively down; null = up.
+    /// Time spent subjectively down; null = up.
     pub s_down_ms: Option<u64>,
     /// Role that it reports.
     pub role_reported: String,
@@ -231,18 +231,18 @@ pub struct Instance {
     pub priority: Option<u32>,
 }
 
-/// One sentinel's opinion of the master.
+/// One sentinel's report on the master.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Opinion {
-    /// `myid` of the sentinel; its Raft identity when it is no member any more.
+    /// The sentinel's `myid`, or its Raft identity if it is no longer a member.
     pub sentinel: String,
-    /// It says: down.
+    /// Whether it considers the master down.
     pub down: bool,
-    /// About which address.
+    /// The address that it probed.
     pub address: String,
-    /// Evidence.
+    /// The result of its last probe.
     pub evidence: String,
-    /// For how long, when it was sent.
+    /// How long probes had had this result when the report was sent.
     pub evidence_ms: u64,
     /// Milliseconds since an acceptable reply, when it was sent; null = never.
     pub silent_ms: Option<u64>,
@@ -250,7 +250,7 @@ pub struct Opinion {
     pub refused_count: u32,
     /// Replicas that it reaches and could promote.
     pub promotable_replicas: u32,
-    /// Age of the opinion.
+    /// Age of the report.
     pub age_ms: u64,
 }
 
@@ -263,19 +263,19 @@ pub struct Plan {
     pub cause: String,
     /// Sentinels that agreed, for `odown`.
     pub agreeing: Option<u32>,
-    /// `myid` of the executor.
+    /// `myid` of the failover leader.
     #[serde(rename = "executor")]
     pub failover_leader: String,
-    /// 1, more after a take-over.
+    /// Starts at 1, and rises whenever another sentinel takes over the failover.
     #[serde(rename = "executor_generation")]
     pub leader_generation: u32,
-    /// Address before.
+    /// The old master's address.
     pub from: String,
     /// Chosen replica.
     pub to: Option<String>,
     /// `opened`, `chosen` or `switched`.
     pub phase: String,
-    /// What the sentinels had seen when the plan was opened.
+    /// The sentinels' probe results when the failover started.
     pub evidence: Vec<Evidence>,
     /// Replicas that were not chosen, with the reason.
     pub refused: Vec<Refusal>,
@@ -287,14 +287,14 @@ pub struct Plan {
     pub timeline: Vec<Step>,
 }
 
-/// Evidence noted in a plan.
+/// A probe result that was recorded with a failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Evidence {
     /// `myid` of the observer.
     pub observer: String,
-    /// What it saw.
+    /// The result of its last probe.
     pub evidence: String,
-    /// For how long.
+    /// How long probes had had this result.
     pub age_ms: u64,
 }
 
@@ -303,11 +303,11 @@ pub struct Evidence {
 pub struct Refusal {
     /// Its address.
     pub replica: String,
-    /// Why.
+    /// Why it was not chosen.
     pub reason: String,
 }
 
-/// A step of a plan.
+/// A step of a failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Step {
     /// Name.
@@ -319,48 +319,48 @@ pub struct Step {
 /// A finished failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ClosedPlan {
-    /// The plan.
+    /// The failover.
     #[serde(flatten)]
     pub plan: Plan,
     /// How it ended.
     pub outcome: String,
-    /// What was lost at most: an estimate, or what was counted when the old master was made a replica; null = unknown.
+    /// Upper bound on lost bytes: an estimate, or the count when the old master was demoted; null = unknown.
     pub loss_bound_bytes: Option<u64>,
 }
 
 /// `GET /v1/members`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Members {
-    /// The group, as 16 hexadecimal digits; null = this sentinel is lone.
+    /// The cluster ID, as 16 hexadecimal digits; null = this sentinel has not joined a cluster.
     #[serde(rename = "gid")]
     pub cluster_id: Option<String>,
-    /// All names.
+    /// All monitored masters.
     pub names: Vec<MemberName>,
-    /// Voters that may fail while a majority is left, those that are away counted as failed.
+    /// How many more voters can fail without losing the majority.
     pub failures_tolerated: u64,
-    /// Why nothing acts at all; null = see the names.
+    /// Why failover is disabled for all masters; null = see each master.
     pub reason: Option<String>,
-    /// Members, then those who are expected or lone.
+    /// The members, then the sentinels that have not joined yet.
     pub members: Vec<Member>,
 }
 
-/// A name that members watch.
+/// A master that the cluster monitors.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MemberName {
     /// Name.
     pub name: String,
-    /// The group may act on it, unless suspended.
+    /// Whether this cluster may fail it over, unless it is suspended or paused.
     #[serde(rename = "settled")]
     pub enabled: bool,
-    /// The group that acts on it instead; null = not suspended.
+    /// The other sentinel cluster that manages it; null = not suspended.
     pub suspended_for: Option<String>,
-    /// An operator paused the sentinels for it.
+    /// Whether an operator has paused its failover.
     #[serde(default)]
     pub paused: bool,
-    /// Classic sentinels that this node hears on its servers.
+    /// Number of Redis Sentinels whose hello messages this node receives for it.
     #[serde(rename = "classic_sentinels")]
     pub redis_sentinels: u32,
-    /// Why the group does not act on it, and what to do; null = it acts.
+    /// Why its failover is disabled, with the remedy; null = enabled.
     pub reason: Option<String>,
 }
 
@@ -372,10 +372,10 @@ impl MemberName {
     }
 }
 
-/// A sentinel as the group knows it.
+/// A current or expected member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Member {
-    /// `myid`; null = expected by its address only.
+    /// `myid`; null = only its address is known.
     pub myid: Option<String>,
     /// Where clients and peers reach it.
     pub address: String,
@@ -383,9 +383,9 @@ pub struct Member {
     pub role: String,
     /// The answering node itself.
     pub this: bool,
-    /// It is the raft_leader.
+    /// Whether it is the Raft leader.
     pub raft_leader: bool,
-    /// Names that it watches.
+    /// The masters that it monitors.
     #[serde(rename = "watches")]
     pub monitors: Vec<String>,
     /// Connected, or this node, and its disk works.
@@ -399,22 +399,22 @@ pub struct Member {
     /// A write to its disk is long overdue.
     #[serde(default)]
     pub disk_stalled: bool,
-    /// Since it was last heard; null = never.
+    /// Time since its last message; null = never seen.
     pub last_contact_ms: Option<u64>,
-    /// Up to where it has the log; null = not known here (the raft_leader knows it of all).
+    /// Its last log index; null = unknown. The Raft leader knows it for every member.
     pub last_index: Option<u64>,
     /// For how long it has been connected without a break; null = it is not, or this node.
     pub stable_since_ms: Option<u64>,
-    /// Version of what sentinels speak with it; null = not known.
+    /// The peer protocol version in use with it; null = unknown.
     pub version: Option<u32>,
 }
 
 /// `POST /v1/members/{myid}/remove`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Removal {
-    /// False = with `dry_run`: nothing was changed.
+    /// False after a dry run.
     pub removed: bool,
-    /// What is the case afterwards.
+    /// The state of the cluster after the removal.
     pub prediction: String,
 }
 
@@ -426,7 +426,7 @@ pub struct Event {
     pub index: u64,
     /// Wall clock.
     pub at: u64,
-    /// Name, `+sdown`.
+    /// Its name, such as `+sdown`.
     pub name: String,
     /// Payload.
     pub payload: String,
@@ -439,13 +439,13 @@ pub struct Event {
 pub struct Prediction {
     /// The present master.
     pub from: String,
-    /// Who would be promoted; null = another sentinel would choose.
+    /// The replica that would be promoted; null = another sentinel would choose.
     pub to: Option<String>,
-    /// Bytes of writes that would be lost at most; null = nobody can say.
+    /// Upper bound on the bytes that would be lost; null = unknown.
     pub loss_bytes: Option<u64>,
     /// Milliseconds until clients are told the new address, as in this master's last failover; null = it has had none.
     pub switch_ms: Option<u64>,
-    /// In words.
+    /// A description for people.
     pub prediction: String,
 }
 
@@ -454,9 +454,9 @@ pub struct Prediction {
 pub struct Health {
     /// `ok` or `not ready`.
     pub status: String,
-    /// Why not.
+    /// Why it is not ready.
     pub reasons: Vec<String>,
-    /// What an operator should look at, though this sentinel serves as it should: masters that could not be failed over.
+    /// Warnings about masters that could not fail over. They do not affect readiness.
     #[serde(default)]
     pub remarks: Vec<String>,
 }
@@ -466,20 +466,20 @@ pub struct Health {
 pub struct Applied {
     /// False after a dry run.
     pub applied: bool,
-    /// Masters that were not as the text says.
+    /// The masters that differed from the request.
     pub masters: Vec<Declared>,
-    /// What the text says, and nobody changes for that.
+    /// Differences that `apply` reports but does not change.
     pub remarks: Vec<String>,
 }
 
-/// A master that was not as declared.
+/// A master that differed from the request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Declared {
     /// Its name.
     pub master: String,
-    /// What changes, a line each.
+    /// One line for each change.
     pub changes: Vec<String>,
-    /// Commands for redis-cli that bring back what was before.
+    /// Commands for redis-cli that undo the changes.
     pub undo: Vec<String>,
 }
 

@@ -9,25 +9,25 @@ use utoipa::ToSchema;
 use super::failure::Failure;
 use super::routes::Admin;
 
-/// One row of the matrix.
+/// One sentinel's view of the servers.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Observer {
     /// `myid`.
     sentinel: String,
-    /// Where it is reached.
+    /// Its address.
     address: String,
-    /// Empty = it does not watch this master; null = it did not answer.
+    /// Empty = it does not monitor this master; null = it did not answer.
     servers: Option<Vec<Target>>,
 }
 
-/// One cell.
+/// One sentinel's view of one server.
 #[derive(Debug, Serialize, ToSchema)]
 struct Target {
     /// The server.
     address: String,
-    /// Last evidence.
+    /// The result of the last probe.
     evidence: String,
-    /// For how long subjectively down there; null = up.
+    /// Time spent subjectively down; null = up.
     s_down_ms: Option<u64>,
 }
 

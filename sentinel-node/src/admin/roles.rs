@@ -105,7 +105,7 @@ fn server_state(reader: &Reader<'_>, group: &Group, server: &HostPort) -> Option
     })
 }
 
-/// A misspelt `lag` must not let everybody pass.
+/// Unknown parameters are rejected, so that a misspelt `lag` does not disable the limit.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

@@ -17,7 +17,7 @@ use super::failure::Failure;
 use super::model::Applied;
 use super::routes::{Admin, authorized_master, to_failure};
 
-/// A misspelt `dry_run` must not change anything.
+/// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

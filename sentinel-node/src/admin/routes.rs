@@ -204,7 +204,7 @@ async fn reject_large_body(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// A misspelt `dry_run` must not remove anybody.
+/// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

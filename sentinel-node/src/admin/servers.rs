@@ -24,15 +24,15 @@ use super::routes::{Admin, change_response, to_failure};
 /// `GET /v1/boot-role`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Boot {
-    /// Whose server it is.
+    /// The name of the master that the server belongs to.
     pub master: String,
     /// `master`, `replica` or `wait`.
     pub role: String,
-    /// Whom it is to follow, which may be itself: then the sentinels tell it more once it runs.
+    /// The address to replicate from. If that is its own, the sentinels assign its role once it runs.
     pub of: Option<String>,
-    /// The line of `redis.conf` that says so; null = wait.
+    /// The `redis.conf` line for this role; null = wait.
     pub line: Option<String>,
-    /// For what it waits.
+    /// Why it must wait.
     pub reason: Option<String>,
     /// The server is new and starts parked, so it needs `add-replica`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -42,17 +42,17 @@ pub struct Boot {
 /// `POST /v1/drain`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Drain {
-    /// Whose server it is.
+    /// The name of the master that the server belongs to.
     pub master: String,
-    /// For programs: `safe`, `safe-but-alone`, `hands-over`, `failing-over`, `no-successor`, ...
+    /// A stable code, such as `safe`, `safe-but-alone`, `hands-over`, `failing-over` or `no-successor`.
     pub state: String,
     /// It may be stopped now.
     pub may_stop: bool,
-    /// In words, with what to do.
+    /// A description for people, with the remedy.
     pub text: String,
 }
 
-/// Parameters of a start.
+/// Parameters of `boot-role`.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]
@@ -115,7 +115,7 @@ fn boot(answer: BootAnswer) -> Boot {
     }
 }
 
-/// Parameters of a stop. A misspelt `dry_run` must not move a master.
+/// Parameters of `drain`. A misspelt `dry_run` must not move a master.
 #[derive(Debug, Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(deny_unknown_fields)]

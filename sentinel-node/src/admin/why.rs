@@ -16,7 +16,7 @@ use super::failure::Failure;
 use super::routes::Admin;
 use super::{model, snapshot};
 
-/// What is, why, and what to do.
+/// A master's state, what would happen if it failed, and any remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Why {
     /// Name.
@@ -25,11 +25,11 @@ pub struct Why {
     pub address: String,
     /// `healthy`, `parked` (read-only), `suspect` (too few sentinels find it down), `down` or `failing-over`.
     pub state: String,
-    /// In words.
+    /// A description for people.
     pub summary: String,
-    /// If it died now, the group would get a new master by itself.
+    /// Whether it would be replaced automatically if it died now.
     pub can_fail_over: bool,
-    /// What is in the way of a failover; null = nothing.
+    /// What blocks a failover; null = nothing.
     pub obstacle: Option<Obstacle>,
     /// What would happen if it died now; if it is down, what is about to happen.
     pub forecast: Forecast,
@@ -39,7 +39,7 @@ pub struct Why {
     pub odown_quorum: u32,
     /// What each sentinel sees.
     pub opinions: Vec<model::Opinion>,
-    /// What else waits for an operator.
+    /// Other problems that need an operator.
     #[serde(default)]
     pub remarks: Vec<Remark>,
     /// Null for an `async` master. The remarks say why it is not healthy.
@@ -60,47 +60,47 @@ pub struct Durability {
     pub sync_replicas: Vec<String>,
 }
 
-/// A parked master, or a server that is left alone until somebody decides.
+/// A problem that may need an operator, such as a parked master or a protected server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Remark {
     /// `data-parked`, `data-held`, `foreign-instance`, `link-down`, `sync-degraded`, `sync-unsuitable`, `sync-void`, `divided-sentinels` or `dependent-sentinels`.
     pub reason: String,
     /// Its address.
     pub server: String,
-    /// What is the case.
+    /// A description of the problem.
     pub text: String,
     /// What to do.
     pub remedy: String,
 }
 
-/// What is in the way.
+/// Something that blocks a failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Obstacle {
-    /// For programs: `no-majority`, `replica-witness`, ...
+    /// A stable code, such as `no-majority` or `replica-witness`.
     pub reason: String,
-    /// What is the case.
+    /// A description of the problem.
     pub text: String,
     /// What to do.
     pub remedy: String,
-    /// It ends by itself within so many milliseconds; null = it lasts as long as that is the case.
+    /// Milliseconds until it expires; null = it lasts as long as its cause.
     pub until_ms: Option<u64>,
 }
 
-/// What would happen.
+/// The expected outcome of a failover.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Forecast {
-    /// Who would be promoted; null = nobody, or another sentinel would choose.
+    /// The replica that would be promoted; null = none, or another sentinel would choose.
     pub target: Option<String>,
-    /// Bytes of writes that would be lost at most; null = not known.
+    /// Upper bound on the bytes that would be lost; null = unknown.
     pub loss_bytes: Option<u64>,
-    /// A master that hangs is noticed after so many milliseconds.
+    /// Milliseconds to detect a master that hangs.
     pub notice_ms: u64,
     /// The same for a master whose process ends. Sentinels before 0.5.0 omit it.
     #[serde(default)]
     pub crash_notice_ms: Option<u64>,
-    /// From there to the new address, as in this master's last failover; null = it has had none.
+    /// Milliseconds from detection to the new address in this master's last failover; null = it has had none.
     pub switch_ms: Option<u64>,
-    /// The others.
+    /// The replicas that would not be promoted.
     pub refused: Vec<Refusal>,
 }
 
@@ -110,9 +110,9 @@ pub struct Forecast {
 pub struct Refusal {
     /// Its address.
     pub replica: String,
-    /// For programs.
+    /// A stable code.
     pub reason: String,
-    /// In words.
+    /// A description for people.
     pub text: String,
 }
 
