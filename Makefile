@@ -60,14 +60,14 @@ container-test: deps ## Validate the chart and the Compose file, and run their c
 	@integration/build-releases
 	@integration/install-servers
 	@integration/install-servers kubernetes
-	$(CARGO) build --release --locked -p sentinel-node
+	$(BUILD) --release --locked
 	for test in chart compose; do \
 		PATH="$$PATH:$(CURDIR)/target/servers/kubernetes/bin" integration/install/$$test "$(abspath $(TARGET))/release/sentinel-node" || exit; \
 	done
 
 rotation-test: deps ## Follow each procedure of docs/ROTATION.md under a writing client (needs root)
 	@deploy/install-deps.sh network openssl
-	$(CARGO) build --release --locked -p sentinel-node
+	$(BUILD) --release --locked
 	integration/install/rotation "$(abspath $(TARGET))/release/sentinel-node"
 
 release-check: ## The long checks that CI leaves out, with one table of results (PARTS="upgrade parity ...")
@@ -88,7 +88,7 @@ parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--misha
 
 chaos: deps ## Random faults on real processes: Redis Sentinel, async and sync side by side (needs root; ARGS="--faults 200 --seed 1")
 	@deploy/install-deps.sh sentinel network python
-	$(CARGO) build --release --locked -p sentinel-node
+	$(BUILD) --release --locked
 	@for conditions in $(or $(CONDITIONS),mixed); do \
 		python3 integration/chaos --node $(TARGET)/release/sentinel-node --conditions $$conditions $(ARGS) || exit; \
 	done
