@@ -38,13 +38,16 @@ struct Unjoined {
     dir: tempfile::TempDir,
     port: Port,
     _admin: Port,
+    _master: Port,
 }
 
 impl Unjoined {
     /// Runs `command`, the program or a wrapper, on a config file with these lines.
     fn start(command: impl FnOnce(&Path, &Path) -> Command, lines: &str) -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let (port, admin) = (Port::reserve()?, Port::reserve()?);
+        let (port, admin, master) = (Port::reserve()?, Port::reserve()?, Port::reserve()?);
+        // The machine's own Redis may listen on the default port.
+        let lines = lines.replace(" 6379 ", &format!(" {} ", master.number()));
         let file = dir.path().join("sentinel.conf");
         let text = format!(
             "{lines}\nport {}\nadmin-port {}\ndir {here}\nlogfile sentinel.log\npidfile sentinel.pid\n",
@@ -59,6 +62,7 @@ impl Unjoined {
             dir,
             port,
             _admin: admin,
+            _master: master,
         })
     }
 

@@ -22,22 +22,22 @@ sentinel down-after-milliseconds mymaster 30000\nacllog-max-len 128\nsentinel pa
 sentinel failover-timeout mymaster 180000\nsentinel deny-scripts-reconfig yes\nSENTINEL resolve-hostnames no\n\
 SENTINEL announce-hostnames no\nSENTINEL master-reboot-down-after-period mymaster 0\n";
 
-/// The packaged file, with its paths moved into `dir`.
-fn stock_file(dir: &Path) -> String {
+/// The packaged file, with its paths moved into `dir` and its master moved to a free port.
+fn stock_file(dir: &Path, master: u16) -> String {
     let text = std::fs::read_to_string("/etc/redis/sentinel.conf").unwrap_or_else(|_| STOCK.to_owned());
     let moved = |line: &str| match line.split(' ').next() {
         Some("pidfile") => format!("pidfile {}/sentinel.pid", dir.display()),
         Some("logfile") => format!("logfile {}/sentinel.log", dir.display()),
         Some("dir") => format!("dir {}", dir.display()),
-        _ => line.to_owned(),
+        _ => line.replace(" 6379 ", &format!(" {master} ")),
     };
     text.lines().map(|line| moved(line) + "\n").collect()
 }
 
 /// Starts the daemon, passing the `port` directive on stdin, and returns the PID from its pid file.
-fn start(program: &Path, dir: &Path, port: u16, admin: u16) -> Result<u32> {
+fn start(program: &Path, dir: &Path, port: u16, admin: u16, master: u16) -> Result<u32> {
     let file = dir.join("sentinel.conf");
-    std::fs::write(&file, stock_file(dir))?;
+    std::fs::write(&file, stock_file(dir, master))?;
     let mut starter = Command::new(program)
         .arg(&file)
         .args(["--admin-port", &admin.to_string(), "-"])
@@ -110,7 +110,14 @@ fn the_stock_file_runs_in_the_background() {
     let Program::Ours(program) = Program::built_here().unwrap() else {
         panic!("not ours");
     };
-    let pid = start(&program, dir.path(), port.number(), admin.number());
+    let master = Port::reserve().unwrap();
+    let pid = start(
+        &program,
+        dir.path(),
+        port.number(),
+        admin.number(),
+        master.number(),
+    );
     let outcome = pid.and_then(|pid| {
         let answered = expect_daemonized(pid, port.number());
         stop_and_check(dir.path(), pid).and(answered)
