@@ -1,10 +1,12 @@
-//! A minimal HTTP client for GET requests to the admin API.
+//! A minimal HTTP client for the admin API.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+
+use super::cli::TOKEN;
 
 /// Status and body of `GET path` from a port of 127.0.0.1.
 pub fn get(port: u16, path: &str) -> Result<(u16, String)> {
@@ -19,11 +21,24 @@ pub fn get(port: u16, path: &str) -> Result<(u16, String)> {
 
 /// Returns the response's headers and body.
 pub fn get_with_headers(port: u16, path: &str) -> Result<(String, String)> {
+    exchange(port, &format!("GET {path}"), "\r\n")
+}
+
+/// Posts `body` with the tests' admin token, and returns the response's headers and body.
+pub fn post(port: u16, path: &str, body: &str) -> Result<(String, String)> {
+    let length = body.len();
+    let rest = format!("Authorization: Bearer {TOKEN}\r\nContent-Length: {length}\r\n\r\n{body}");
+    exchange(port, &format!("POST {path}"), &rest)
+}
+
+/// `rest` holds any further headers, the empty line and the body.
+fn exchange(port: u16, method_and_path: &str, rest: &str) -> Result<(String, String)> {
     let timeout = Duration::from_secs(3);
     let mut stream = TcpStream::connect_timeout(&SocketAddr::from(([127, 0, 0, 1], port)), timeout)
         .with_context(|| format!("cannot connect to the admin port {port}"))?;
     stream.set_read_timeout(Some(timeout)).context("timeout")?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
+    let request =
+        format!("{method_and_path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n{rest}");
     stream.write_all(request.as_bytes()).context("cannot write")?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes).context("cannot read")?;

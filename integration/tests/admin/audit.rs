@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::cli::{cli, options};
-use integration::harness::http::get_json;
+use integration::harness::http::{get_json, post};
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, scenario};
@@ -161,4 +161,27 @@ fn check_rollback(cluster: &Cluster, index: &str) -> Result<()> {
         "{unknown:?}"
     );
     Ok(())
+}
+
+#[test]
+fn options_in_the_query_and_the_body_are_one_change() {
+    let name = "options_in_the_query_and_the_body_are_one_change";
+    scenario(name, options(), |cluster| {
+        cluster.require_ours();
+        wait_attribution(cluster)?;
+        for (syncs, body, changed) in [(3, "failover-timeout=77000", 2), (4, "{}", 1)] {
+            let path = format!("/v1/masters/{GROUP}/options?parallel-syncs={syncs}");
+            let (head, reply) = post(cluster.node(0)?.admin_port(), &path, body)?;
+            ensure!(head.starts_with("HTTP/1.1 200"), "{reply}");
+            wait_for("the change is audited", TIMEOUT, || {
+                let entry = audit(cluster, 0)?.pop().context("no entry")?;
+                ensure!(
+                    entry["options"].as_array().map(Vec::len) == Some(changed),
+                    "{entry}"
+                );
+                Ok(())
+            })?;
+        }
+        Ok(())
+    });
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::harness::Daemon;
+use integration::harness::cli::{cli, options};
 use integration::harness::http::{get, get_json};
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
@@ -102,4 +103,17 @@ fn a_paused_master_is_left_alone() {
             expect_paused(cluster, false)
         },
     );
+}
+
+#[test]
+fn status_shows_a_paused_master() {
+    scenario("status_shows_a_paused_master", options(), |cluster| {
+        cluster.require_ours();
+        let reply = cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?;
+        ensure!(reply.is_ok(), "{reply}");
+        expect_paused(cluster, true)?;
+        let answer = cli(cluster, 0, &["status"], "")?;
+        ensure!(answer.text.contains(" PAUSED "), "{answer:?}");
+        Ok(())
+    });
 }

@@ -242,7 +242,8 @@ pub(super) async fn set(
 ) -> Result<Response, Failure> {
     let master = authorized_master(&admin, &name, &headers)?;
     let Query(mut pairs) = query.map_err(|rejected| bad_query(&rejected))?;
-    if pairs.is_empty() {
+    // Beside a query, a placeholder body such as `{}` is ignored.
+    if pairs.is_empty() || body.contains(&b'=') {
         pairs.extend(form_urlencoded::parse(&body).into_owned());
     }
     if pairs.is_empty() {

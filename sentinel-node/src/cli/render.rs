@@ -115,6 +115,7 @@ fn overview(status: &Status) -> Vec<Vec<String>> {
 
 fn enabled(master: &MasterSummary) -> &'static str {
     match (master.enabled, &master.suspended_for) {
+        (true, None) if master.paused => "PAUSED",
         (true, None) => "yes",
         (true, Some(_)) => "SUSPENDED",
         (false, _) => "NO",
