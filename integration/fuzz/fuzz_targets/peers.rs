@@ -161,8 +161,8 @@ fn in_pieces(body: &[u8], size: usize) -> BytesMut {
     let mut wire = BytesMut::new();
     let count = body.chunks(size).count();
     for (index, piece) in body.chunks(size).enumerate() {
-        let last_log_id = if index + 1 == count { LAST_PIECE_BIT } else { 0 };
-        wire.extend_from_slice(&(piece.len() as u32 | PIECE_BIT | last_log_id).to_be_bytes());
+        let last_bit = if index + 1 == count { LAST_PIECE_BIT } else { 0 };
+        wire.extend_from_slice(&(piece.len() as u32 | PIECE_BIT | last_bit).to_be_bytes());
         wire.extend_from_slice(piece);
     }
     wire

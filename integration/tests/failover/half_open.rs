@@ -66,10 +66,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
     };
     let healthy = || -> Result<()> {
         ensure!(field("flags")? == "master", "flags are {}", field("flags")?);
-        ensure!(
-            field("run_id").is_ok() || !field("runid")?.is_empty(),
-            "no INFO yet"
-        );
+        ensure!(!field("runid")?.is_empty(), "no INFO yet");
         Ok(())
     };
     wait_for("the server is reached through the proxy", TIMEOUT, healthy)?;

@@ -552,7 +552,11 @@ fn redis_sentinel_failovers_are_adopted_until_failover_is_enabled() {
     };
     node.step(Input::Raft(Box::new(raft)));
     node.step(Input::Proposed(Topic::Follow(name()), true));
-    assert_eq!(followed(&mut node, redis_sentinel(at(6380), 4)), None, "it acts");
+    assert_eq!(
+        followed(&mut node, redis_sentinel(at(6380), 4)),
+        None,
+        "failover is enabled here"
+    );
 }
 
 #[test]
@@ -586,7 +590,8 @@ fn an_ignored_file_with_a_higher_epoch_causes_one_warning() {
 fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
     let mut node = Node::leading(&[6]);
     let successor = |n: u8| {
-        // `recover` keeps the rank. An automatic recovery does not, and never ends a cluster that has a Raft leader.
+        // A cluster's rank is its precedence over other clusters. A successor with the same rank comes from an operator's `recover`.
+        // One with another rank comes from an automatic recovery, which never ends a cluster that has a Raft leader.
         let mut statement = Statement {
             rank: 50,
             ..statement_of(n, 60)
@@ -601,7 +606,7 @@ fn a_non_member_with_the_password_cannot_end_a_cluster_that_has_a_leader() {
     node.wait(2_000, &[]);
     assert!(!leaves(&node));
     node.connect(6, true, successor(6));
-    assert!(leaves(&node), "it was a member: it made the group anew");
+    assert!(leaves(&node), "a former member founded the successor");
 
     let mut node = Node::leading(&[6]);
     node.connect(

@@ -279,8 +279,11 @@ impl Supervisor {
         self.hello_links.insert(name.clone(), listener);
     }
 
-    /// Publishes on one connected replica in rotation, or on all if `everywhere`. `master_as_fallback` allows the master when no
-    /// replica is connected. With both flags, isolated servers are added, and so is the master if `on_master`.
+    /// Publishes on one connected replica in rotation, or on all if `everywhere`. Sentinels use all while they look
+    /// for each other. They then add isolated servers, and also the master (`on_master`) once that search has stalled.
+    ///
+    /// `master_as_fallback` allows the master when no replica is connected. It is false during a failover, which also rules out
+    /// those additions: a `PUBLISH` on a master would advance its replication offset.
     fn publish_hello(
         &mut self,
         group: &Group,

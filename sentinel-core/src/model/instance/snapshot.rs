@@ -307,7 +307,7 @@ impl ServerSnapshot {
     }
 
     /// Whether its offset has moved since its keys were counted.
-    pub(crate) fn has_grown(&self) -> bool {
+    pub(crate) fn has_stale_key_count(&self) -> bool {
         self.offset != self.full_info_offset
     }
 

@@ -113,12 +113,13 @@ impl Schedule {
         let is_filled = |snapshot: &ServerSnapshot| !snapshot.is_loading && snapshot.keys != Some(0);
         let can_wait = server.assignment.conditions.is_throttled
             && server.facts.snapshot.as_deref().is_some_and(is_filled);
-        // Candidates may be compared by their keys.
+        // A failover may compare the candidates' key counts, which only a full INFO refreshes. A replica that has lost its link
+        // receives no more writes, so one immediate INFO gives its final count.
         let uncounted = server
             .facts
             .snapshot
             .as_deref()
-            .filter(|snapshot| server.assignment.is_probing_fast() && snapshot.has_grown());
+            .filter(|snapshot| server.assignment.is_probing_fast() && snapshot.has_stale_key_count());
         let period_ms = match (server.assignment.is_probing_fast() || self.role_refused, can_wait) {
             _ if uncounted.is_some_and(|snapshot| !snapshot.is_linked) => return true,
             _ if uncounted.is_some() => usual_ms.min(FAST_INFO_PERIOD_MS),
