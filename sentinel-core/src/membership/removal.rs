@@ -6,6 +6,7 @@ use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{HostPort, NodeId, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
+use super::peers::Peer;
 use super::presence::MIN_VOTERS;
 use crate::time::MonoTime;
 
@@ -177,6 +178,12 @@ pub(super) fn is_needed_for_change(known: &Knowledge, has_surplus_voter: bool, n
     let is_newcomer = |statement: &Statement| {
         [0, raft.cluster_id].contains(&statement.cluster_id) && !config.is_voter(statement.raft_id)
     };
+    // A replacement that this node has dialled is not trusted until its first hello arrives.
+    let may_join = |key, peer: &Peer| {
+        let mut members = raft.state.members.values();
+        known.is_trusted(key, peer, now)
+            || members.any(|member| member.address == peer.address || member.myid == peer.statement.myid)
+    };
     let mut others = known.connected_members();
     let has_majority = config.is_majority(&others);
     others.remove(&raft.raft_id);
@@ -185,5 +192,8 @@ pub(super) fn is_needed_for_change(known: &Knowledge, has_surplus_voter: bool, n
         && config.new.len() >= MIN_VOTERS
         && (config.old.is_some()
             || has_surplus_voter
-            || known.trusted(now).any(|(_, peer)| is_newcomer(&peer.statement)))
+            || known
+                .peers
+                .iter()
+                .any(|(key, peer)| is_newcomer(&peer.statement) && may_join(key, peer)))
 }

@@ -683,3 +683,17 @@ fn one_of_two_recorded_newcomers_with_the_same_id_joins() {
         JoinAnswer::Refused(JoinRefusal::SameId(at(26_386)))
     );
 }
+
+#[test]
+fn a_stopping_voter_waits_for_a_replacement_that_is_not_trusted_yet() {
+    let mut node = Node::leading(&[6, 7]);
+    node.connect(6, true, statement_of(6, 50));
+    node.connect(9, false, statement_of(9, 0));
+    assert!(!node.core.snapshot(node.now).is_needed_for_change);
+    let replacement = Statement {
+        myid: id(7),
+        ..statement_of(8, 0)
+    };
+    node.connect(8, false, replacement);
+    assert!(node.core.snapshot(node.now).is_needed_for_change);
+}
