@@ -140,6 +140,12 @@ impl Case {
         Ok(self.site.client.finish()?.lost(&mut master)?.len())
     }
 
+    /// Waits for every sentinel, because each judges `durability sync` by its own probes.
+    fn await_sync(&self) -> Result<()> {
+        let mut sentinels = self.site.roster.sentinels.iter();
+        sentinels.try_for_each(|sentinel| self.await_why(*sentinel, "durability", "healthy"))
+    }
+
     fn await_why(&self, sentinel: usize, field: &str, wanted: &str) -> Result<()> {
         wait("why says so", || {
             contains(&self.site.why(sentinel)?[field], wanted)
@@ -447,12 +453,12 @@ fn sync_is_degraded_while_replicas_accept_no_new_connections() -> Result<()> {
         wait("sync is enabled", || {
             case.sentinel_command(0, &format!("SET {GROUP} durability sync"))
         })?;
-        case.await_why(0, "durability", "healthy")?;
+        case.await_sync()?;
         case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
         case.await_why(0, "durability", "degraded")?;
         case.await_why(0, "remarks", "accepts no new connections")?;
         case.apply(&Step::OpenPorts)?;
-        case.await_why(0, "durability", "healthy")?;
+        case.await_sync()?;
         case.await_ready()
     })
 }
@@ -465,7 +471,7 @@ fn a_failover_needs_no_new_connection() -> Result<()> {
                 case.sentinel_command(0, &format!("SET {GROUP} durability {durability}"))
             })?;
             if durability == "sync" {
-                case.await_why(0, "durability", "healthy")?;
+                case.await_sync()?;
             }
             case.apply(&Step::ClosePort(vec![0, 1, 2], Target::Replicas, Block::DropNew))?;
             case.can_fail_over(&[0, 1, 2])?;
@@ -504,7 +510,7 @@ fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> 
         wait("sync is enabled", || {
             case.sentinel_command(0, &format!("SET {GROUP} durability sync"))
         })?;
-        case.await_why(0, "durability", "healthy")?;
+        case.await_sync()?;
         case.cut_raft_leader_from(&[0, 1, 2])?;
         // A planned failover leaves the replicas fenced like this if its leader is cut off halfway.
         for replica in &case.site.deployment.servers[1..] {
