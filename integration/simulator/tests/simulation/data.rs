@@ -58,6 +58,18 @@ fn an_override_remembers_strays_before_the_ledger_is_upgraded() {
     assert_eq!(run_many(51_939..51_940, 1, &options).failures, []);
 }
 
+/// In these histories, one sentinel wrongly reports that the master's writes reach no replica. A script cannot delay its probes so.
+#[test]
+fn a_receiving_replica_refutes_that_the_master_is_cut_off() {
+    let options = Options {
+        durability: Durability::Sync,
+        ..Options::default()
+    };
+    for seed in [4_461, 4_934, 11_499, 12_126] {
+        assert_eq!(run(seed, &[], &options).failures, []);
+    }
+}
+
 #[test]
 fn every_mutation_is_detected() {
     let mut unnoticed = Vec::new();

@@ -18,12 +18,7 @@ pub(crate) fn evidence_since(silent_since: MonoTime, down_after_ms: u64, now: Mo
 }
 
 /// Whether a master that answers takes writes which have reached none of its linked replicas for a while.
-pub(crate) fn is_cut_off(
-    master: &InstanceFacts,
-    replicas: &[&InstanceFacts],
-    down_after_ms: u64,
-    now: MonoTime,
-) -> bool {
+pub(crate) fn is_cut_off(master: &InstanceFacts, replicas: &[&InstanceFacts], down_after_ms: u64) -> bool {
     let Some(written) = master.report.as_ref().filter(|_| master.is_healthy()) else {
         return false;
     };
@@ -37,11 +32,25 @@ pub(crate) fn is_cut_off(
         })
         .peekable();
     let has_stopped = |report: &Report| {
-        let quiet_ms = now.ms_since(report.received_after.unwrap_or(report.role_since));
+        // Nothing is known about the time since the report, in which this sentinel may have been frozen.
+        let quiet_ms = report
+            .at
+            .ms_since(report.received_after.unwrap_or(report.role_since));
         written.offset > report.offset.saturating_add(UNSEEN_BYTES)
             && quiet_ms >= crate::deadlines::answer_ms(down_after_ms)
     };
     linked.peek().is_some() && linked.all(has_stopped)
+}
+
+/// Whether a replica has received data from the master within the time after which [`is_cut_off`] counts it as stopped.
+pub(crate) fn is_receiving(
+    replica: &InstanceFacts,
+    master: &HostPort,
+    down_after_ms: u64,
+    now: MonoTime,
+) -> bool {
+    let since = MonoTime(now.0.saturating_sub(crate::deadlines::answer_ms(down_after_ms)));
+    find_witness(&[replica], master, since, since).is_some()
 }
 
 /// Whether the master itself reports a failure. No replica outweighs that: a master whose disk is full refuses all

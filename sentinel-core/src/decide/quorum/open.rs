@@ -18,7 +18,9 @@ use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::selection::{Criteria, Selection, select, should_restore_master};
-use crate::decide::data::witness::{evidence_since, find_witness, is_own_error, linked_replica};
+use crate::decide::data::witness::{
+    evidence_since, find_witness, is_own_error, is_receiving, linked_replica,
+};
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupsCore;
 use crate::decide::groups::candidates::Candidate;
@@ -135,7 +137,7 @@ fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) 
 }
 
 /// Whether a witness can block the failover.
-fn witnesses_apply(group: &Group, observations: &GroupObservations) -> bool {
+fn witnesses_apply(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let own = observations
         .instances
         .get(&group.address)
@@ -147,9 +149,13 @@ fn witnesses_apply(group: &Group, observations: &GroupObservations) -> bool {
         .filter(|(o, _)| o.class == EvidenceClass::PersistFail)
         .map(|(o, _)| o.class);
     // A sentinel that reaches the master has found it cut off from its replicas: see `own_opinion`.
-    let is_cut_off = observations.opinions.values().any(|(o, _)| {
+    let is_reported_cut_off = observations.opinions.values().any(|(o, _)| {
         o.class == EvidenceClass::Unreachable && o.is_healthy() && o.config_epoch == group.config_epoch
     });
+    // That sentinel may not reach every replica, so one that this node sees receiving refutes it.
+    let receives =
+        |replica: &&InstanceFacts| is_receiving(replica, &group.address, group.options.down_after_ms, now);
+    let is_cut_off = is_reported_cut_off && !observations.replicas(group).iter().any(receives);
     group.options.replica_witness && !is_cut_off && !own.into_iter().chain(others).any(is_own_error)
 }
 
@@ -162,7 +168,7 @@ pub(crate) fn receiving_replica<'a>(
     let silent = observations.instances.get(&group.address)?.silent_since?;
     let silent = evidence_since(silent, group.options.down_after_ms, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    let wanted = witnesses_apply(group, observations);
+    let wanted = witnesses_apply(group, observations, now);
     wanted.then(|| find_witness(&observations.replicas(group), &group.address, silent, recent))?
 }
 
@@ -237,7 +243,7 @@ pub(crate) fn is_seen_serving(group: &Group, observations: &GroupObservations, n
         m.connected && m.class == EvidenceClass::Alive && m.silent_since.is_none() && m.sdown_since.is_none()
     };
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
-    witnesses_apply(group, observations)
+    witnesses_apply(group, observations, now)
         && observations
             .instances
             .get(&group.address)
@@ -385,7 +391,7 @@ pub(crate) fn check_witnesses(
     odown_since: MonoTime,
     now: MonoTime,
 ) -> Result<(), Delay> {
-    if !witnesses_apply(group, observations) {
+    if !witnesses_apply(group, observations, now) {
         return Ok(());
     }
     let replicas = observations.replicas(group);

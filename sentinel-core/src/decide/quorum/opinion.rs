@@ -46,12 +46,7 @@ pub(super) fn own_opinion(
     let is_down = facts.sdown_since.is_some() && (!is_healthy || says_replica);
     // This only stops linked replicas from blocking the failover (data rule 6). The others still need their ODOWN quorum.
     let is_cut_off = observations.odown.reached_since().is_some()
-        && is_cut_off(
-            facts,
-            &observations.replicas(group),
-            group.options.down_after_ms,
-            now,
-        );
+        && is_cut_off(facts, &observations.replicas(group), group.options.down_after_ms);
     Some(Opinion {
         master: group.name.clone(),
         address: group.address.clone(),
