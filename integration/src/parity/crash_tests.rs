@@ -12,7 +12,6 @@ use super::stalls::stall;
 use super::topology::{ALL, Setup, Topology};
 use crate::harness::conditions::tls_files;
 use crate::harness::firewall::Firewall;
-use crate::harness::redis::info_fields;
 use crate::harness::resp::{Value, encode};
 use crate::harness::runs;
 use crate::harness::sentinel::GROUP;
@@ -234,7 +233,6 @@ fn restarts(is_empty: bool) -> Result<()> {
         ..setup("none")?
     };
     with_crash_detection(setup, |d, _| {
-        let mut has_lost_race = false;
         for ms in [100, 2_000, 150, 400, 120, 1_000]
             .into_iter()
             .cycle()
@@ -255,13 +253,8 @@ fn restarts(is_empty: bool) -> Result<()> {
             let is_brief = after
                 .iter()
                 .all(|write| write.at - after[0].at <= Duration::from_millis(800));
-            // With no sync delay, both replicas may reconnect and copy an empty master before the failover reaches them
-            // (docs/DATA.md). Twice in a run would mean that the failover is too slow.
-            let was_copied = is_empty && info_fields(&mut d.connect(old)?, "stats")?["sync_full"] == "2";
-            let is_loss_allowed =
-                before.len() <= IN_FLIGHT || was_copied && !std::mem::replace(&mut has_lost_race, true);
             ensure!(
-                !d.is_stuck && d.writable_masters() == 1 && is_loss_allowed && is_brief,
+                !d.is_stuck && d.writable_masters() == 1 && before.len() <= IN_FLIGHT && is_brief,
                 "after {ms} ms, {} writes of the old process and {} of the new one are lost",
                 before.len(),
                 after.len()
