@@ -28,6 +28,7 @@ use sentinel_core::operation::Condition;
 use sentinel_core::operation::{Guard, Operation};
 use sentinel_proto::types::HostPort;
 
+use super::history::Point;
 use super::links::Sent;
 use super::operations::AttemptOutcome;
 use super::world::World;
@@ -129,6 +130,8 @@ pub(crate) struct Invariants {
     reachable_since: BTreeMap<(usize, usize), u64>,
     /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,
+    /// The replicas that an operator has promoted since a switch was last proposed, and their data then. A proposal cannot be recalled.
+    promoted_since_proposal: BTreeMap<usize, Point>,
     /// When the last plan was opened.
     plan_opened_at: u64,
     /// The latest proposed loss in bytes, by failover epoch. It may not be committed yet.

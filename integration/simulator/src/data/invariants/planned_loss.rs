@@ -58,7 +58,7 @@ impl World {
                 run: self.servers.process(server)?.run,
                 epoch,
                 successor,
-                promoted_with: None,
+                promoted_with: self.invariants.promoted_since_proposal.get(&server).copied(),
                 must_be_lossless: self.invariants.revocable.contains(&epoch)
                     && !accepts_loss
                     && !self.has_lost_data_in_plan(server, successor),
@@ -99,9 +99,12 @@ impl World {
     }
 
     pub(crate) fn note_manual_promotion(&mut self, server: usize) {
-        let deposed = self.invariants.deposed.as_mut().filter(|d| d.server == server);
-        let replica = self.servers.process(server).filter(|p| !p.is_master());
-        if let (Some(deposed), Some(replica)) = (deposed, replica) {
+        let Some(replica) = self.servers.process(server).filter(|p| !p.is_master()) else {
+            return;
+        };
+        let promoted = &mut self.invariants.promoted_since_proposal;
+        promoted.entry(server).or_insert(replica.data);
+        if let Some(deposed) = self.invariants.deposed.as_mut().filter(|d| d.server == server) {
             deposed.promoted_with.get_or_insert(replica.data);
         }
     }
@@ -133,6 +136,7 @@ impl World {
             return;
         };
         self.check_switch(node, address);
+        self.invariants.promoted_since_proposal.clear();
         let group = self.log.last().groups.get(&self.master);
         let is_planned = group
             .and_then(|group| group.plan.as_deref())
