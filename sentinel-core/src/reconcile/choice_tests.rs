@@ -304,3 +304,19 @@ fn a_slowly_committed_switchover_is_aborted_if_its_replica_dies_unpromoted() {
         assert!(!world.server(6379).paused && world.group().address == at(6379));
     }
 }
+
+/// A replica can copy a restarted master between its recheck and its promotion, which are a round trip apart.
+#[test]
+fn a_replica_that_was_overwritten_just_before_its_promotion_is_replaced() {
+    for (offset, expected) in [(0, 6381), (99, 6381), (100, 6380)] {
+        let mut world = World::new();
+        world.server(6379).up = false;
+        world.probe();
+        // The recheck reads neither field in this model.
+        let replica = world.server(6380);
+        (replica.offset, replica.former) = (offset, Some(("restarted", offset + 1)));
+        world.open(ME, false, Some(at(6380)));
+        world.run(400);
+        assert_eq!(world.group().address, at(expected), "{}", world.transcript);
+    }
+}

@@ -12,6 +12,7 @@ use super::switch::LossBound;
 use crate::commit::{Plan, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::unrelated::is_unrelated;
+use crate::model::history::Position;
 use crate::model::instance::InstanceFacts;
 use crate::operation::{Crash, Operation, OperationResult};
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, REEVALUATE_MS, Reply, Stop, WAIT};
@@ -165,6 +166,10 @@ impl Promotion {
 
     /// Reads the monitor's report. If a promotion is expected, this is how a successor detects that it has already happened.
     pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
+        if may_choose(plan) && !self.is_switch_proposed && self.was_overwritten(cx) {
+            (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
+            return;
+        }
         if may_choose(plan) && self.is_impostor(cx) {
             if !self.is_promoted() {
                 (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
@@ -180,6 +185,21 @@ impl Promotion {
         {
             self.note_promoted(cx);
         }
+    }
+
+    /// Whether it was promoted with less than it was chosen for. It can copy a restarted master even after its recheck.
+    fn was_overwritten(&self, cx: &Context<'_>) -> bool {
+        let Some(chosen) = cx.work.candidates.snapshot(&self.replica) else {
+            return false;
+        };
+        let monitored = || {
+            let snapshot = cx.facts(&self.replica)?.snapshot.as_ref()?;
+            let is_promoted = snapshot.run_id == chosen.run_id && snapshot.role == ReportedRole::Master;
+            snapshot.former.clone().filter(|_| is_promoted)
+        };
+        let fork = self.report.as_deref().map_or_else(monitored, Position::before);
+        chosen.role == ReportedRole::Replica
+            && fork.is_some_and(|fork| fork.id != chosen.id && Some(fork.offset) < chosen.offset)
     }
 
     /// Whether the master at the replica's address cannot result from the promotion. A leader that has restarted does not know
