@@ -60,6 +60,7 @@ impl MembershipCore {
 
     /// Processes one input.
     pub fn step(&mut self, now: MonoTime, input: Input, effects: &mut Vec<Effect>) {
+        self.known.note_working_leader(now);
         self.pace.note(&self.known, &input);
         if !self.record(now, input, effects) {
             return;

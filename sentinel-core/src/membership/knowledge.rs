@@ -45,7 +45,7 @@ pub(super) struct Knowledge {
     /// This node's address.
     pub(super) address: HostPort,
     pub(super) raft: RaftFacts,
-    /// When a Raft leader was last known, or the cluster was joined.
+    /// When a working Raft leader was last known, or the cluster was joined.
     leader_seen_at: MonoTime,
     /// Since when the current configuration has been in use, with its index.
     config_since: (u64, MonoTime),
@@ -100,14 +100,11 @@ impl Knowledge {
     /// Records Raft's status, and returns whether the node has changed its cluster.
     pub(super) fn set_raft(&mut self, raft: RaftFacts, now: MonoTime) -> bool {
         let has_moved = (raft.raft_id, raft.cluster_id) != (self.raft.raft_id, self.raft.cluster_id);
-        // A status is sent only when it changes, so the previous leader was in office until now.
-        if has_moved || raft.raft_leader.is_some() || self.raft.raft_leader.is_some() {
-            self.leader_seen_at = now;
-        }
         if has_moved || raft.config.index != self.config_since.0 {
             self.config_since = (raft.config.index, now);
         }
         if has_moved {
+            self.leader_seen_at = now;
             self.store_error = None;
         }
         if raft.cluster_id == 0 {
@@ -194,10 +191,17 @@ impl Knowledge {
             || (self.hellos.refusal(name).is_some() && self.expected_keys().is_some())
     }
 
+    /// To be called before each input. Inputs report only changes, so a working Raft leader has worked until now.
+    pub(super) fn note_working_leader(&mut self, now: MonoTime) {
+        if self.has_working_leader() {
+            self.leader_seen_at = now;
+        }
+    }
+
     pub(super) fn leaderless_ms(&self, now: MonoTime) -> u64 {
-        match self.raft.raft_leader {
-            Some(_) => 0,
-            None => now.ms_since(self.leader_seen_at),
+        match self.has_working_leader() {
+            true => 0,
+            false => now.ms_since(self.leader_seen_at),
         }
     }
 

@@ -95,6 +95,8 @@ pub struct ClusterSnapshot {
     pub masters: Vec<MasterSnapshot>,
     /// How many more voters may fail.
     pub failures_tolerated: u64,
+    /// This member reaches neither a majority nor a Raft leader that has one.
+    pub has_lost_majority: bool,
     /// A sentinel connected or joined within the last few seconds.
     pub is_forming: bool,
     /// This voter should finish a pending membership change before it stops.
@@ -142,10 +144,13 @@ pub(super) fn cluster(
         ..address_only(&peer.address, Role::Unjoined)
     }));
     let reason = reasons.get(&None).map(ToString::to_string);
+    let has_lost_majority = raft.has_log && super::succession::has_lost_majority(known, now);
+    let is_leaderless = raft.raft_leader.is_none() || has_lost_majority;
     ClusterSnapshot {
         cluster_id: raft.cluster_id,
         members,
-        masters: masters(known, reasons, reason.as_deref()),
+        masters: masters(known, reasons, reason.as_deref(), is_leaderless),
+        has_lost_majority,
         failures_tolerated: known.failures_tolerated(&BTreeSet::new()),
         is_forming: known
             .trusted(now)
@@ -311,11 +316,16 @@ fn expected(known: &Knowledge) -> Vec<MemberSnapshot> {
     rows
 }
 
-fn masters(known: &Knowledge, reasons: &Reasons, general: Option<&str>) -> Vec<MasterSnapshot> {
+fn masters(
+    known: &Knowledge,
+    reasons: &Reasons,
+    general: Option<&str>,
+    is_leaderless: bool,
+) -> Vec<MasterSnapshot> {
     let raft = &known.raft;
     let row = |name: &MasterName| {
         let enabled = known.is_enabled(name);
-        let general = general.filter(|_| !enabled || raft.raft_leader.is_none());
+        let general = general.filter(|_| !enabled || is_leaderless);
         MasterSnapshot {
             name: name.clone(),
             enabled,

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use sentinel_proto::peer::{LeaveReason, MasterStatement, RECOVERY_SINCE, Statement, Support};
-use sentinel_proto::types::{HostPort, PublicKey, SentinelId};
+use sentinel_proto::types::{HostPort, NodeId, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
 use super::mutants::Mutant;
@@ -105,7 +105,8 @@ impl Succession {
     }
 }
 
-fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
+/// Whether too few voters are connected to elect a Raft leader, and no connected member knows a working one.
+pub(super) fn has_lost_majority(known: &Knowledge, now: MonoTime) -> bool {
     !known.has_working_leader()
         && !known.raft.config.is_majority(&known.connected_members())
         && !member_knows_leader(known, now)
@@ -249,29 +250,43 @@ fn is_supported_by_majority(known: &Knowledge, now: MonoTime) -> bool {
     supporters.saturating_mul(2) > seats.len() || known.mutants.has(Mutant::RecoverAlone)
 }
 
-/// The seats of the committed members.
+/// Gives a newcomer the seat of an absent sentinel with its `myid` or address, or else a new one.
+fn seat_newcomer<'a>(seats: &mut Vec<Seat<'a>>, newcomer: Seat<'a>) {
+    let free = seats.iter_mut().filter(|seat| {
+        seat.holder.is_none() && (seat.myid == newcomer.myid || seat.address == newcomer.address)
+    });
+    match free.max_by_key(|seat| seat.myid == newcomer.myid) {
+        Some(seat) => *seat = newcomer,
+        None => seats.push(newcomer),
+    }
+}
+
+/// The seats of the committed members. A member counts as a newcomer until its promotion is complete.
 fn member_seats(known: &Knowledge) -> Vec<Seat<'_>> {
-    let raft = &known.raft;
-    let members = raft.state.members.iter().filter_map(|(node, member)| {
-        let holder = Some(member.key).filter(|key| *key == known.local.key || known.peers.contains(key));
-        // An absent learner has been retired.
-        (holder.is_some() || raft.config.is_voter(*node)).then_some(Seat {
+    let config = &known.raft.config;
+    let is_newcomer = |node: &NodeId| !config.old.as_ref().unwrap_or(&config.new).contains(node);
+    let mut members: Vec<_> = known.raft.state.members.iter().collect();
+    members.sort_by_key(|(node, _)| is_newcomer(node));
+    let mut seats: Vec<Seat<'_>> = Vec::new();
+    for (node, member) in members {
+        let seat = Seat {
             myid: Some(&member.myid),
             address: &member.address,
-            holder,
-        })
-    });
-    let mut seats: Vec<Seat<'_>> = Vec::new();
-    for seat in members {
-        // A key has two records while it replaces its former Raft ID.
-        if seat.holder.is_none() || seats.iter().all(|other| other.holder != seat.holder) {
-            seats.push(seat);
+            holder: Some(member.key).filter(|key| *key == known.local.key || known.peers.contains(key)),
+        };
+        match seat.holder {
+            // An absent learner has been retired.
+            None if !config.is_voter(*node) => {}
+            // A key has two records while it replaces its former Raft ID.
+            Some(_) if seats.iter().any(|other| other.holder == seat.holder) => {}
+            Some(_) if is_newcomer(node) => seat_newcomer(&mut seats, seat),
+            _ => seats.push(seat),
         }
     }
     seats
 }
 
-/// All known sentinels, as R4 counts them. A newcomer with an absent sentinel's `myid` or address takes its place.
+/// All known sentinels, as R4 counts them.
 fn seats<'a>(
     known: &'a Knowledge,
     redis_sentinels: &'a BTreeMap<SentinelId, HostPort>,
@@ -312,18 +327,12 @@ fn seats<'a>(
         {
             continue;
         }
-        let free = seats
-            .iter_mut()
-            .filter(|seat| seat.holder.is_none() && (seat.myid == myid || *seat.address == peer.address));
-        let taken = Seat {
+        let newcomer = Seat {
             myid,
             address: &peer.address,
             holder: Some(key),
         };
-        match free.max_by_key(|seat| seat.myid == myid) {
-            Some(seat) => *seat = taken,
-            None => seats.push(taken),
-        }
+        seat_newcomer(&mut seats, newcomer);
     }
     seats
 }

@@ -26,6 +26,7 @@ mod orphan;
 mod rebuild;
 mod reports;
 mod stuck;
+mod succession;
 
 fn id(n: u8) -> SentinelId {
     SentinelId::from_bytes([n; 20])

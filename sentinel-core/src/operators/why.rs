@@ -130,6 +130,20 @@ impl Explanation {
     pub fn can_fail_over(&self) -> bool {
         self.obstacle.is_none()
     }
+
+    /// Makes a lost majority the obstacle, unless there is a more general one. Raft alone does not show the loss to a follower,
+    /// because a leader without a majority still sends heartbeats at times.
+    pub fn note_lost_majority(&mut self) {
+        if !matches!(
+            self.obstacle,
+            Some(
+                Obstacle::Delayed(Delay::NotEnabled(_) | Delay::Manual | Delay::MasterInDowntime)
+                    | Obstacle::Infrastructure(_)
+            )
+        ) {
+            (self.obstacle, self.until_ms) = (Some(Obstacle::Delayed(Delay::NoMajority)), None);
+        }
+    }
 }
 
 impl GroupsCore {

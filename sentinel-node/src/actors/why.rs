@@ -30,11 +30,15 @@ pub fn port(quorum_actor: Recipient<AskWhy>, view: Arc<NodeView>) -> WhyPort {
         let all = || view.state.load().groups.keys().cloned().collect();
         let names: Vec<MasterName> = name.map_or_else(all, |name| vec![name]);
         let quorum_actor = quorum_actor.clone();
+        let has_lost_majority = view.members.load().has_lost_majority;
         async move {
             let mut explained = Vec::new();
             for batch in names.chunks(BATCH_SIZE) {
                 let asked = quorum_actor.send(AskWhy(batch.to_vec()));
                 explained.extend(tokio::time::timeout(EXPLANATION, asked).await.ok()?.ok()?);
+            }
+            if has_lost_majority {
+                explained.iter_mut().for_each(Explanation::note_lost_majority);
             }
             Some(explained)
         }

@@ -48,6 +48,7 @@ fn enabled_cluster() -> ClusterSnapshot {
         members: vec![own_member(Role::Voter)],
         masters: vec![master_snapshot("m"), master_snapshot("n")],
         failures_tolerated: 1,
+        has_lost_majority: false,
         reason: None,
     }
 }
@@ -169,6 +170,7 @@ fn node_is_ready_if_failover_is_enabled_for_any_master() {
 fn unjoined_node_deduplicates_and_limits_its_reasons() {
     let general = "no other sentinel was met: start the others";
     let mut unjoined = ClusterSnapshot {
+        has_lost_majority: false,
         is_forming: false,
         is_needed_for_change: false,
         warnings: Vec::new(),

@@ -122,6 +122,7 @@ pub fn members() -> ClusterSnapshot {
             reason: None,
         }],
         failures_tolerated: 1,
+        has_lost_majority: false,
         reason: None,
     }
 }

@@ -15,6 +15,8 @@ use crate::harness::time::now;
 use crate::harness::wait::{holds_for, wait_for_every};
 use crate::parity::IN_FLIGHT;
 
+mod majority;
+
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PLAIN: Setup = Setup {
     sentinels: 3,
