@@ -82,7 +82,11 @@ fn run(plan: &Plan, program: &Program, timeout: Duration) -> Result<RunResult> {
             .len(),
         None => 0,
     };
+    let crashed = (site.roster.sentinels.iter()).filter(|sentinel| {
+        site.deployment.nodes[**sentinel].logged("because of SENTINEL simulate-failure") > 0
+    });
     Ok(RunResult {
+        has_crashed_majority: crashed.count() * 2 > plan.setup.sentinels,
         outage: since.map(|since| since.saturating_duration_since(killed_at)),
         lost,
         before,

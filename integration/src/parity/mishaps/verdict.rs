@@ -14,7 +14,7 @@ use crate::parity::{IN_FLIGHT, MAX_EXTRA_OUTAGE};
 
 /// How long Redis Sentinel gets to find a master.
 const TIMEOUT: Duration = Duration::from_secs(45);
-/// A difference in loss or time counts if this many runs in a row show it.
+/// A difference that chance can cause counts if this many runs in a row show it.
 const REPEATS: usize = 3;
 
 /// The commands that switch failover off wherever they apply.
@@ -53,6 +53,8 @@ pub(super) struct RunResult {
     /// Each sentinel's forecast before the kill, and at the end. Empty for Redis Sentinel.
     pub(super) before: Vec<Forecast>,
     pub(super) afterwards: Vec<Forecast>,
+    /// `SIMULATE-FAILURE` ended most sentinels. Under either implementation, that depends on which of them win the elections.
+    pub(super) has_crashed_majority: bool,
     pub(super) folder: PathBuf,
 }
 
@@ -143,7 +145,8 @@ impl fmt::Display for Comparison {
 pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
     let mut comparison = compare_once(plan, program)?;
     for _ in 1..REPEATS {
-        if matches!(comparison.verdict, Verdict::Late | Verdict::Lossy) {
+        let was_unlucky = comparison.verdict == Verdict::NoMaster && comparison.ours.has_crashed_majority;
+        if was_unlucky || matches!(comparison.verdict, Verdict::Late | Verdict::Lossy) {
             comparison = compare_once(plan, program)?;
         }
     }
@@ -171,8 +174,9 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     };
     // A timer keeps removing the master during the outage, when its replicas cannot be rediscovered.
     let keeps_removing = |timed: &Timed| matches!(timed.step, Step::Command { line, on_timer: true, .. } if line.starts_with("REMOVE"));
-    let is_predictable =
-        plan.during(Stage::Outage).next().is_none() && !plan.steps.iter().any(keeps_removing);
+    let is_predictable = plan.during(Stage::Outage).next().is_none()
+        && !plan.steps.iter().any(keeps_removing)
+        && !ours.has_crashed_majority;
     match verdict.is_acceptable() && is_predictable && !ours.was_predicted() {
         true => Verdict::WrongForecast,
         false => verdict,
