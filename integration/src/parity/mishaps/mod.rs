@@ -25,15 +25,14 @@ use verdict::{Forecast, RunResult};
 
 /// Long enough for the sentinels of either implementation to discover each other and the replicas.
 const FORMING: Duration = Duration::from_secs(12);
-/// The quiet period before `why` is queried and the master is killed.
-const CALM: Duration = Duration::from_secs(15);
 /// A master counts as working after accepting writes for this long, which gives returning hosts time to interfere.
 const WORKING: Duration = Duration::from_secs(8);
 /// A longer time without a write is an interruption.
 const GAP: Duration = Duration::from_millis(1_500);
 
-/// Applies a plan, kills the master, and waits up to `timeout` for a new one. Fails only if the steps cannot be carried out.
-fn run(plan: &Plan, program: &Program, timeout: Duration) -> Result<RunResult> {
+/// Applies a plan, kills the master after `calm`, and waits up to `timeout` for a new one.
+/// Fails only if the steps cannot be carried out.
+fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Result<RunResult> {
     let mut site = Site::new(plan.setup, program)?;
     let mut state = StepState::default();
     let apply = |site: &mut Site, state: &mut StepState, timed: &Timed| {
@@ -55,7 +54,7 @@ fn run(plan: &Plan, program: &Program, timeout: Duration) -> Result<RunResult> {
     pause(FORMING);
     plan.during(Stage::Running)
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
-    pause(CALM);
+    pause(calm);
     let forecasts = |site: &Site| -> Vec<Forecast> {
         let asked = site.roster.sentinels.iter().filter(|_| program.is_ours());
         asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()

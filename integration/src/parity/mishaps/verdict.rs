@@ -12,6 +12,8 @@ use super::run;
 use crate::harness::sentinel::Program;
 use crate::parity::{IN_FLIGHT, MAX_EXTRA_OUTAGE};
 
+/// The quiet period before `why` is queried and the master is killed.
+const CALM: Duration = Duration::from_secs(15);
 /// How long Redis Sentinel gets to find a master.
 const TIMEOUT: Duration = Duration::from_secs(45);
 /// A difference that chance can cause counts if this many runs in a row show it.
@@ -43,6 +45,12 @@ impl Forecast {
     }
 }
 
+fn names_obstacle(forecasts: &[Forecast], wanted: &str) -> bool {
+    forecasts
+        .iter()
+        .any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
+}
+
 /// How one run ended.
 #[derive(Debug, Clone)]
 pub(super) struct RunResult {
@@ -59,6 +67,10 @@ pub(super) struct RunResult {
 }
 
 impl RunResult {
+    fn regained_majority(&self) -> bool {
+        self.outage.is_some() && names_obstacle(&self.before, "no-majority")
+    }
+
     /// Whether `why` predicted the outcome. At least half of the replies must predict a failover that happens, since an excluded
     /// sentinel reports only its own obstacle. None may predict a failover that does not happen.
     fn was_predicted(&self) -> bool {
@@ -143,20 +155,24 @@ impl fmt::Display for Comparison {
 
 /// Runs a plan under both implementations at once. An error means that its steps could not be carried out.
 pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
-    let mut comparison = compare_once(plan, program)?;
+    let mut comparison = compare_once(plan, program, CALM)?;
     for _ in 1..REPEATS {
         let was_unlucky = comparison.verdict == Verdict::NoMaster && comparison.ours.has_crashed_majority;
         if was_unlucky || matches!(comparison.verdict, Verdict::Late | Verdict::Lossy) {
-            comparison = compare_once(plan, program)?;
+            comparison = compare_once(plan, program, CALM)?;
         }
+    }
+    // `why` reports a lost majority until the automatic recovery, which takes about as long as `CALM`.
+    if comparison.verdict == Verdict::WrongForecast && comparison.ours.regained_majority() {
+        comparison = compare_once(plan, program, CALM * 2)?;
     }
     Ok(comparison)
 }
 
-fn compare_once(plan: &Plan, program: &Program) -> Result<Comparison> {
+fn compare_once(plan: &Plan, program: &Program, calm: Duration) -> Result<Comparison> {
     let (ours, stock) = std::thread::scope(|scope| {
-        let stock = scope.spawn(|| run(plan, &Program::Stock, TIMEOUT));
-        let ours = scope.spawn(|| run(plan, program, TIMEOUT + MAX_EXTRA_OUTAGE));
+        let stock = scope.spawn(|| run(plan, &Program::Stock, calm, TIMEOUT));
+        let ours = scope.spawn(|| run(plan, program, calm, TIMEOUT + MAX_EXTRA_OUTAGE));
         (ours.join(), stock.join())
     });
     let panicked = |_| anyhow!("a run panicked");
@@ -185,10 +201,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
 
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
-    let is_blocked_by = |wanted: &str| {
-        let mut answers = ours.afterwards.iter();
-        answers.any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
-    };
+    let is_blocked_by = |wanted: &str| names_obstacle(&ours.afterwards, wanted);
     let has = |predicate: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| predicate(&timed.step));
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),
