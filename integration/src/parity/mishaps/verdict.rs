@@ -45,12 +45,6 @@ impl Forecast {
     }
 }
 
-fn names_obstacle(forecasts: &[Forecast], wanted: &str) -> bool {
-    forecasts
-        .iter()
-        .any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
-}
-
 /// How one run ended.
 #[derive(Debug, Clone)]
 pub(super) struct RunResult {
@@ -63,14 +57,12 @@ pub(super) struct RunResult {
     pub(super) afterwards: Vec<Forecast>,
     /// `SIMULATE-FAILURE` ended most sentinels. Under either implementation, that depends on which of them win the elections.
     pub(super) has_crashed_majority: bool,
+    /// A sentinel recovered the cluster automatically.
+    pub(super) has_recovered: bool,
     pub(super) folder: PathBuf,
 }
 
 impl RunResult {
-    fn regained_majority(&self) -> bool {
-        self.outage.is_some() && names_obstacle(&self.before, "no-majority")
-    }
-
     /// Whether `why` predicted the outcome. At least half of the replies must predict a failover that happens, since an excluded
     /// sentinel reports only its own obstacle. None may predict a failover that does not happen.
     fn was_predicted(&self) -> bool {
@@ -162,8 +154,11 @@ pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
             comparison = compare_once(plan, program, CALM)?;
         }
     }
-    // `why` reports a lost majority until the automatic recovery, which takes about as long as `CALM`.
-    if comparison.verdict == Verdict::WrongForecast && comparison.ours.regained_majority() {
+    // `why` reports an obstacle until an automatic recovery is complete, which takes about as long as `CALM`.
+    if comparison.verdict == Verdict::WrongForecast
+        && comparison.ours.has_recovered
+        && comparison.ours.outage.is_some()
+    {
         comparison = compare_once(plan, program, CALM * 2)?;
     }
     Ok(comparison)
@@ -201,7 +196,10 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
 
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
-    let is_blocked_by = |wanted: &str| names_obstacle(&ours.afterwards, wanted);
+    let is_blocked_by = |wanted: &str| {
+        let mut answers = ours.afterwards.iter();
+        answers.any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
+    };
     let has = |predicate: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| predicate(&timed.step));
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),
