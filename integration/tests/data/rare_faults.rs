@@ -423,10 +423,12 @@ fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16
     events.wait("the executor has seen the master turn", TIMEOUT, |event| {
         event.name == "-role-change" && event.payload.starts_with("master ") && event.node == 0
     })?;
-    ensure!(
-        cluster.server_at(replica)?.role()? == "master",
-        "it was not promoted"
-    );
+    // The master demotes itself first, and then connects to the replica to promote it.
+    wait_for("the replica is promoted", TIMEOUT, || {
+        let role = cluster.server_at(replica)?.role()?;
+        ensure!(role == "master", "it is a {role}");
+        Ok(())
+    })?;
     Ok(others)
 }
 
