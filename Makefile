@@ -80,8 +80,8 @@ console-test: deps ## The console in headless Chromium, with screenshots in targ
 	@deploy/install-deps.sh browser
 	$(CARGO) test --workspace --tests console:: -- --test-threads=1 --nocapture
 
-parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--mishaps 150", "--random 100 --seed 1", or parts of scenario names)
-	@deploy/install-deps.sh sentinel clients $(if $(CONDITIONS)$(findstring --mishaps,$(ARGS)),network)
+parity: deps ## Operations on real servers, beside redis-sentinel (ARGS="--mishaps 150", "--restarts 150", "--random 100 --seed 1", or parts of scenario names)
+	@deploy/install-deps.sh sentinel clients $(if $(CONDITIONS)$(findstring --mishaps,$(ARGS))$(findstring --restarts,$(ARGS)),network)
 	@integration/install-servers
 	$(BUILD) --release --bin parity
 	@$(TARGET)/release/parity $(UNDER) $(ARGS)

@@ -33,6 +33,7 @@ pub fn measure(
         persistence: Persistence::Rdb,
         has_names: false,
         down_after_ms: Some(down_after_ms),
+        has_crash_detection: false,
         conditions: Conditions::NONE,
         chart: None,
     };

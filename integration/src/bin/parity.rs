@@ -8,10 +8,10 @@ use anyhow::Result;
 use clap::Parser;
 use integration::harness::conditions::Conditions;
 use integration::harness::sentinel::Program;
-use integration::parity::mishaps::{self, Plan};
+use integration::parity::mishaps::{self, Plan, restarts};
 use integration::parity::{
-    Chart, JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Scripts, Setup, run, run_jobs,
-    run_random,
+    Chart, JOB_SCENARIOS, JobScenario, Outcome, Persistence, SCENARIOS, Scenario, Scripts, Setup, run,
+    run_jobs, run_random,
 };
 
 /// Compares sentinel-node with redis-sentinel on real servers
@@ -26,12 +26,15 @@ struct Arguments {
     #[arg(long, conflicts_with = "random")]
     sidecars: Option<u64>,
     /// Run this many seeds of mishaps instead, each host in its own network namespace (needs root)
-    #[arg(long, conflicts_with_all = ["random", "sidecars", "conditions"])]
+    #[arg(long, group = "search", conflicts_with_all = ["random", "sidecars", "conditions"])]
     mishaps: Option<u64>,
-    /// Further seeds of mishaps, separated by commas
-    #[arg(long, requires = "mishaps", value_delimiter = ',')]
+    /// Run this many seeds of restarts instead, with lagging replicas and each kind of persistence (needs root)
+    #[arg(long, group = "search", conflicts_with_all = ["random", "sidecars", "conditions"])]
+    restarts: Option<u64>,
+    /// Further seeds of mishaps or restarts, separated by commas
+    #[arg(long, requires = "search", value_delimiter = ',')]
     also: Vec<u64>,
-    /// Seed of the random operations, or the first seed of mishaps
+    /// Seed of the random operations, or the first seed of mishaps or restarts. It also selects the rows with crash detection
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Run every row under these conditions, such as "rtt=70,tls" or "fsync=200", and with a down-after of at least 5 s. May be repeated
@@ -45,6 +48,11 @@ struct Arguments {
 impl Arguments {
     fn wants(&self, name: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|only| name.contains(only))
+    }
+
+    fn seeds(&self, count: u64) -> Vec<u64> {
+        let first = (self.seed..).zip(0..count).map(|(seed, _)| seed);
+        first.chain(self.also.iter().copied()).collect()
     }
 }
 
@@ -62,6 +70,11 @@ struct Row {
     run: Run,
 }
 
+/// Two rows in three run with the sample file's crash detection.
+fn has_crash_detection(number: u64) -> bool {
+    number % 3 != 0
+}
+
 /// The number of random operations in one run under a Helm chart's scripts.
 const SIDECAR_STEPS: usize = 3;
 
@@ -76,6 +89,8 @@ fn sidecar_row(scripts: Scripts, seed: u64, conditions: Conditions) -> Row {
         persistence,
         has_names: scripts == Scripts::Bitnami,
         down_after_ms: Some(2_000),
+        // `seed % 3` has chosen the persistence.
+        has_crash_detection: has_crash_detection(seed + seed / 3),
         conditions: Conditions::NONE,
         chart: Some(Chart {
             scripts,
@@ -103,18 +118,20 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
             .collect();
     }
     let Some(count) = arguments.random else {
-        let wanted = SCENARIOS.iter().filter(|s| arguments.wants(s.name));
-        let row = |s: &'static integration::parity::Scenario| Row {
-            name: s.name.to_owned(),
-            setup: s.setup.under(conditions),
-            rule: s.rule,
-            is_planned: s.is_planned,
-            may_take_longer: s.awaits_recovery,
-            run: Box::new(move |program| {
-                let mut scenario = *s;
-                scenario.setup = s.setup.under(conditions);
-                run(&scenario, program)
-            }),
+        let numbered = (arguments.seed..).zip(SCENARIOS);
+        let wanted = numbered.filter(|(_, scenario)| arguments.wants(scenario.name));
+        let row = |(number, scenario): (u64, &Scenario)| {
+            let mut scenario = *scenario;
+            scenario.setup = scenario.setup.under(conditions);
+            scenario.setup.has_crash_detection = has_crash_detection(number);
+            Row {
+                name: scenario.name.to_owned(),
+                setup: scenario.setup,
+                rule: scenario.rule,
+                is_planned: scenario.is_planned,
+                may_take_longer: scenario.awaits_recovery,
+                run: Box::new(move |program| run(&scenario, program)),
+            }
         };
         return wanted.map(row).collect();
     };
@@ -131,6 +148,7 @@ fn rows(arguments: &Arguments, conditions: Conditions) -> Vec<Row> {
             persistence,
             has_names: false,
             down_after_ms: Some(2_000),
+            has_crash_detection: has_crash_detection(seed),
             conditions: Conditions::NONE,
             chart: None,
         }
@@ -182,6 +200,11 @@ fn compare(row: &Row, program: &Program) -> bool {
     } else {
         ""
     };
+    let crashes = if setup.has_crash_detection {
+        ", crash detection"
+    } else {
+        ""
+    };
     let chart = setup.chart.map_or_else(String::new, |chart| {
         format!(
             "{:?}{}, ",
@@ -199,7 +222,7 @@ fn compare(row: &Row, program: &Program) -> bool {
         conditions => format!(", {conditions}"),
     };
     println!(
-        "| {} | {server}, {:?}{names}{timeouts}{conditions} | {ours} | {stock} | {verdict} |",
+        "| {} | {server}, {:?}{names}{timeouts}{crashes}{conditions} | {ours} | {stock} | {verdict} |",
         row.name, setup.persistence
     );
     is_good
@@ -217,6 +240,7 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
             persistence: Persistence::Aof,
             has_names: false,
             down_after_ms: Some(2_000),
+            has_crash_detection: true,
             conditions: Conditions::NONE,
             chart: None,
         }
@@ -236,7 +260,7 @@ fn compare_jobs(rows: &[(JobScenario, Conditions)], program: &Program) -> bool {
             outcome.map_or_else(|_| "error".to_owned(), |outcome| outcome.to_string())
         });
         println!(
-            "| {} × {} | redis-8, Aof, {conditions} | {ours} | {stock} | {verdict} |",
+            "| {} × {} | redis-8, Aof, crash detection, {conditions} | {ours} | {stock} | {verdict} |",
             scenario.name, scenario.failovers
         );
         verdict == "ok"
@@ -262,6 +286,40 @@ fn compare_mishaps(seed: u64, program: &Program) -> bool {
     is_good
 }
 
+/// Runs the restarts of these seeds, prints their table, and returns how many failed.
+fn compare_restarts(seeds: &[u64], jobs: usize, program: &Program) -> usize {
+    println!("Each result: the acknowledged writes that the last master lacks.\n");
+    println!("| Seed | Steps | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
+    let (sender, limits) = std::sync::mpsc::channel();
+    let failed = count_failures(seeds, jobs, |seed| {
+        let plan = restarts::Plan::draw(*seed);
+        let (is_good, cells, details) = match restarts::compare(&plan, program) {
+            Ok(compared) => {
+                // The receiver outlives every job.
+                let _ = sender.send(Vec::from_iter(compared.limits()));
+                (compared.is_acceptable(), compared.to_string(), compared.details())
+            }
+            Err(error) => (false, "error | error | ERROR".to_owned(), format!("{error:#}")),
+        };
+        println!("| {seed} | {plan} | {cells} |");
+        if !details.is_empty() {
+            eprintln!(
+                "seed {seed}: {details}\nRepeat it with: make parity ARGS=\"--restarts 1 --seed {seed}\""
+            );
+        }
+        is_good
+    });
+    let limits: Vec<_> = limits.try_iter().flatten().collect();
+    println!("\n| Limit | Seeds that relied on it |\n|---|---|");
+    for limit in restarts::Limit::ALL {
+        println!(
+            "| {limit} | {} |",
+            limits.iter().filter(|used| **used == limit).count()
+        );
+    }
+    failed
+}
+
 /// Checks `jobs` items concurrently, and returns how many failed.
 fn count_failures<T: Sync>(items: &[T], jobs: usize, is_good: impl Fn(&T) -> bool + Sync) -> usize {
     let (next, failed) = (AtomicUsize::new(0), AtomicUsize::new(0));
@@ -280,15 +338,15 @@ fn count_failures<T: Sync>(items: &[T], jobs: usize, is_good: impl Fn(&T) -> boo
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let program = Program::from_environment()?;
-    if let Some(count) = arguments.mishaps {
-        let seeds: Vec<u64> = (arguments.seed..)
-            .zip(0..count)
-            .map(|(seed, _)| seed)
-            .chain(arguments.also)
-            .collect();
-        println!("Each result: the time from the kill to a working master, and the writes lost.\n");
-        println!("| Seed | Steps | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
-        let failed = count_failures(&seeds, arguments.jobs, |seed| compare_mishaps(*seed, &program));
+    if let Some(count) = arguments.mishaps.or(arguments.restarts) {
+        let seeds = arguments.seeds(count);
+        let failed = if arguments.restarts.is_some() {
+            compare_restarts(&seeds, arguments.jobs, &program)
+        } else {
+            println!("Each result: the time from the kill to a working master, and the writes lost.\n");
+            println!("| Seed | Steps | Ours | Redis Sentinel | Verdict |\n|---|---|---|---|---|");
+            count_failures(&seeds, arguments.jobs, |seed| compare_mishaps(*seed, &program))
+        };
         println!("\n{failed} of {} seeds failed.", seeds.len());
         return Ok(ExitCode::from(u8::from(failed > 0)));
     }

@@ -171,6 +171,16 @@ impl Hosts {
         })
     }
 
+    /// Limits what a host receives to this many Mbit/s, or ends the limit.
+    pub fn set_bandwidth(&self, host: usize, mbit: Option<u64>) -> Result<()> {
+        self.router.run(&match mbit {
+            Some(mbit) => {
+                format!("tc qdisc replace dev host{host} root tbf rate {mbit}mbit burst 32k latency 50ms")
+            }
+            None => format!("tc qdisc del dev host{host} root"),
+        })
+    }
+
     /// Replaces a host's `/etc/hosts`. No other names resolve.
     pub fn set_names(&self, host: usize, text: &str) -> Result<()> {
         // In place, because the file itself is mounted.

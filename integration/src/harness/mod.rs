@@ -28,6 +28,7 @@ pub mod proxy;
 pub mod redis;
 pub mod relay;
 pub mod resp;
+pub mod sample;
 pub mod scenario;
 pub mod sentinel;
 pub mod time;

@@ -20,6 +20,7 @@ pub(super) fn setup(conditions: &str) -> Result<Setup> {
         persistence: Persistence::Rdb,
         has_names: false,
         down_after_ms: Some(5_000),
+        has_crash_detection: false,
         conditions: conditions.parse::<Conditions>()?,
         chart: None,
     })

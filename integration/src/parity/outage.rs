@@ -64,6 +64,7 @@ impl Contender {
             persistence: Persistence::Rdb,
             has_names: false,
             down_after_ms: Some(self.down_after_ms),
+            has_crash_detection: false,
             conditions: Conditions::NONE,
             chart: None,
         };

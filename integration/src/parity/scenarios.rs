@@ -30,6 +30,7 @@ const fn row(name: &'static str, operation: Operation, server: &'static str, per
         persistence,
         has_names: false,
         down_after_ms: Some(2_000),
+        has_crash_detection: false,
         conditions: Conditions::NONE,
         chart: None,
     };

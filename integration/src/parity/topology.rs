@@ -18,6 +18,7 @@ use crate::harness::process::{Process, tail};
 use crate::harness::redis::role_of;
 use crate::harness::redis::{self, info_fields};
 use crate::harness::resp::{Client, Value, retry_if_closed};
+use crate::harness::sample;
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::wait::wait_for_every;
 use crate::harness::writer::Writer;
@@ -56,6 +57,8 @@ pub struct Setup {
     pub has_names: bool,
     /// `down-after-milliseconds`; `None` leaves all timeouts at their defaults.
     pub down_after_ms: Option<u64>,
+    /// Our sentinels have the sample file's `crash-down-after-milliseconds`.
+    pub has_crash_detection: bool,
     /// The network and disks.
     pub conditions: Conditions,
     /// The Helm chart whose scripts start and stop the processes.
@@ -450,6 +453,9 @@ impl Topology {
             text.push_str(&format!(
                 "sentinel down-after-milliseconds {GROUP} {ms}\nsentinel failover-timeout {GROUP} 10000\n"
             ));
+        }
+        if self.setup.has_crash_detection && self.program.is_ours() {
+            text.push_str(&sample::line(sample::CRASH_DOWN_AFTER)?);
         }
         Ok(std::fs::write(self.file("sentinel", sentinel, "conf"), text)?)
     }

@@ -18,6 +18,7 @@ pub(super) fn with_servers(steps: impl FnOnce(&mut Topology) -> Result<()>) -> R
         persistence: Persistence::Rdb,
         has_names: false,
         down_after_ms: Some(2_000),
+        has_crash_detection: false,
         conditions: crate::harness::conditions::Conditions::NONE,
         chart: None,
     };

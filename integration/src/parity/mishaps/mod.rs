@@ -2,7 +2,9 @@
 //! commands, and replaced hosts that return. A seed determines the mishaps, and each run also kills the master. Whenever Redis
 //! Sentinel ends with a working master, `sentinel-node` must too.
 
+mod dice;
 mod plan;
+pub mod restarts;
 mod site;
 mod steps;
 #[cfg(test)]

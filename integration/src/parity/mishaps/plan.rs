@@ -2,10 +2,7 @@
 
 use std::fmt;
 
-use rand::rngs::StdRng;
-use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
-
+use super::dice::Dice;
 use crate::harness::hosts::Block;
 
 /// How a deployment is configured.
@@ -21,6 +18,24 @@ pub(super) struct Setup {
     pub(super) has_peer_lines: bool,
     /// Files and data survive a restart.
     pub(super) has_volumes: bool,
+    /// Our sentinels have the sample file's `crash-down-after-milliseconds`.
+    pub(super) has_crash_detection: bool,
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} sentinels", self.sentinels)?;
+        let features = [
+            (self.is_apart, "apart"),
+            (self.has_passwords, "passwords"),
+            (self.has_names, "names"),
+            (self.has_peer_lines, "peer lines"),
+            (self.has_volumes, "volumes"),
+            (self.has_crash_detection, "crash detection"),
+        ];
+        let mut present = features.into_iter().filter(|(has, _)| *has);
+        present.try_for_each(|(_, what)| write!(f, ", {what}"))
+    }
 }
 
 /// How one sentinel's file differs from the others.
@@ -138,30 +153,7 @@ const COMMANDS: [&str; 18] = [
     "CKQUORUM $m; MASTERS; MASTER $m; REPLICAS $m; SENTINELS $m; INFO-CACHE $m; PENDING-SCRIPTS; MYID; CONFIG GET *; HELP",
 ];
 
-struct Dice(StdRng);
-
 impl Dice {
-    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.0.random_range(0..choices.len())]
-    }
-
-    fn below(&mut self, limit: usize) -> usize {
-        self.0.random_range(0..limit)
-    }
-
-    fn is_heads(&mut self) -> bool {
-        self.0.random()
-    }
-
-    /// Picks `count` distinct numbers below `limit`, in ascending order.
-    fn some(&mut self, count: usize, limit: usize) -> Vec<usize> {
-        let mut all: Vec<usize> = (0..limit).collect();
-        all.shuffle(&mut self.0);
-        all.truncate(count);
-        all.sort_unstable();
-        all
-    }
-
     /// One of the sentinels, a majority, or all.
     fn sentinels(&mut self, setup: Setup) -> Vec<usize> {
         let count = self.pick(&[1, 1, setup.sentinels / 2 + 1, setup.sentinels]);
@@ -264,7 +256,7 @@ impl Plan {
     /// Generates the plan for `seed`.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
-        let mut dice = Dice(StdRng::seed_from_u64(seed));
+        let mut dice = Dice::new(seed);
         let setup = Setup {
             sentinels: dice.pick(&[3, 3, 5]),
             is_apart: dice.is_heads(),
@@ -272,6 +264,7 @@ impl Plan {
             has_names: dice.is_heads(),
             has_peer_lines: dice.is_heads(),
             has_volumes: dice.is_heads(),
+            has_crash_detection: seed % 3 != 0,
         };
         let mut steps = Vec::new();
         for _ in 0..=dice.below(3) {
@@ -304,19 +297,7 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let setup = self.setup;
-        write!(f, "{} sentinels", setup.sentinels)?;
-        for (has, what) in [
-            (setup.is_apart, "apart"),
-            (setup.has_passwords, "passwords"),
-            (setup.has_names, "names"),
-            (setup.has_peer_lines, "peer lines"),
-            (setup.has_volumes, "volumes"),
-        ] {
-            if has {
-                write!(f, ", {what}")?;
-            }
-        }
+        self.setup.fmt(f)?;
         self.steps
             .iter()
             .try_for_each(|Timed { stage, after_s, step }| write!(f, "; {stage:?} +{after_s} s: {step:?}"))

@@ -15,15 +15,39 @@ use crate::harness::redis::{self, role_of};
 use crate::harness::resp::{Client, Credentials};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::writer::Writer;
-use crate::harness::{Daemon, Deployment, http};
+use crate::harness::{Daemon, Deployment, http, sample};
 
 pub(super) const SERVER_PORT: u16 = 6379;
 pub(super) const SENTINEL_PORT: u16 = 26379;
 const ADMIN_PORT: u16 = 27379;
 pub(super) const PASSWORD: &str = "site-secret";
-pub(super) const DOWN_AFTER_MS: u64 = 3_000;
+
 /// Limits the total number of sentinels, including replaced ones, because each needs a disk.
 const DISKS: usize = 20;
+
+/// The settings in which the kinds of search differ.
+#[derive(Debug, Clone)]
+pub(super) struct Profile {
+    pub(super) servers: usize,
+    /// Further lines for each server's file.
+    pub(super) server_lines: String,
+    pub(super) down_after_ms: u64,
+    pub(super) failover_timeout_ms: Option<u64>,
+    /// The client's pause between writes.
+    pub(super) write_every: Duration,
+}
+
+impl Default for Profile {
+    fn default() -> Self {
+        Self {
+            servers: 3,
+            server_lines: "save \"\"\nrepl-diskless-sync-delay 0\n".to_owned(),
+            down_after_ms: 3_000,
+            failover_timeout_ms: Some(10_000),
+            write_every: Duration::from_millis(20),
+        }
+    }
+}
 
 /// The host and name of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
@@ -64,7 +88,8 @@ pub(super) struct Site {
     pub(super) read_only: Vec<usize>,
     pub(super) disks: SlowDisks,
     pub(super) hosts: Hosts,
-    program: Program,
+    pub(super) program: Program,
+    profile: Profile,
     directory: Arc<watch::Sender<Directory>>,
 }
 
@@ -72,6 +97,11 @@ pub(super) struct Site {
 impl Site {
     /// Starts three servers, and prepares the sentinels.
     pub(super) fn new(setup: Setup, program: &Program) -> Result<Self> {
+        Self::with_profile(setup, Profile::default(), program)
+    }
+
+    /// Starts the servers, and prepares the sentinels.
+    pub(super) fn with_profile(setup: Setup, profile: Profile, program: &Program) -> Result<Self> {
         let deployment = Deployment::new()?;
         let mut site = Self {
             client: Writer::default(),
@@ -85,9 +115,10 @@ impl Site {
             hosts: Hosts::new(deployment.base(), DISKS)?,
             deployment,
             program: program.clone(),
+            profile,
             directory: Arc::default(),
         };
-        site.roster = site.add_roster(3, setup.sentinels, setup.is_apart)?;
+        site.roster = site.add_roster(site.profile.servers, setup.sentinels, setup.is_apart)?;
         Ok(site)
     }
 
@@ -176,8 +207,9 @@ impl Site {
     pub(super) fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
         let daemon = &self.deployment.servers[server];
         let mut text = format!(
-            "dir {}\nprotected-mode no\nsave \"\"\nrepl-diskless-sync-delay 0\nreplica-priority {}\n",
+            "dir {}\nprotected-mode no\n{}replica-priority {}\n",
             daemon.dir().display(),
+            self.profile.server_lines,
             100 + server
         );
         if self.setup.has_volumes {
@@ -199,12 +231,16 @@ impl Site {
     }
 
     pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
+        self.launch_server(server, &[])?;
+        self.deployment.servers[server].wait_ping()
+    }
+
+    /// Does not wait for the server. The options override its file.
+    pub(super) fn launch_server(&mut self, server: usize, options: &[String]) -> Result<()> {
         let (daemon, host) = (&mut self.deployment.servers[server], self.servers[server].host);
-        let args = self
-            .hosts
-            .wrap(host, daemon.program(), &[daemon.file().display().to_string()]);
-        daemon.launch_command(Path::new("nsenter"), &args)?;
-        daemon.wait_ping()
+        let args = [&[daemon.file().display().to_string()], options].concat();
+        let args = self.hosts.wrap(host, daemon.program(), &args);
+        daemon.launch_command(Path::new("nsenter"), &args)
     }
 
     /// Where the test finds a sentinel's file, which is on that sentinel's disk.
@@ -247,8 +283,14 @@ impl Site {
         }
         text += &format!(
             "sentinel monitor {name} {address} {SERVER_PORT} {odown_quorum}\n\
-             sentinel down-after-milliseconds {name} {DOWN_AFTER_MS}\nsentinel failover-timeout {name} 10000\n"
+             sentinel down-after-milliseconds {name} {}\n",
+            self.profile.down_after_ms
         );
+        let timeout = self.profile.failover_timeout_ms;
+        text.extend(timeout.map(|ms| format!("sentinel failover-timeout {name} {ms}\n")));
+        if self.setup.has_crash_detection && self.program.is_ours() {
+            text += &sample::line(sample::CRASH_DOWN_AFTER)?.replace(GROUP, name);
+        }
         let password = |wrong: Mistake| match mistake == Some(wrong) {
             true => Some("mistyped"),
             false => self.setup.has_passwords.then_some(PASSWORD),
@@ -294,12 +336,19 @@ impl Site {
             .try_for_each(|sentinel| self.start_sentinel(*sentinel))
     }
 
-    /// Starts the sentinels and the client. Like a client library, the client uses the first address that replies as a master.
+    /// Starts the sentinels and the client.
     pub(super) fn start(&mut self) -> Result<()> {
         self.start_sentinels(&self.roster.sentinels.clone())?;
         self.publish_names()?;
+        // Every acknowledged write counts, without further confirmation.
+        self.client = Writer::through(self.connector(), self.profile.write_every, |_| Ok(true));
+        Ok(())
+    }
+
+    /// Connects as a client library does: each call asks the next sentinel, and uses its answer if that server is a master.
+    pub(super) fn connector(&self) -> impl FnMut() -> Result<Client> + Send + use<> {
         let (directory, credentials, mut turn) = (Arc::clone(&self.directory), self.credentials(), 0);
-        let connect = move || {
+        move || {
             turn += 1;
             let sentinels = directory.borrow().sentinels.clone();
             let mut sentinel = log_in(
@@ -317,10 +366,7 @@ impl Site {
             ensure!(role_of(&mut master)? == "master", "not a master");
             directory.send_modify(|directory| directory.master = Some(ip));
             Ok(master)
-        };
-        // Every acknowledged write counts, without further confirmation.
-        self.client = Writer::through(connect, Duration::from_millis(20), |_| Ok(true));
-        Ok(())
+        }
     }
 }
 
@@ -363,7 +409,7 @@ impl Site {
     }
 }
 
-fn log_in(ip: &str, port: u16, credentials: Option<&Credentials>) -> Result<Client> {
+pub(super) fn log_in(ip: &str, port: u16, credentials: Option<&Credentials>) -> Result<Client> {
     let mut client = Client::connect_to(ip, port, Duration::from_millis(500))?;
     if let Some(credentials) = credentials {
         client.command(&["AUTH", &credentials.password])?.text()?;

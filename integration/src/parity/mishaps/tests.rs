@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use super::plan::{Mistake, Setup, Shortage, Step, Target};
-use super::site::{SERVER_PORT, Site};
+use super::site::{SENTINEL_PORT, SERVER_PORT, Site};
 use super::steps::StepState;
 use super::{Plan, compare};
 use crate::harness::hosts::{Block, Hosts};
@@ -25,6 +25,7 @@ const PLAIN: Setup = Setup {
     has_names: false,
     has_peer_lines: false,
     has_volumes: true,
+    has_crash_detection: false,
 };
 const APART: Setup = Setup {
     is_apart: true,
@@ -201,6 +202,37 @@ fn sentinels_vote_again_once_their_disks_are_repaired() -> Result<()> {
             case.fail_over_and_back()?;
         }
         Ok(())
+    })
+}
+
+#[test]
+fn a_sentinel_rejoins_if_its_failed_disk_returns_damaged() -> Result<()> {
+    running(APART, |case| {
+        case.site.disks.set_fault(0, Some("eio"))?;
+        case.sentinel_command(1, &format!("SET {GROUP} parallel-syncs 2"))
+            .ok();
+        wait("its engine has stopped", || {
+            contains(case.site.deployment.nodes[0].log(), "write failed")
+        })?;
+        let store = case
+            .site
+            .hosts
+            .disk_from_outside(0)
+            .join(format!("raft-{SENTINEL_PORT}"));
+        for generation in std::fs::read_dir(&store)? {
+            let log = generation?.path().join("log.redb");
+            if log.exists() {
+                std::fs::write(log, [0xA5; 20_000])?;
+            }
+        }
+        case.site.disks.set_fault(0, None)?;
+        wait("it says so", || {
+            contains(case.site.deployment.nodes[0].log(), "is damaged")
+        })?;
+        case.await_ready()?;
+        ensure!(store.join("damaged-1").is_dir());
+        case.site.deployment.nodes[2].discard();
+        case.fail_over().map(drop)
     })
 }
 

@@ -1,0 +1,173 @@
+//! Compares `sentinel-node` with Redis Sentinel while servers and hosts restart under a writing client. Redis Sentinel often keeps
+//! data by doing nothing, so this searches for writes that only our faster failover loses.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+mod timeline;
+mod verdict;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::site::{Profile, Site};
+use super::working_since;
+use crate::harness::sample;
+use crate::harness::sentinel::{GROUP, Program};
+use crate::harness::time::now;
+use crate::harness::wait::wait_for_every;
+use crate::parity::{MAX_EXTRA_OUTAGE, RULE_REACTION_MS};
+use plan::Persistence;
+pub use plan::Plan;
+pub use verdict::{Comparison, Limit, compare};
+use verdict::{Fate, RunResult};
+
+const POLL: Duration = Duration::from_millis(200);
+const FORMING: Duration = Duration::from_secs(60);
+/// How long Redis Sentinel gets to find a master after everything has returned.
+const TIMEOUT: Duration = Duration::from_secs(45);
+
+fn profile(plan: &Plan) -> Result<Profile> {
+    let persistence = match plan.persistence {
+        Persistence::None => "save \"\"\n",
+        Persistence::Snapshots => "",
+        Persistence::AofEverysec => "appendonly yes\n",
+        Persistence::AofAlways => "appendonly yes\nappendfsync always\n",
+    };
+    let sync_delay = if plan.syncs_at_once {
+        "repl-diskless-sync-delay 0\n"
+    } else {
+        ""
+    };
+    Ok(Profile {
+        servers: plan.replicas.len() + 1,
+        server_lines: format!("{persistence}{sync_delay}enable-debug-command yes\n"),
+        down_after_ms: plan
+            .down_after_ms
+            .map_or_else(|| sample::value(sample::DOWN_AFTER), Ok)?,
+        failover_timeout_ms: None,
+        write_every: Duration::from_millis(10),
+    })
+}
+
+/// Plays a plan, and waits for the group to recover. Fails only if the steps cannot be carried out.
+fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
+    let profile = profile(plan)?;
+    let down_after_ms = profile.down_after_ms;
+    let mut site = Site::with_profile(plan.setup, profile, program)?;
+    site.start()?;
+    wait_for_every(POLL, "the sentinels are ready", FORMING, || is_ready(&site))
+        .and_then(|()| site.client.wait_more(200, FORMING))
+        .with_context(|| site.deployment.tails(20))?;
+    let history = timeline::play(&mut site, plan, down_after_ms)?;
+
+    let (returned, timeout) = (
+        now(),
+        if program.is_ours() {
+            TIMEOUT + MAX_EXTRA_OUTAGE
+        } else {
+            TIMEOUT
+        },
+    );
+    let recovery = wait_for_every(POLL, "the group works", timeout, || {
+        working_since(&site, returned)?;
+        // Redis Sentinel attaches a stray replica after `failover-timeout`, which is too long to wait for.
+        if program.is_ours() {
+            is_attached(&site)
+        } else {
+            Ok(())
+        }
+    });
+    let (written, master) = (site.client.finish()?, site.master());
+    let lacking = |server: usize| -> BTreeSet<u64> {
+        let lost =
+            (site.deployment.servers[server].client()).and_then(|mut client| written.lost(&mut client));
+        let lost = lost.unwrap_or_else(|_| written.acknowledged.clone());
+        lost.iter().map(|write| write.number).collect()
+    };
+    let lacking: Vec<_> = (0..site.servers.len()).map(lacking).collect();
+    let fate = |number| match lacking[master].contains(number) {
+        false => Fate::Kept,
+        true if lacking.iter().all(|lost| lost.contains(number)) => Fate::Destroyed,
+        true => Fate::Held,
+    };
+    let writes = written.acknowledged.iter();
+    Ok(RunResult {
+        writes: writes
+            .map(|write| (history.ms(write.at), fate(&write.number)))
+            .collect(),
+        trouble: recovery.err().map(|error| describe(&site, &error)),
+        has_outwaited_a_server: site.roster.sentinels.iter().any(|sentinel| {
+            let failovers = site.admin(*sentinel, &format!("/v1/masters/{GROUP}"));
+            failovers.is_ok_and(|failovers| failovers.to_string().contains("not-awaited"))
+        }),
+        has_copied_a_restarted_master: site
+            .deployment
+            .servers
+            .iter()
+            .any(|server| was_copied_at_once(&server.log())),
+        history,
+        folder: site.deployment.base().to_owned(),
+    })
+}
+
+fn is_ready(site: &Site) -> Result<()> {
+    let counts = format!(
+        "slaves={},sentinels={}",
+        site.servers.len() - 1,
+        site.sentinels.len()
+    );
+    for (sentinel, node) in site.deployment.nodes.iter().enumerate() {
+        node.check_info(GROUP, &counts)?;
+        if site.program.is_ours() {
+            let why = site.why(sentinel)?;
+            ensure!(
+                why["can_fail_over"] == true && node.members()?.count("learner") == 0,
+                "{why}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that every other server replicates from the client's master.
+fn is_attached(site: &Site) -> Result<()> {
+    let info = site.deployment.servers[site.master()].info("replication")?;
+    let online = info.values().filter(|value| value.contains("state=online"));
+    ensure!(
+        online.count() + 1 == site.servers.len(),
+        "a server is not attached"
+    );
+    Ok(())
+}
+
+fn describe(site: &Site, error: &anyhow::Error) -> String {
+    let why = site.why(site.roster.sentinels[0]).unwrap_or_default();
+    format!("{error:#}; why: {} {}", why["summary"], why["remarks"])
+}
+
+/// Whether a server's log shows that a restarted process, which no sentinel had promoted, began to send a full copy at once.
+fn was_copied_at_once(log: &str) -> bool {
+    // A line begins like "7:M 03 Jan 2027 09:55:27.123".
+    let ms_of_day = |line: &str| {
+        let mut parts = line.split(' ').nth(4)?.split([':', '.']).map(str::parse::<u64>);
+        let units = [3_600_000, 60_000, 1_000, 1];
+        units
+            .into_iter()
+            .map(|unit| Some(unit * parts.next()?.ok()?))
+            .sum::<Option<u64>>()
+    };
+    log.split("Redis is starting").skip(2).any(|process| {
+        let unpromoted = process.split("MASTER MODE enabled").next().unwrap_or_default();
+        let time_of = |text| {
+            unpromoted
+                .lines()
+                .find(|line| line.contains(text))
+                .and_then(ms_of_day)
+        };
+        let times = time_of("Ready to accept connections").zip(time_of("Starting BGSAVE for SYNC"));
+        times.is_some_and(|(ready, copied)| copied.abs_diff(ready) <= RULE_REACTION_MS)
+    })
+}

@@ -1,0 +1,256 @@
+//! Runs a plan of restarts under `sentinel-node` and Redis Sentinel, and compares what became of the acknowledged writes.
+//!
+//! The two runs make different writes, so writes are matched by their time. One that we acknowledged while Redis Sentinel had no
+//! master is not a write that it keeps.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::{Result, anyhow};
+
+use super::plan::Plan;
+use super::run;
+use super::timeline::History;
+use crate::harness::sentinel::Program;
+use crate::parity::{IN_FLIGHT, RULE_REACTION_MS};
+
+/// These are races, so a difference counts if it shows in this many of [`REPEATS`] runs.
+const DIFFERENCES: usize = 2;
+const REPEATS: usize = 5;
+/// Writes of the two runs that are this close in time correspond.
+const SAME_TIME_MS: i64 = 50;
+/// A loss under both implementations begins and ends at times that differ by this much.
+const JITTER_MS: i64 = 250;
+/// What an early failover can lose, according to the manual.
+const EARLY_LOSS_MS: i64 = 1_300;
+
+/// What became of an acknowledged write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    /// The last master has it.
+    Kept,
+    /// Only another server has it.
+    Held,
+    Destroyed,
+}
+
+/// How one run ended.
+#[derive(Debug, Clone)]
+pub(super) struct RunResult {
+    /// Each acknowledged write, with its time in [`History`].
+    pub(super) writes: Vec<(i64, Fate)>,
+    /// Why the group did not recover by itself.
+    pub(super) trouble: Option<String>,
+    /// A failover went ahead after `data-grace`, without a server that it had waited for.
+    pub(super) has_outwaited_a_server: bool,
+    /// A replica began a full sync from a restarted server within the time that the sentinels need to react.
+    pub(super) has_copied_a_restarted_master: bool,
+    pub(super) history: History,
+    pub(super) folder: PathBuf,
+}
+
+impl RunResult {
+    pub(super) fn lost(&self) -> usize {
+        self.writes.iter().filter(|(_, fate)| *fate != Fate::Kept).count()
+    }
+
+    fn destroyed(&self) -> impl Iterator<Item = i64> {
+        let destroyed = self.writes.iter().filter(|(_, fate)| *fate == Fate::Destroyed);
+        destroyed.map(|(at, _)| *at)
+    }
+
+    fn fates_around(&self, at: i64, within_ms: i64) -> impl Iterator<Item = Fate> {
+        let first = self.writes.partition_point(|(other, _)| *other < at - within_ms);
+        let near = self.writes[first..]
+            .iter()
+            .take_while(move |(other, _)| *other <= at + within_ms);
+        near.map(|(_, fate)| *fate)
+    }
+
+    /// Whether this run kept the writes that it acknowledged at that time.
+    fn keeps_writes_at(&self, at: i64) -> bool {
+        let lost = self
+            .fates_around(at, JITTER_MS)
+            .filter(|fate| *fate != Fate::Kept);
+        self.fates_around(at, SAME_TIME_MS).any(|fate| fate == Fate::Kept) && lost.count() <= IN_FLIGHT
+    }
+}
+
+impl fmt::Display for RunResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} lost", self.lost())?;
+        f.write_str(if self.trouble.is_some() { ", operator" } else { "" })
+    }
+}
+
+/// A limit that `docs/DATA.md` states.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Limit {
+    /// An early failover loses the last writes of a master that returns with them.
+    EarlyFailover,
+    /// Without `boot-role`, a restarted master accepts writes until it is replaced or demoted.
+    RestartedMaster,
+    /// Without `boot-role` or a sync delay, replicas can copy a restarted master before any sentinel acts.
+    ImmediateSync,
+    /// A server that returns after `data-grace` is protected until an operator decides.
+    LateReturn,
+}
+
+impl Limit {
+    /// Every limit.
+    pub const ALL: [Self; 4] = [
+        Self::EarlyFailover,
+        Self::RestartedMaster,
+        Self::ImmediateSync,
+        Self::LateReturn,
+    ];
+
+    /// The limit, if any, under which the write of this time may be destroyed.
+    fn of_write(plan: &Plan, ours: &RunResult, at: i64) -> Option<Self> {
+        let History { exits, starts, .. } = &ours.history;
+        let precedes_exit = exits
+            .iter()
+            .any(|exit| (-SAME_TIME_MS..=EARLY_LOSS_MS).contains(&(exit - at)));
+        let follows_start =
+            (starts.iter()).any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= RULE_REACTION_MS));
+        let limits = [
+            (
+                plan.setup.has_crash_detection && precedes_exit,
+                Self::EarlyFailover,
+            ),
+            (!plan.has_boot_role && follows_start, Self::RestartedMaster),
+            (
+                !plan.has_boot_role && ours.has_copied_a_restarted_master,
+                Self::ImmediateSync,
+            ),
+        ];
+        limits
+            .into_iter()
+            .find_map(|(applies, limit)| applies.then_some(limit))
+    }
+}
+
+impl fmt::Display for Limit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::EarlyFailover => "An early failover loses up to 1.3 s of writes",
+            Self::RestartedMaster => "A restarted master accepts writes until it is replaced",
+            Self::ImmediateSync => "Replicas without a sync delay copy a restarted master",
+            Self::LateReturn => "A server that returns after data-grace needs an operator",
+        })
+    }
+}
+
+/// The judgement of one pair of runs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Verdict {
+    /// We did as well as Redis Sentinel, apart from these limits.
+    Ok(BTreeSet<Limit>),
+    /// We destroyed this many writes that Redis Sentinel keeps.
+    Destroys(usize),
+    /// Only Redis Sentinel kept everything unattended.
+    NeedsOperator,
+}
+
+fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
+    let is_lossier = stock.trouble.is_none() && ours.destroyed().count() > stock.lost() + IN_FLIGHT;
+    let excess = ours
+        .destroyed()
+        .filter(|at| is_lossier && stock.keeps_writes_at(*at));
+    let excess: Vec<Option<Limit>> = excess.map(|at| Limit::of_write(plan, ours, at)).collect();
+    let unexplained = excess.iter().filter(|limit| limit.is_none()).count();
+    if unexplained > IN_FLIGHT {
+        return Verdict::Destroys(unexplained);
+    }
+    let mut limits: BTreeSet<Limit> = excess
+        .iter()
+        .flatten()
+        .copied()
+        .filter(|_| excess.len() > IN_FLIGHT)
+        .collect();
+    if ours.trouble.is_some() && stock.trouble.is_none() && stock.lost() <= IN_FLIGHT {
+        if !ours.has_outwaited_a_server {
+            return Verdict::NeedsOperator;
+        }
+        limits.insert(Limit::LateReturn);
+    }
+    Verdict::Ok(limits)
+}
+
+/// The runs of a plan, and their verdicts. It prints as table cells.
+#[derive(Debug)]
+pub struct Comparison(Vec<(RunResult, RunResult, Verdict)>);
+
+impl Comparison {
+    fn differences(&self) -> impl Iterator<Item = &(RunResult, RunResult, Verdict)> {
+        self.0
+            .iter()
+            .filter(|(.., verdict)| !matches!(verdict, Verdict::Ok(_)))
+    }
+
+    /// Whether the seed passes.
+    #[must_use]
+    pub fn is_acceptable(&self) -> bool {
+        self.differences().count() < DIFFERENCES
+    }
+
+    /// The limits that any of the runs relied on.
+    pub fn limits(&self) -> impl Iterator<Item = Limit> {
+        let relies_on = |limit: &Limit| {
+            (self.0.iter())
+                .any(|(.., verdict)| matches!(verdict, Verdict::Ok(limits) if limits.contains(limit)))
+        };
+        Limit::ALL.into_iter().filter(relies_on)
+    }
+
+    /// For each run that differed: when the destroyed writes were made, and the folders that `SENTINEL_TEST_KEEP` keeps.
+    #[must_use]
+    pub fn details(&self) -> String {
+        let describe = |(ours, stock, verdict): &(RunResult, RunResult, Verdict)| {
+            format!(
+                "\n{verdict:?}: destroyed from {:?} to {:?} ms; {}\nours in {}, Redis Sentinel in {}",
+                ours.destroyed().next(),
+                ours.destroyed().last(),
+                ours.trouble.as_deref().unwrap_or("the group recovered"),
+                ours.folder.display(),
+                stock.folder.display()
+            )
+        };
+        self.differences().map(describe).collect()
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (ours, stock, verdict) = self.differences().next().or(self.0.first()).ok_or(fmt::Error)?;
+        write!(f, "{ours} | {stock} | ")?;
+        let (differences, runs) = (self.differences().count(), self.0.len());
+        match verdict {
+            Verdict::Ok(_) => f.write_str("ok")?,
+            _ if self.is_acceptable() => write!(f, "ok, {verdict:?} in {differences} of {runs}")?,
+            _ => write!(f, "WORSE, {verdict:?} in {differences} of {runs}")?,
+        }
+        self.limits().try_for_each(|limit| write!(f, ", limit {limit:?}"))
+    }
+}
+
+/// Runs a plan under both implementations at once, and repeats it after a difference. An error means that its steps could not be
+/// carried out.
+pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
+    let mut comparison = Comparison(Vec::new());
+    loop {
+        let (ours, stock) = std::thread::scope(|scope| {
+            let stock = scope.spawn(|| run(plan, &Program::Stock));
+            let ours = scope.spawn(|| run(plan, program));
+            (ours.join(), stock.join())
+        });
+        let panicked = |_| anyhow!("a run panicked");
+        let (ours, stock) = (ours.map_err(panicked)??, stock.map_err(panicked)??);
+        let verdict = judge(plan, &ours, &stock);
+        comparison.0.push((ours, stock, verdict));
+        if !(1..DIFFERENCES).contains(&comparison.differences().count()) || comparison.0.len() == REPEATS {
+            return Ok(comparison);
+        }
+    }
+}
