@@ -268,17 +268,10 @@ impl DataDir {
     }
 
     /// Reads the active generation after a failed write, and writes it back to test the disk.
-    ///
-    /// After a failed `fsync`, the kernel may show pages that it will never write. A synced copy of the log has them on the disk.
-    pub(crate) fn reopen(&mut self, has_failed_sync: bool) -> Result<(), OpenError> {
+    pub(crate) fn reopen(&mut self) -> Result<(), OpenError> {
         let generation = open_generation(&self.path)?;
         generation::write(&self.path, &generation)?;
         self.generation = generation;
-        if has_failed_sync {
-            let log = self.generation.path(&self.path).join(LOG);
-            let bytes = fs::read(&log).map_err(|e| OpenError::from_io(&log, e))?;
-            sealed::write_whole(&log, &bytes)?;
-        }
         Ok(())
     }
 

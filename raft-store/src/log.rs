@@ -12,7 +12,6 @@ use std::io::{self, Read as _};
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use redb::backends::InMemoryBackend;
@@ -49,7 +48,7 @@ pub(crate) struct LogStore {
     writer: Writer,
     committed_file: Arc<CommittedFile>,
     pub(crate) disk: Disk,
-    has_failed_sync: Arc<AtomicBool>,
+
     /// True while a vote is being written.
     pub(crate) saving_vote: watch::Sender<bool>,
 }
@@ -74,18 +73,10 @@ impl LogStore {
         owner: u64,
     ) -> Result<(Self, Recovered), OpenError> {
         check_present(path)?;
-        let has_failed_sync = Arc::default();
-        let db = ReservedFile::open(path, Arc::clone(&has_failed_sync))
+        let db = ReservedFile::open(path)
             .and_then(|file| Ok(builder().create_with_backend(file)?))
             .map_err(|e| redb_error(path, e))?;
-        let (log, found) = Self::start(path, committed_path, owner, db)?;
-        Ok((
-            Self {
-                has_failed_sync,
-                ..log
-            },
-            found,
-        ))
+        Self::start(path, committed_path, owner, db)
     }
 
     fn start(
@@ -117,7 +108,7 @@ impl LogStore {
                 writer,
                 committed_file: Arc::new(committed_file),
                 disk,
-                has_failed_sync: Arc::default(),
+
                 saving_vote: watch::Sender::default(),
             },
             found,
@@ -139,11 +130,6 @@ impl LogStore {
     /// The first write error. Nothing is written after it.
     pub(crate) fn failed(&self) -> watch::Receiver<Option<String>> {
         self.writer.failed()
-    }
-
-    /// Whether the page cache may hold data that is not on the disk, and will never be written.
-    pub(crate) fn has_failed_sync(&self) -> bool {
-        self.has_failed_sync.load(Ordering::Acquire)
     }
 
     /// Tests the disk while the log is idle, until the future is dropped.

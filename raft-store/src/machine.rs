@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 use crate::layout;
 use crate::outlet::Outlet;
-use crate::snapshot::SnapshotStore;
+use crate::snapshot::{SnapshotStore, StagedSnapshot};
 use crate::types::{
     LogId, Membership, Snapshot, SnapshotBytes, SnapshotMeta, StoredMembership, TypeConfig, nodes,
 };
@@ -138,12 +138,21 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Ok(())
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
-            meta: self.meta(),
-            state: Arc::clone(&self.state),
-            snapshots: self.snapshots.clone(),
+    /// An error of a builder stops openraft, so a snapshot gets its space on the disk first, and is postponed if there is none.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+        match self.get_snapshot_builder().await {
+            Builder(Some(Err(error))) if !force => {
+                tracing::warn!(%error, "raft: the snapshot is postponed, and the log grows meanwhile");
+                None
+            }
+            builder => Some(builder),
         }
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder(Some(
+            stage(self.meta(), Arc::clone(&self.state), &self.snapshots).await,
+        ))
     }
 
     async fn install_snapshot(
@@ -168,33 +177,31 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-/// Writes a snapshot of the state as it was when the builder was made.
-pub(crate) struct Builder {
+async fn stage(
     meta: SnapshotMeta,
     state: Arc<State>,
-    snapshots: SnapshotStore,
+    snapshots: &SnapshotStore,
+) -> io::Result<(Snapshot, StagedSnapshot)> {
+    let snapshot = tokio::task::spawn_blocking(move || layout::encode(&state))
+        .await
+        .map_err(io::Error::other)?
+        .map_err(io::Error::other)?;
+    let staged = snapshots.stage(&meta, &snapshot).await?;
+    Ok((Snapshot { meta, snapshot }, staged))
 }
+
+/// Makes a staged snapshot durable, while the state machine goes on. It is used once.
+pub(crate) struct Builder(Option<io::Result<(Snapshot, StagedSnapshot)>>);
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotBytes;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let state = Arc::clone(&self.state);
-        let bytes = tokio::task::spawn_blocking(move || layout::encode(&state))
-            .await
-            .map_err(io::Error::other)?
-            .map_err(io::Error::other)?;
-        if let Err(error) = self.snapshots.save(&self.meta, &bytes).await {
-            tracing::warn!(%error, "raft: the snapshot is postponed, and the log grows meanwhile");
-            // An error would stop openraft. It ignores a snapshot that contains nothing, and asks again later.
-            return Ok(Snapshot {
-                meta: SnapshotMeta::default(),
-                snapshot: SnapshotBytes::new(),
-            });
-        }
-        Ok(Snapshot {
-            meta: self.meta.clone(),
-            snapshot: bytes,
-        })
+        let (snapshot, staged) = self
+            .0
+            .take()
+            .ok_or_else(|| io::Error::other("the snapshot is built already"))??;
+        staged.commit().await?;
+        Ok(snapshot)
     }
 }

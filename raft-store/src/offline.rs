@@ -73,57 +73,83 @@ impl DataDir {
             // Only release 1247ca4 keeps its log at the top of the directory.
             Err(OpenError::Corrupt { path, reason }) if !dir.join(LOG).exists() => {
                 let aside = set_aside(dir, options)?;
-                tracing::warn!(
-                    "{} is damaged: {reason}. The store is kept in {}, and this sentinel rejoins its cluster",
-                    path.display(),
-                    aside.display()
-                );
+                report_damage(&path, &reason, &aside);
                 Self::open(dir, options)
             }
             opened => opened,
         }
     }
+
+    /// Like [`Self::open_or_repair`], for damage that a running sentinel finds in `file`. The next generation is unjoined.
+    pub(crate) fn repair(&mut self, file: &Path, reason: &str) -> Result<(), OpenError> {
+        let aside = move_store(self.path(), Vec::new())?;
+        let next = self
+            .generation()
+            .successor(0, 0, damaged(self.raft_id(), self.cluster_id()));
+        generation::make_empty(self.path(), next.number)?;
+        self.activate(next)?;
+        report_damage(file, reason, &aside);
+        Ok(())
+    }
 }
 
-/// Moves the store into a new `damaged-<n>` directory. An intact identity stays, so that the cluster recognises the sentinel.
+fn report_damage(file: &Path, reason: &str, aside: &Path) {
+    tracing::warn!(
+        "{} is damaged: {reason}. The store is kept in {}, and this sentinel rejoins its cluster",
+        file.display(),
+        aside.display()
+    );
+}
+
+fn damaged(raft_id: NodeId, cluster_id: u64) -> FormerMembership {
+    FormerMembership {
+        raft_id,
+        cluster_id,
+        why: LeaveReason::Removed,
+        others: Vec::new(),
+    }
+}
+
+/// Replaces the store with an empty one. An intact identity stays, so that the cluster recognises the sentinel.
 fn set_aside(dir: &Path, options: &DirOptions) -> Result<PathBuf, OpenError> {
     let lock = take_lock(dir)?;
+    let old = generation::read(dir).ok().flatten();
+    let (raft_id, cluster_id, mut left) = old.map_or((NodeId(0), 0, Vec::new()), |old| {
+        (old.raft_id, old.cluster_id, old.former_memberships)
+    });
+    left.push(damaged(raft_id, cluster_id));
+    let has_identity = matches!(
+        sealed::read_value::<Identity>(&dir.join(IDENTITY), Kind::Identity),
+        Ok(Some(_))
+    );
+    let mut others = vec![dir.join(BOOT), generation::current_file(dir)];
+    others.extend((!has_identity).then(|| dir.join(IDENTITY)));
+    let aside = move_store(dir, others)?;
+    if !has_identity {
+        new_identity(dir, fingerprint::of(dir, dir, &lock)?, options)?;
+    }
+    generation::write(dir, &Generation::first(left))?;
+    Ok(aside)
+}
+
+/// Moves the generations, the local settings and then `others` into a new `damaged-<n>` directory, and returns its path.
+fn move_store(dir: &Path, others: Vec<PathBuf>) -> Result<PathBuf, OpenError> {
     let aside = (1..u32::MAX)
         .map(|n| dir.join(format!("damaged-{n}")))
         .find(|path| !path.exists())
         .unwrap_or_default();
     sealed::create_dir(&aside)?;
-    let old = generation::read(dir).ok().flatten();
-    let (raft_id, cluster_id, mut left) = old.map_or((NodeId(0), 0, Vec::new()), |old| {
-        (old.raft_id, old.cluster_id, old.former_memberships)
-    });
-    left.push(FormerMembership {
-        raft_id,
-        cluster_id,
-        why: LeaveReason::Removed,
-        others: Vec::new(),
-    });
-    let has_identity = matches!(
-        sealed::read_value::<Identity>(&dir.join(IDENTITY), Kind::Identity),
-        Ok(Some(_))
-    );
     // `gen-0` holds the files of a converted release, and stays.
-    let mut files: Vec<PathBuf> = generation::list_numbers(dir)?
-        .into_iter()
-        .filter(|n| *n > 0)
+    let numbers = generation::list_numbers(dir)?.into_iter().filter(|n| *n > 0);
+    let files = numbers
         .map(|n| generation::path(dir, n))
-        .collect();
-    files.extend([unjoined_file(dir), dir.join(BOOT), generation::current_file(dir)]);
-    files.extend((!has_identity).then(|| dir.join(IDENTITY)));
-    for file in files.iter().filter(|file| file.exists()) {
+        .chain([unjoined_file(dir)])
+        .chain(others);
+    for file in files.filter(|file| file.exists()) {
         let to = aside.join(file.file_name().unwrap_or_default());
-        fs::rename(file, &to)
+        fs::rename(&file, &to)
             .and_then(|()| sealed::sync_parent(&to))
-            .map_err(|e| OpenError::from_io(file, e))?;
+            .map_err(|e| OpenError::from_io(&file, e))?;
     }
-    if !has_identity {
-        new_identity(dir, fingerprint::of(dir, dir, &lock)?, options)?;
-    }
-    generation::write(dir, &Generation::first(left))?;
     Ok(aside)
 }

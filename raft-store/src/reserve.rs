@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
-use std::sync::Arc;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use redb::backends::FileBackend;
@@ -16,6 +16,7 @@ use redb::{BackendError, StorageBackend};
 
 /// The space that is reserved beyond the end of the log. A small file system gives an eighth of its size instead.
 const RESERVE_BYTES: u64 = 8 * 1024 * 1024;
+const PAGE_BYTES: usize = 4096;
 
 /// A redb storage backend that preallocates space and never shrinks its file.
 #[derive(Debug)]
@@ -25,20 +26,35 @@ pub(crate) struct ReservedFile {
     /// The length that redb knows.
     length: AtomicU64,
     is_reserved: AtomicBool,
-    has_failed_sync: Arc<AtomicBool>,
 }
 
 impl ReservedFile {
-    /// Opens an existing file. `has_failed_sync` is set once an `fsync` fails.
-    pub(crate) fn open(path: &Path, has_failed_sync: Arc<AtomicBool>) -> Result<Self, redb::Error> {
+    /// Opens an existing file, and makes all that it shows durable.
+    pub(crate) fn open(path: &Path) -> Result<Self, redb::Error> {
         let file = File::options().read(true).write(true).open(path)?;
-        Ok(Self {
+        let this = Self {
             backend: FileBackend::new(file.try_clone()?)?,
             length: AtomicU64::new(file.metadata()?.len()),
             file,
             is_reserved: AtomicBool::new(false),
-            has_failed_sync,
-        })
+        };
+        this.write_again()?;
+        Ok(this)
+    }
+
+    /// After a failed `fsync`, the kernel shows pages that it will never write, to this process and to later ones. Nothing records
+    /// that failure, so every page is written again in place. That needs no free space, because pages of zeroes, which may be
+    /// holes, are skipped.
+    fn write_again(&self) -> io::Result<()> {
+        let (length, mut buffer) = (self.len()?, [0; PAGE_BYTES]);
+        for at in (0..length).step_by(PAGE_BYTES) {
+            let page = &mut buffer[..page_bytes(length - at)];
+            self.backend.read(at, page)?;
+            if page.iter().any(|byte| *byte != 0) {
+                self.backend.write(at, page)?;
+            }
+        }
+        self.backend.sync_data()
     }
 
     /// Without enough free space the log works without a reserve, and the next sync tries again.
@@ -50,12 +66,14 @@ impl ReservedFile {
     }
 
     fn zero(&self, from: u64, to: u64) -> io::Result<()> {
-        const ZEROES: [u8; 4096] = [0; 4096];
-        (from..to).step_by(ZEROES.len()).try_for_each(|at| {
-            let count = usize::try_from(to - at).map_or(ZEROES.len(), |left| left.min(ZEROES.len()));
-            self.backend.write(at, &ZEROES[..count])
-        })
+        let mut pages = (from..to).step_by(PAGE_BYTES);
+        pages.try_for_each(|at| self.backend.write(at, &[0; PAGE_BYTES][..page_bytes(to - at)]))
     }
+}
+
+/// The length of the next page, when `left` bytes remain.
+fn page_bytes(left: u64) -> usize {
+    usize::try_from(left).map_or(PAGE_BYTES, |left| left.min(PAGE_BYTES))
 }
 
 #[cfg(target_os = "linux")]
@@ -93,6 +111,10 @@ impl StorageBackend for ReservedFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        // The file itself may be longer, with pages that redb has given up.
+        if offset.saturating_add(out.len() as u64) > self.len()? {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
         self.backend.read(offset, out)
     }
 
@@ -110,8 +132,7 @@ impl StorageBackend for ReservedFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.reserve();
-        let synced = self.backend.sync_data();
-        synced.inspect_err(|_| self.has_failed_sync.store(true, Ordering::Release))
+        self.backend.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
@@ -157,7 +178,7 @@ mod tests {
     fn space_stays_allocated_and_comes_back_zeroed() {
         let named = tempfile::NamedTempFile::new().unwrap();
         let allocated = || named.as_file().metadata().unwrap().blocks() * 512;
-        let file = ReservedFile::open(named.path(), Arc::default()).unwrap();
+        let file = ReservedFile::open(named.path()).unwrap();
         file.set_len(20_000).unwrap();
         file.write(0, &[7; 20_000]).unwrap();
         file.sync_data().unwrap();
@@ -166,6 +187,7 @@ mod tests {
 
         file.set_len(100).unwrap();
         assert_eq!((file.len().unwrap(), allocated()), (100, reserved));
+        assert!(file.read(90, &mut [0; 10]).is_ok() && file.read(90, &mut [0; 11]).is_err());
         file.set_len(30_000).unwrap();
         let mut bytes = vec![1; 30_000];
         file.read(0, &mut bytes).unwrap();

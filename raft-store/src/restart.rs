@@ -1,7 +1,7 @@
 //! Restarts the engine from its files after a failed write, as soon as the disk works again.
 //!
 //! redb refuses everything after an IO error, and so does openraft. Nothing was acknowledged after the error, so to the other
-//! sentinels this is the same as a restart of the process.
+//! sentinels this is the same as a restart of the process. Files that turn out to be damaged are set aside, as at a start.
 
 use std::sync::{Arc, Weak};
 
@@ -9,46 +9,56 @@ use tokio::sync::watch;
 
 use crate::deadlines::RESTART_INTERVAL;
 use crate::engine::{Announce, ClusterEngine, Engine, Running, Stores};
-use crate::error::ExchangeError;
+use crate::error::{ExchangeError, OpenError};
 use crate::exchange::with_dir;
-use crate::handle::{Shared, start_unjoined};
+use crate::handle::{Shared, open_files, start_unjoined};
 use crate::identity::DataDir;
 use crate::layout;
 use crate::status::RaftStatus;
 
 /// Runs until the store is shut down.
 pub(crate) async fn after_failures(shared: Weak<Shared>, mut status: watch::Receiver<RaftStatus>) {
+    let mut reported = None;
     while status.wait_for(|status| status.failed.is_some()).await.is_ok() {
         tokio::time::sleep(RESTART_INTERVAL).await;
         let Some(shared) = shared.upgrade() else { return };
         let mut slot = shared.dir.lock().await;
         match restart(&shared, &mut slot).await {
-            Ok(()) => {}
+            Ok(()) => reported = None,
             Err(ExchangeError::ShutDown) => return,
-            Err(error) => tracing::debug!(%error, "raft: cannot restart the engine yet"),
+            Err(error) => {
+                let error = match error {
+                    ExchangeError::Store(error) => error.to_string(),
+                    other => other.to_string(),
+                };
+                if reported.as_ref() != Some(&error) {
+                    tracing::warn!(%error, "raft: cannot restart the engine yet");
+                }
+                reported = Some(error);
+            }
         }
     }
 }
 
 async fn restart(shared: &Shared, slot: &mut Option<DataDir>) -> Result<(), ExchangeError> {
     let before: Arc<Running> = shared.running.load_full();
-    let has_failed_sync = match &before.engine {
+    match &before.engine {
         _ if slot.is_none() => return Err(ExchangeError::ShutDown),
         // The failed engine stays installed until the restart succeeds, because its status still describes the log.
-        Engine::Cluster(engine) if engine.observer.status().failed.is_some() => {
-            engine.stop().await;
-            engine.log.has_failed_sync()
-        }
-        Engine::Stopped(..) => false,
+        Engine::Cluster(engine) if engine.observer.status().failed.is_some() => engine.stop().await,
+        Engine::Stopped(..) => {}
         // An unjoined engine needs no restart, because each of its writes is independent.
         Engine::Unjoined(_) | Engine::Cluster(_) => return Ok(()),
-    };
+    }
     let base = Arc::clone(&shared.unjoined_base);
     let opened = with_dir(slot, move |dir| {
-        dir.reopen(has_failed_sync)?;
-        let base =
-            layout::decode(&base).map_err(|e| crate::OpenError::undecodable(&dir.unjoined_file(), &e))?;
-        crate::handle::open_files(dir, &base)
+        let base = layout::decode(&base).map_err(|e| OpenError::undecodable(&dir.unjoined_file(), &e))?;
+        match dir.reopen().and_then(|()| open_files(dir, &base)) {
+            Err(OpenError::Corrupt { path, reason }) => {
+                dir.repair(&path, &reason).and_then(|()| open_files(dir, &base))
+            }
+            opened => opened,
+        }
     });
     let (settings, stores): (_, Option<Stores>) = opened.await?;
     let dir = slot.as_ref().ok_or(ExchangeError::ShutDown)?;

@@ -157,26 +157,57 @@ pub(crate) fn write(path: &Path, kind: Kind, payload: &[u8]) -> Result<(), OpenE
 
 /// Writes raw bytes durably and atomically, without adding a header.
 pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), OpenError> {
-    let io_error = |e| OpenError::from_io(path, e);
-    let temp = temp_path(path);
-    let written = write_and_sync(&temp, bytes).and_then(|()| fs::rename(&temp, path));
-    if let Err(e) = written {
-        // Best effort: the next start removes what is left.
-        let _ = fs::remove_file(&temp);
-        return Err(io_error(e));
-    }
-    sync_parent(path).map_err(io_error)
+    Staged::new(path, bytes)?.commit()
 }
 
-fn write_and_sync(temp: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(temp)?;
-    file.write_all(bytes)?;
-    file.sync_all()
+/// Begins to write a sealed file. A full disk fails this step, and not [`Staged::commit`].
+pub(crate) fn stage(path: &Path, kind: Kind, payload: &[u8]) -> Result<Staged, OpenError> {
+    Staged::new(
+        path,
+        &seal(kind, payload).map_err(|e| OpenError::from_io(path, e))?,
+    )
+}
+
+/// A file's next content, written under its temporary name and not yet synced. The next start removes one that is never committed.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    path: PathBuf,
+    file: File,
+}
+
+impl Staged {
+    fn new(path: &Path, bytes: &[u8]) -> Result<Self, OpenError> {
+        let mut options = OpenOptions::new();
+        let opened = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(temp_path(path));
+        let written = opened.and_then(|mut file| file.write_all(bytes).map(|()| file));
+        let file = written.map_err(|e| discard(path, e))?;
+        Ok(Self {
+            path: path.to_path_buf(),
+            file,
+        })
+    }
+
+    /// Replaces the file durably and atomically.
+    pub(crate) fn commit(self) -> Result<(), OpenError> {
+        let path = &self.path;
+        let renamed = self
+            .file
+            .sync_all()
+            .and_then(|()| fs::rename(temp_path(path), path));
+        renamed.map_err(|e| discard(path, e))?;
+        sync_parent(path).map_err(|e| OpenError::from_io(path, e))
+    }
+}
+
+fn discard(path: &Path, error: io::Error) -> OpenError {
+    // Best effort: the next start removes what is left.
+    let _ = fs::remove_file(temp_path(path));
+    OpenError::from_io(path, error)
 }
 
 /// Where a file is written before it is renamed.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use sentinel_core::commit::State;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::codec;
 use crate::error::OpenError;
@@ -40,6 +40,24 @@ struct Slot {
     closed: bool,
 }
 
+/// A snapshot that has its space on the disk, but is not durable yet. No other is written meanwhile.
+#[derive(Debug)]
+pub(crate) struct StagedSnapshot {
+    slot: OwnedMutexGuard<Slot>,
+    /// `None` if this snapshot or a newer one is stored already.
+    file: Option<(sealed::Staged, Option<LogId>)>,
+}
+
+impl StagedSnapshot {
+    pub(crate) async fn commit(mut self) -> io::Result<()> {
+        if let Some((file, last_log_id)) = self.file {
+            blocking(move || file.commit().map_err(io::Error::other)).await?;
+            self.slot.stored = last_log_id;
+        }
+        Ok(())
+    }
+}
+
 impl SnapshotStore {
     /// Checks the stored snapshot, if any, and returns it. Blocks on the disk.
     pub(crate) fn open(path: PathBuf) -> Result<(Self, Option<Snapshot>), OpenError> {
@@ -57,9 +75,14 @@ impl SnapshotStore {
 
     /// Stores a snapshot durably, unless it or a newer one is stored already.
     pub(crate) async fn save(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<()> {
-        let mut slot = self.slot.lock().await;
+        self.stage(meta, state).await?.commit().await
+    }
+
+    /// The first half of [`Self::save`], which does not wait for an `fsync`.
+    pub(crate) async fn stage(&self, meta: &SnapshotMeta, state: &[u8]) -> io::Result<StagedSnapshot> {
+        let slot = Arc::clone(&self.slot).lock_owned().await;
         if slot.stored.is_some() && slot.stored >= meta.last_log_id {
-            return Ok(());
+            return Ok(StagedSnapshot { slot, file: None });
         }
         if slot.closed {
             return Err(io::Error::other("the engine has stopped"));
@@ -69,14 +92,13 @@ impl SnapshotStore {
             state: state.to_vec(),
         };
         let path = Arc::clone(&self.path);
-        blocking(move || {
+        let staged = blocking(move || {
             let bytes = codec::encode(&file).map_err(io::Error::other)?;
             drop(file);
-            sealed::write(&path, Kind::Snapshot, &bytes).map_err(io::Error::other)
-        })
-        .await?;
-        slot.stored = meta.last_log_id;
-        Ok(())
+            sealed::stage(&path, Kind::Snapshot, &bytes).map_err(io::Error::other)
+        });
+        let file = Some((staged.await?, meta.last_log_id));
+        Ok(StagedSnapshot { slot, file })
     }
 
     /// Waits for a write in progress, and refuses later ones.

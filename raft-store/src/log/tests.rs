@@ -116,6 +116,55 @@ async fn indexes(log: &mut LogStore) -> Vec<u64> {
     entries.iter().map(|e| e.log_id.index).collect()
 }
 
+/// After a failed `fsync`, the kernel shows pages that it will never write, also to the next process.
+#[tokio::test]
+async fn opening_a_log_writes_all_its_pages_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut log, _) = filled(dir.path()).await;
+    append(&mut log, (10..2_000).map(|index| entry(1, index)).collect())
+        .await
+        .unwrap();
+    log.close().await;
+    let file = fs::read(dir.path().join("log.redb")).unwrap();
+    let used = file
+        .chunks(4_096)
+        .filter(|page| page.iter().any(|byte| *byte != 0))
+        .count()
+        * 4_096;
+    let written = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        let bytes = counters.lines().find_map(|line| line.strip_prefix("wchar: "));
+        bytes.unwrap().parse::<usize>().unwrap()
+    };
+    let before = written();
+    let (mut log, _) = open(dir.path()).unwrap();
+    assert!(
+        written() - before >= used,
+        "{} of {used} bytes",
+        written() - before
+    );
+    assert_eq!(indexes(&mut log).await.len(), 2_000);
+}
+
+#[tokio::test]
+async fn a_snapshot_that_cannot_be_written_is_not_built() {
+    use openraft::storage::{RaftSnapshotBuilder as _, RaftStateMachine as _};
+    let (dir, _log, mut machine) = OnDisk.build().await.unwrap();
+    let obstacle = sealed::temp_path(&dir.path().join("snapshot"));
+    fs::create_dir(&obstacle).unwrap();
+    assert!(machine.try_create_snapshot_builder(false).await.is_none());
+    let mut forced = machine.try_create_snapshot_builder(true).await.unwrap();
+    assert!(forced.build_snapshot().await.is_err());
+
+    fs::remove_dir(&obstacle).unwrap();
+    let mut builder = machine.try_create_snapshot_builder(false).await.unwrap();
+    let built = builder.build_snapshot().await.unwrap();
+    assert_eq!(
+        machine.get_current_snapshot().await.unwrap().unwrap().snapshot,
+        built.snapshot
+    );
+}
+
 #[tokio::test]
 async fn durable_writes_survive_reopening() {
     let dir = tempfile::tempdir().unwrap();
