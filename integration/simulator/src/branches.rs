@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use sentinel_core::commit::{Command, GroupOptions, OptionChange, State};
+use sentinel_core::model::history::Record;
 use sentinel_proto::types::WallTime;
 
 use crate::invariants::ActingLeader;
@@ -30,6 +31,39 @@ pub(crate) enum ClusterCommand {
     Remove,
     /// Stands for the replication offsets that a cluster records while clients write.
     Record,
+    /// Records which process runs at each server's address.
+    RecordProcesses,
+}
+
+fn record_processes(state: &State, cx: &Context<'_>) -> Option<Command> {
+    let group = state.groups.get(&cx.directory.names[0])?;
+    let record = |(address, run_id)| {
+        let record = Record {
+            in_sync: true,
+            run_id,
+            position: None,
+            keys: 0,
+            persists: true,
+            has_aof: true,
+            was_master: address == group.address,
+            config_file: Default::default(),
+            executable: Default::default(),
+            seen: WallTime(cx.now),
+        };
+        (address, record)
+    };
+    Some(Command::RecordLineage {
+        master: group.name.clone(),
+        address: group.address.clone(),
+        branches: Vec::new(),
+        servers: cx
+            .replication?
+            .processes()
+            .run_ids
+            .into_iter()
+            .map(record)
+            .collect(),
+    })
 }
 
 impl Node {
@@ -66,6 +100,7 @@ impl Node {
                 master: name(0),
                 changes: Vec::new(),
             }],
+            ClusterCommand::RecordProcesses => Vec::from_iter(record_processes(&memory.raft.state, cx)),
             ClusterCommand::Remove => vec![Command::Remove { master: name(1) }],
         };
         for command in commands {
@@ -147,6 +182,7 @@ impl World {
             let Some(group) = state.groups.get(&self.directory.names[0]) else {
                 continue;
             };
+            self.replication.check_restarted_master(group)?;
             for server in self.replication.serve(&self.net, node.slot, cluster_id, group) {
                 if let Some(writer) = server.written.filter(|writer| *writer != cluster_id) {
                     self.coverage.note("another cluster's master overwritten");

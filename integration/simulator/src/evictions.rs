@@ -164,6 +164,27 @@ pub enum Script {
     LateMerge,
     /// Like `Divergence`, but a second failover may return to the first master with a higher config epoch.
     ThereAndBack,
+    /// Two lose power with the master and a replica. Their successor promotes the last server, and then they boot.
+    PowerCut,
+}
+
+fn power_cut() -> Events {
+    let outage = vec![
+        step(Step::Command(Bits::MAX, ClusterCommand::RecordProcesses)),
+        wait(2_000),
+        step(Step::SwitchOff(0b011)),
+        crash(1, 67_000),
+        crash(2, 67_000),
+        step(Step::Add),
+        step(Step::Add),
+        wait(60_000),
+    ];
+    [
+        outage,
+        fail_over(Bits::MAX),
+        vec![wait(6_000), step(Step::SwitchOff(0)), wait(30_000)],
+    ]
+    .concat()
 }
 
 /// Runs a script, and returns the number of automatic recoveries.
@@ -206,6 +227,7 @@ pub fn run(script: Script, seed: u64, mutant: Option<AnyMutant>) -> Result<u32, 
         Script::SplitAndReturn => replacement(true),
         Script::Divergence => divergence(),
         Script::ThereAndBack => [divergence(), fail_over(Bits::MAX), vec![wait(6_000)]].concat(),
+        Script::PowerCut => power_cut(),
         Script::LateMerge => [divergence(), vec![(Chaos::Die { node: 1 }, 1)]].concat(),
     };
     let mut world = World::new(schedule(seed, 3, events), mutant, false);

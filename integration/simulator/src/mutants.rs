@@ -26,6 +26,8 @@ pub(crate) enum WorldMutant {
     RankByTime,
     /// Raft messages are exchanged only with members of the current configuration.
     MembersOnly,
+    /// A merge does not learn which servers have restarted.
+    RestartsUnseen,
 }
 
 /// A mutation of the membership core or of the code around it.
@@ -72,6 +74,8 @@ const WORLD: [(&str, WorldMutant); 8] = [
 ];
 
 impl AnyMutant {
+    /// A merge does not learn which servers have restarted. [`crate::evictions::Script::PowerCut`] detects it.
+    pub const RESTARTS_UNSEEN: Self = Self::World(WorldMutantId(WorldMutant::RestartsUnseen));
     /// All mutations, with their names.
     pub fn all() -> impl Iterator<Item = (&'static str, Self)> {
         let core = CORE.iter().map(|(name, mutant)| (*name, Self::Core(*mutant)));

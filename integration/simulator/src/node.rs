@@ -253,10 +253,15 @@ impl Node {
             let running = roles.filter_map(|(server, source)| source.is_none().then_some(server));
             masters.insert(cx.directory.names[0].clone(), running.collect());
         }
-        let roles = memory
-            .core
-            .wants_roles()
-            .then(|| Input::Roles(self.roles(&memory.raft.state, cx)));
+        let roles = memory.core.wants_roles().then(|| {
+            let servers = cx
+                .replication
+                .filter(|_| cx.world_mutant() != Some(WorldMutant::RestartsUnseen));
+            Input::Roles(
+                self.roles(&memory.raft.state, cx),
+                servers.map(Replication::processes).unwrap_or_default(),
+            )
+        });
         let mut inputs = Vec::from_iter(roles);
         if let Some(memory) = self.memory.as_mut().filter(|memory| memory.masters != masters) {
             memory.masters.clone_from(&masters);

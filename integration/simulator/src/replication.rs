@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_core::commit::Group;
-use sentinel_core::membership::recovery::Roles;
+use sentinel_core::membership::recovery::{Processes, Roles};
 use sentinel_proto::types::HostPort;
 
 use crate::net::Net;
+use crate::schedule::Bits;
 use crate::servers::Directory;
 use crate::world::CHECK_MS;
 
@@ -22,6 +23,8 @@ pub(crate) struct Server {
     pub(crate) address: HostPort,
     /// The server that it replicates from, or `None` on a master.
     source: Option<HostPort>,
+    is_off: bool,
+    restarts: u32,
     /// The cluster under which it last accepted a write as a master.
     pub(crate) written: Option<u64>,
     /// The clusters that have begun a failover away from it. Their last writes are lost by design.
@@ -29,6 +32,12 @@ pub(crate) struct Server {
     promoted_by: Option<u64>,
     /// For how long each cluster has seen it with the wrong role.
     wrong_ms: BTreeMap<u64, u64>,
+}
+
+impl Server {
+    fn is_reached(&self, net: &Net, slot: usize) -> bool {
+        !self.is_off && net.reaches_server(slot, self.number)
+    }
 }
 
 #[derive(Debug)]
@@ -42,6 +51,8 @@ impl Replication {
             number,
             address: Directory::server(0, number),
             source: (number > 0).then(|| Directory::server(0, 0)),
+            is_off: false,
+            restarts: 0,
             written: None,
             deposed_by: BTreeSet::new(),
             promoted_by: None,
@@ -54,13 +65,32 @@ impl Replication {
 
     /// The roles that a sentinel at `slot` sees.
     pub(crate) fn roles(&self, net: &Net, slot: usize) -> Roles {
-        let reached = self
-            .servers
-            .iter()
-            .filter(|server| net.reaches_server(slot, server.number));
+        let reached = self.servers.iter().filter(|server| server.is_reached(net, slot));
         reached
             .map(|server| (server.address.clone(), server.source.clone()))
             .collect()
+    }
+
+    pub(crate) fn processes(&self) -> Processes {
+        let run_id = |server: &Server| {
+            (
+                server.address.clone(),
+                format!("{}-{}", server.number, server.restarts).into(),
+            )
+        };
+        Processes {
+            run_ids: self.servers.iter().map(run_id).collect(),
+            ..Processes::default()
+        }
+    }
+
+    /// Switches these servers off, and all others on. A server restarts in the role that it had.
+    pub(crate) fn switch_off(&mut self, servers: Bits) {
+        for server in &mut self.servers {
+            let is_off = servers >> server.number & 1 == 1;
+            server.restarts += u32::from(server.is_off && !is_off);
+            server.is_off = is_off;
+        }
     }
 
     pub(crate) fn was_promoted_by(&self, address: &HostPort, cluster_id: u64) -> bool {
@@ -83,7 +113,7 @@ impl Replication {
         for server in self
             .servers
             .iter_mut()
-            .filter(|server| net.reaches_server(slot, server.number))
+            .filter(|server| server.is_reached(net, slot))
         {
             if server.address == *chosen {
                 (server.source, server.promoted_by) = (None, Some(cluster_id));
@@ -94,12 +124,23 @@ impl Replication {
         }
     }
 
+    /// A merge must not prefer a restarted master to one that has served all along, which it would then have to protect.
+    pub(crate) fn check_restarted_master(&self, group: &Group) -> Result<(), String> {
+        let is_restarted_master = |server: &Server| server.address == group.address && server.restarts > 0;
+        let is_deposed =
+            |server: &Server| group.lineage.protected.contains_key(&server.address) && server.restarts == 0;
+        match self.servers.iter().any(is_restarted_master) && self.servers.iter().any(is_deposed) {
+            true => Err("a restarted master prevailed over the one that served".to_owned()),
+            false => Ok(()),
+        }
+    }
+
     /// Runs one check interval of a cluster that acts from `slot`. Returns the masters that it has overwritten.
     pub(crate) fn serve(&mut self, net: &Net, slot: usize, writer: u64, group: &Group) -> Vec<Server> {
         let has_master = self.roles(net, slot).get(&group.address) == Some(&None);
         let mut overwritten = Vec::new();
         for server in &mut self.servers {
-            let is_served = has_master && net.reaches_server(slot, server.number);
+            let is_served = has_master && server.is_reached(net, slot);
             if is_served && server.address == group.address && !server.deposed_by.contains(&writer) {
                 server.written = Some(writer);
             }

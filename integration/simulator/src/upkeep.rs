@@ -29,6 +29,8 @@ pub(crate) enum Step {
     MuteRaft(u8, u64),
     /// Cuts off the nodes with these numbers, and with `true` also their servers.
     Isolate(crate::schedule::Bits, bool),
+    /// Switches the servers with these numbers off, and the others on.
+    SwitchOff(crate::schedule::Bits),
     /// Checks that the running nodes are the voters, and that there are at most this many learners.
     Verify(usize),
 }
@@ -175,6 +177,7 @@ impl World {
                 }
             }
             Step::Isolate(nodes, split) => self.isolate(nodes, split),
+            Step::SwitchOff(servers) => self.replication.switch_off(servers),
             Step::Verify(learners) => self.verify(learners),
         }
     }

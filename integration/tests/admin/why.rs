@@ -228,3 +228,37 @@ fn why_reports_the_real_cause() {
         expect_reason(cluster, None)
     });
 }
+
+#[test]
+fn why_says_what_rules_out_an_early_failover() {
+    let mut options = options();
+    options.settings.down_after_ms = 30_000;
+    options.settings.crash_down_after_ms = 100;
+    scenario("why::early", options, |cluster| {
+        let expect_delay = |cluster: &Cluster, cause: Option<&str>| {
+            wait_for(&format!("the delay is {cause:?}"), TIMEOUT, || {
+                let why = why(cluster, 0)?;
+                let summary = why["summary"].as_str().context("no summary")?;
+                let delay = summary
+                    .split_once("waits for down-after-milliseconds")
+                    .map(|(_, why)| why);
+                ensure!(
+                    delay.is_some() == cause.is_some()
+                        && delay
+                            .zip(cause)
+                            .is_none_or(|(delay, cause)| delay.contains(cause)),
+                    "{why}"
+                );
+                Ok(())
+            })
+        };
+        cluster.wait_recorded()?;
+        expect_delay(cluster, None)?;
+        cluster.servers[0].kill()?;
+        expect_delay(cluster, Some("was replaced less than a minute ago"))?;
+        cluster.servers[0].restart()?;
+        expect_delay(cluster, None)?;
+        cluster.servers[0].kill()?;
+        expect_delay(cluster, Some("is the only current replica"))
+    });
+}

@@ -11,6 +11,7 @@ mod tls_world;
 mod group;
 mod network;
 
+mod best_copy;
 mod enabling;
 mod failover_leader;
 mod health;

@@ -136,8 +136,10 @@ pub fn boot_role(group: &Group, starting: StartingServer<'_>, running: &RunningS
     };
     let has_data = has_data.unwrap_or_else(|| has_persisted_keys(server));
     if *server == group.address {
-        // The snapshot on disk may contain no keys.
-        let has_data = has_data && records.get(server).is_none_or(|record| record.keys > 0);
+        // The snapshot on disk may contain no keys. During a pause it may be a restored backup, which nothing would compare later.
+        let may_have_keys =
+            running.is_failover_disabled || records.get(server).is_none_or(|record| record.keys > 0);
+        let has_data = has_data && may_have_keys;
         return master_role(group, starting.waited_ms, has_data, running);
     }
     if !group.replicas.contains_key(server) {

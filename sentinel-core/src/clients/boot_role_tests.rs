@@ -117,6 +117,25 @@ fn a_master_is_not_parked_while_failover_is_paused() {
 }
 
 #[test]
+fn a_backup_of_an_emptied_group_starts_during_a_pause() {
+    let emptied = || Some(record(0, true));
+    let starting = StartingServer {
+        server: &at(6379),
+        has_data: Some(true),
+        waited_ms: 0,
+    };
+    let running = RunningServers {
+        is_failover_disabled: true,
+        with_keys: both().replicas,
+        ..both()
+    };
+    assert_eq!(
+        boot_role(&group([emptied(), emptied(), emptied()]), starting, &running),
+        BootRole::Master
+    );
+}
+
+#[test]
 fn an_empty_master_is_held_back_while_a_replica_may_have_data() {
     let full = || Some(record(5, true));
     let all = group([full(), full(), full()]);

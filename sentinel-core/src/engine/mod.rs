@@ -229,7 +229,7 @@ impl Engine {
                 Touched::One(guard.master)
             }
             GroupsInput::Ask { number, requested } => self.take_request(number, requested, effects),
-            GroupsInput::Surveyed(name, on, found) => self.edit(name, |group| group.surveyed = (on, found)),
+            GroupsInput::Surveyed(name, survey) => self.edit(name, |group| group.surveyed.update(survey)),
             GroupsInput::Drained(name, failover_epoch) => self.take_drained(name, failover_epoch),
             GroupsInput::Arm(crashes) => {
                 self.core.armed_crashes = crashes;

@@ -169,7 +169,7 @@ impl MembershipCore {
             Input::Hostnames(names) => known.set_hostnames(names),
             Input::Masters(masters) => known.reported_masters = masters,
             Input::Foreign(servers) => known.foreign = servers,
-            Input::Roles(roles) => known.roles = roles,
+            Input::Roles(roles, processes) => (known.roles, known.processes) = (roles, processes),
             Input::Replicates(name, replica, master) if !is_leaving => {
                 follow::replica(known, name, replica, master, out)
             }

@@ -14,7 +14,7 @@ use super::admission::Refusals;
 use super::hellos::Hellos;
 use super::mutants::Mutants;
 use super::peers::Peers;
-use super::recovery::Roles;
+use super::recovery::{Processes, Roles};
 use super::types::{Dialled, Local, RaftFacts};
 use super::{ECHO_GAP_MS, HELLO_TTL_MS};
 use crate::commit::{Member, State};
@@ -58,6 +58,7 @@ pub(super) struct Knowledge {
     pub(super) foreign: BTreeSet<(MasterName, HostPort)>,
     /// The roles of the reachable servers. They are known only during a merge.
     pub(super) roles: BTreeMap<MasterName, Roles>,
+    pub(super) processes: Processes,
     pub(super) peers: Peers,
     pub(super) hellos: Hellos,
     pub(super) refusals: Refusals,
@@ -87,6 +88,7 @@ impl Knowledge {
             reported_masters: BTreeMap::new(),
             foreign: BTreeSet::new(),
             roles: BTreeMap::new(),
+            processes: Processes::default(),
             peers: Peers::default(),
             hellos: Hellos::default(),
             refusals: Refusals::default(),

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | a master that it added | adds it |
 //! | an option or a pause that only it changed | takes it |
-//! | another address | prefers the side with `durability sync`, then the servers' roles, then the higher config epoch |
+//! | another address | prefers the side with `durability sync`, then the roles of the servers that have not restarted, then the higher config epoch |
 //! | anything else that is newer | keeps its own, and logs what is lost |
 //!
 //! The master that loses is protected from being overwritten if it may have writes of its own.
@@ -15,12 +15,15 @@ use std::collections::BTreeMap;
 use sentinel_proto::types::{HostPort, MasterName};
 
 use super::mutants::{Mutant, Mutants};
-use super::recovery::{Roles, real_master};
+use super::recovery::{Processes, Roles, real_master};
 use crate::commit::merge::{Adopted, MergedMaster};
 use crate::commit::options::OPTIONS;
 use crate::commit::provenance::{Setting, Stamps};
 use crate::commit::{Attribution, BY_OPERATOR, Group, OptionChange, State};
 use crate::model::history::{Lineage, Protection};
+
+/// A Redis Sentinel that returns, too, directs clients to its old master for up to one hello period.
+const JUST_STARTED_MS: u64 = 2_000;
 
 /// One master as both clusters know it. `theirs` is the state offered by a sentinel that has left the other cluster.
 pub(super) struct MasterMerge<'a> {
@@ -29,6 +32,7 @@ pub(super) struct MasterMerge<'a> {
     pub(super) their_group: &'a Group,
     /// The departed sentinel sees its master in the master role, and has been directing clients to it.
     pub(super) is_serving: bool,
+    pub(super) processes: &'a Processes,
     pub(super) mutants: Mutants,
 }
 
@@ -152,6 +156,16 @@ impl MasterMerge<'_> {
         (merged != unchanged).then_some(merged)
     }
 
+    /// Whether a server runs as another process than either side has recorded.
+    fn has_restarted(&self, own: &Group, server: &HostPort) -> bool {
+        let run_id = self.processes.run_ids.get(server);
+        let mut records = [own, self.their_group]
+            .into_iter()
+            .filter_map(|group| group.lineage.servers.get(server));
+        records
+            .any(|record| !record.run_id.is_empty() && run_id.is_some_and(|run_id| *run_id != record.run_id))
+    }
+
     /// Whether the other cluster's master replaces ours.
     fn theirs_wins(&self, own: &Group, roles: &Roles) -> bool {
         let other = self.their_group;
@@ -165,7 +179,10 @@ impl MasterMerge<'_> {
         if has_ledger != own.ledger.is_some() {
             return has_ledger;
         }
-        let is_confirmed = |group: &Group| real_master(group, roles) == Some(&group.address);
+        // A restarted server has the role of its old file, which says nothing about who has served since.
+        let mut roles = roles.clone();
+        roles.retain(|server, _| !self.has_restarted(own, server));
+        let is_confirmed = |group: &Group| real_master(group, &roles) == Some(&group.address);
         match (is_confirmed(own), is_confirmed(other)) {
             (false, false) => other.config_epoch > own.config_epoch,
             (is_ours, _) => !is_ours,
@@ -199,7 +216,7 @@ impl MasterMerge<'_> {
     /// The servers that either side protects, and the master that is not chosen. It may have writes of its own if it still runs as a
     /// master, or if the side that prevails knows less of it than the other. Repairs release it if it turns out to have none.
     fn to_protect(&self, own: &Group, is_adopted: bool, roles: &Roles) -> BTreeMap<HostPort, Protection> {
-        let (chosen, rival, is_unknown) = match is_adopted {
+        let (chosen, rival, was_changed) = match is_adopted {
             true => (
                 &self.their_group.address,
                 &own.address,
@@ -208,15 +225,22 @@ impl MasterMerge<'_> {
             false => (
                 &own.address,
                 &self.their_group.address,
-                self.they_changed(&Setting::Address) || self.is_serving,
+                self.they_changed(&Setting::Address),
             ),
         };
         let recorded_at = |group: &Group| group.lineage.servers.get(rival).map(|record| record.seen);
         // Whether the losing side has the newer record of its own master.
         let has_served = (recorded_at(self.their_group) > recorded_at(own)) != is_adopted
             && recorded_at(self.their_group) != recorded_at(own);
-        // `roles` lacks an unreachable server, and has `None` for one that runs as a master.
-        let may_have_writes = roles.get(rival).map_or(is_unknown || has_served, Option::is_none);
+        let uptime_ms = self.processes.uptimes_ms.get(rival);
+        let has_just_started =
+            self.has_restarted(own, rival) && uptime_ms.is_some_and(|ms| *ms < JUST_STARTED_MS);
+        let may_have_writes = match roles.get(rival) {
+            Some(Some(_)) => false,
+            // It runs as a master. If it has just started, that is only the role of its file.
+            Some(None) => !has_just_started || was_changed || has_served,
+            None => was_changed || has_served || !is_adopted && self.is_serving,
+        };
         let mut protected = self.their_group.lineage.protected.clone();
         // This cluster may have released a server that the other has not seen since.
         protected.retain(|server, _| {

@@ -72,7 +72,7 @@ impl Pace {
             Input::Tick
             | Input::HelloTick
             | Input::Masters(_)
-            | Input::Roles(_)
+            | Input::Roles(..)
             | Input::ForeignHello(..) => false,
             Input::Published(_, result) => *result != Published::Sent,
             _ => true,

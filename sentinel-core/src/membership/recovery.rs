@@ -24,6 +24,17 @@ const CONNECT_MS: u64 = 2_000;
 /// The reachable servers of a group, each with the server that it replicates from, or `None` if it is a master.
 pub type Roles = BTreeMap<HostPort, Option<HostPort>>;
 
+/// What is known of the servers' processes, by address.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Processes {
+    /// The `run_id` of each reachable server.
+    pub run_ids: BTreeMap<HostPort, smol_str::SmolStr>,
+    /// How long each reachable server has been running.
+    pub uptimes_ms: BTreeMap<HostPort, u64>,
+    /// The servers whose hosts refuse connections.
+    pub stopped: std::collections::BTreeSet<HostPort>,
+}
+
 /// The last `INFO` of each server that reports the master role, by group.
 pub type Reports = BTreeMap<(MasterName, HostPort), InstanceReport>;
 

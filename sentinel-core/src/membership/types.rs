@@ -192,8 +192,11 @@ pub enum Input {
     Masters(BTreeMap<MasterName, Vec<HostPort>>),
     /// The servers at a group's addresses that belong to another deployment.
     Foreign(BTreeSet<(MasterName, HostPort)>),
-    /// The roles of all reachable servers, while [`super::MembershipCore::wants_roles`].
-    Roles(BTreeMap<MasterName, super::recovery::Roles>),
+    /// The roles and processes of all reachable servers, while [`super::MembershipCore::wants_roles`].
+    Roles(
+        BTreeMap<MasterName, super::recovery::Roles>,
+        super::recovery::Processes,
+    ),
     /// The supposed master (the first address) replicates from another server (the second).
     Replicates(MasterName, HostPort, HostPort),
     /// A peer has connected.

@@ -442,7 +442,12 @@ impl Ledger {
             ..self.clone()
         };
         next.remember(self.master.clone());
-        next.begin_id(promoted.position.clone());
+        // The receipt may be later than the promotion. Only a floor at the fork is raised by every write under the new ID.
+        let forked_at = promoted.fork.as_ref().map_or(u64::MAX, |fork| fork.offset);
+        next.begin_id(Position {
+            offset: promoted.position.offset.min(forked_at),
+            ..promoted.position.clone()
+        });
         for (server, receipt) in parked.iter().filter(|(_, other)| other.run_id != promoted.run_id) {
             // A stray that was enrolled at the choice may have acknowledged writes before it was parked, so its record stays.
             if !next.replicas.contains_key(server) && next.address_of(&receipt.run_id).is_none() {

@@ -34,6 +34,20 @@ fn enabled() -> Ledger {
     )
 }
 
+/// Over `maxmemory`, Redis 7.0 refuses `MULTI`, so a client can write between the promotion and its `INFO`.
+#[test]
+fn a_write_between_a_promotion_and_its_info_raises_the_floor() {
+    let promoted = Receipt {
+        fork: Some(receipt("d", "x", 100).position),
+        ..receipt("d", "y", 150)
+    };
+    let ledger = enabled().switched(&promoted, &Receipts::new());
+    // Server 2 stands for a stray that has confirmed that write. Server 3 never got it.
+    let servers = parked(&[(2, "b", "y", 150), (3, "c", "x", 100)]);
+    let released = ledger.released(&servers, false).unwrap();
+    assert!(released.is_at_floor(&servers[&at(2)]) && !released.is_at_floor(&servers[&at(3)]));
+}
+
 #[test]
 fn the_floor_rises_to_the_furthest_sync_replica() {
     let servers = parked(&[(2, "b", "x", 200), (3, "c", "x", 201)]);

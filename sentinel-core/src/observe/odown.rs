@@ -4,7 +4,8 @@
 //!
 //! * An opinion counts if it is fresh, is about the committed address and config epoch, and reports the master down.
 //! * An early one, based on refused connections (`crash-down-after-milliseconds`), counts only while no reachable replica
-//!   contradicts it. An opinion that the master's process was replaced does not depend on refusals, and always counts.
+//!   contradicts it, and [`crate::decide::data::early`] allows a failover. An opinion that the master's process was replaced does
+//!   not depend on refusals, and always counts.
 //! * A sentinel that cannot reconnect because of a local fault, such as a lack of descriptors, agrees with the others once the
 //!   replicas have lost their links too.
 
@@ -35,6 +36,8 @@ pub struct Subject<'a> {
     pub odown_quorum: u32,
     /// `down-after-milliseconds`.
     pub down_after_ms: u64,
+    /// Whether the data rules let the master be replaced before that time.
+    pub allows_early: bool,
 }
 
 /// Result of a count.
@@ -57,7 +60,7 @@ pub fn tally(opinions: &Opinions, subject: Subject<'_>, crash_is_plausible: bool
         let silent_ms = opinion.silent_ms.unwrap_or(0).saturating_add(now.ms_since(*at));
         let late = silent_ms >= subject.down_after_ms || opinion.refused_count == 0;
         let is_replaced = opinion.class == EvidenceClass::Foreign;
-        opinion.down && (late || is_replaced || crash_is_plausible)
+        opinion.down && (late || is_replaced || crash_is_plausible && subject.allows_early)
     };
     let mut agreeing = current.clone().filter(says_down).count();
     if agreeing > 0 && crash_is_plausible {

@@ -71,6 +71,7 @@ fn count(opinions: &Opinions, odown_quorum: u32, crash: bool) -> Tally {
         config_epoch: 3,
         odown_quorum,
         down_after_ms: 1_000,
+        allows_early: true,
     };
     tally(opinions, subject, crash, NOW)
 }
@@ -175,6 +176,7 @@ fn a_sentinel_that_cannot_connect_agrees_only_with_another_and_the_replicas() {
         config_epoch: 3,
         odown_quorum: 2,
         down_after_ms: 1_000,
+        allows_early: true,
     };
     let agreeing = |first: &Opinion, replicas_agree| {
         let both = [

@@ -383,4 +383,9 @@ pub enum NoChoice {
     /// The master is serving and nothing is blocked, so `ACCEPT-LOSS` could only do harm.
     #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
     NothingHeld,
+    /// Under `durability sync`, either the restarted master or this surviving replica may have the later data.
+    #[error(
+        "it is unknown whether the master {0} or the replica {1} has the later data: compare them, and name the server to keep"
+    )]
+    Incomparable(HostPort, HostPort),
 }

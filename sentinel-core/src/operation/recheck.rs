@@ -31,6 +31,8 @@ pub enum Condition {
     Promotable {
         /// Its replication ID then.
         id: Option<SmolStr>,
+        /// The master's replication ID, if any process that has copied it will do instead.
+        master_id: Option<SmolStr>,
         /// It was not empty then.
         had_data: bool,
         /// An operator named it, so its priority does not matter.
@@ -70,6 +72,11 @@ impl Unfit {
     }
 }
 
+/// A server that has only loaded an old snapshot shows the master's replication ID too, but has never had a link.
+fn is_attached(info: &InstanceReport) -> bool {
+    info.master_link_up == Some(true) || info.master_link_down_since_s >= Some(0)
+}
+
 impl Recheck {
     /// Checks a fresh `INFO`.
     ///
@@ -78,7 +85,12 @@ impl Recheck {
     pub fn check(&self, info: &InstanceReport) -> Result<(), Unfit> {
         let unfit_if = |condition: bool, why: Unfit| if condition { Err(why) } else { Ok(()) };
         let differ = |a: &Option<SmolStr>, b: &Option<SmolStr>| a.is_some() && b.is_some() && a != b;
-        unfit_if(differ(&self.run_id, &info.run_id), Unfit::OtherProcess)?;
+        let has_history = |id: &Option<SmolStr>| id.is_some() && (*id == info.replid || *id == info.replid2);
+        let is_copy = matches!(&self.condition, Condition::Promotable { master_id, .. } if has_history(master_id) && is_attached(info));
+        unfit_if(
+            !is_copy && differ(&self.run_id, &info.run_id),
+            Unfit::OtherProcess,
+        )?;
         let is_master = info.role == Some(ReportedRole::Master);
         match &self.condition {
             Condition::None | Condition::Strict => Ok(()),
@@ -90,9 +102,13 @@ impl Recheck {
                 id,
                 had_data,
                 is_named,
+                ..
             } => {
                 unfit_if(info.loading == Some(true), Unfit::Loading)?;
-                unfit_if(differ(id, &info.replid) && *id != info.replid2, Unfit::OtherData)?;
+                unfit_if(
+                    !is_copy && differ(id, &info.replid) && !has_history(id),
+                    Unfit::OtherData,
+                )?;
                 unfit_if(
                     *had_data && info.is_empty() && info.master_link_up != Some(true),
                     Unfit::Blank,

@@ -224,7 +224,16 @@ impl Explanation {
             .sync_health
             .as_ref()
             .map(|g| format!(" Durability sync is {}: {}.", g.level.name(), g.level.text()));
-        format!("{state} {}{}", self.outlook(), durability.unwrap_or_default())
+        let crash_delay = (self.forecast.crash_delay.as_ref()).filter(|_| self.can_fail_over());
+        let crash_delay = crash_delay.map(|why| {
+            format!(" After a crash, the failover waits for down-after-milliseconds, because {why}.")
+        });
+        format!(
+            "{state} {}{}{}",
+            self.outlook(),
+            crash_delay.unwrap_or_default(),
+            durability.unwrap_or_default()
+        )
     }
 
     /// The bytes that a requested failover to `target` would lose now; `None` if unknown. A responsive master loses nothing,

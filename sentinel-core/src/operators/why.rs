@@ -17,6 +17,8 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use super::server_notes::{ServerNote, server_notes};
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
+use crate::decide::data::CrashDelay;
+use crate::decide::data::early::crash_delay;
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
@@ -79,6 +81,8 @@ pub struct Forecast {
     pub notice_ms: u64,
     /// The time to detect a master whose process has ended.
     pub crash_notice_ms: u64,
+    /// Why that is `notice_ms` at present, in spite of `crash-down-after-milliseconds`.
+    pub crash_delay: Option<CrashDelay>,
     /// The time from opening to switch in this master's last failover; `None` if it has had none.
     pub switch_ms: Option<u64>,
 }
@@ -171,6 +175,16 @@ impl GroupsCore {
             .as_ref()
             .and_then(|o| self.remaining_ms(o, group, subject, (now, wall)));
         let mut forecast = forecast(group, subject, now, wall);
+        if group.options.crash_down_after_ms > 0
+            && stage < Stage::Down
+            && observations.instances.get(&group.address).is_some()
+        {
+            let reports_since = MonoTime(now.0.saturating_sub(MAX_OFFSET_AGE_MS));
+            forecast.crash_delay = crash_delay(&observations.view(group, now, wall), reports_since);
+        }
+        if forecast.crash_delay.is_some() {
+            forecast.crash_notice_ms = forecast.notice_ms;
+        }
         if matches!(obstacle, Some(Obstacle::NoneProven(_))) {
             forecast
                 .refused
@@ -464,6 +478,7 @@ fn forecast(group: &Group, observations: &GroupObservations, now: MonoTime, wall
                 .saturating_add(observations.round_trip_ms().saturating_mul(2))
                 .min(group.options.down_after_ms),
         },
+        crash_delay: None,
         switch_ms: view
             .switches()
             .next()

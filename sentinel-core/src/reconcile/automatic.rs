@@ -1,7 +1,8 @@
 //! Runs an automatic failover, which replaces a master that is objectively down.
 //!
 //! The plan (the log's record of the failover) may be committed seconds after it was proposed. If the master has recovered by then,
-//! it stays the master.
+//! it stays the master. If it restarts during the plan, it stays unless the chosen replica can be promoted: no other replica is
+//! tried, and a confirmed promotion is not undone.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -59,7 +60,8 @@ impl Strategy for Automatic {
         mut rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
         let promotion = &mut self.promotion;
-        let has_recovered = has_recovered(cx, plan);
+        // A master that loads its data is judged afterwards, with no plan open.
+        let has_recovered = has_recovered(cx, plan) || promotion.has_failed(cx) && is_loading(cx, plan);
         if !has_recovered
             && rollback
                 .take_if(|outcome| *outcome == PlanOutcome::MasterReturned)
@@ -71,8 +73,12 @@ impl Strategy for Automatic {
             // `true`: a report of the master role counts as the promotion.
             promotion.observe(cx, plan, true);
             match &rollback {
-                // A promotion that succeeds late is kept, unless the master is back.
-                Some(outcome) if !promotion.is_promoted() || *outcome == PlanOutcome::MasterReturned => {
+                // A promotion that succeeds late is kept, unless the same master process is back.
+                Some(outcome)
+                    if !promotion.is_promoted()
+                        || *outcome == PlanOutcome::MasterReturned
+                            && !cx.view().has_restarted(&plan.old_address) =>
+                {
                     Err(Stop::Abort(outcome.clone()))
                 }
                 _ => promote(cx, plan, promotion),
@@ -99,6 +105,8 @@ fn promote(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow
 fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Flow {
     match (has_recovered, may_be_promoted(cx, promotion)) {
         (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
+        (false, _) if promotion.has_failed(cx) && is_recovering(cx) => cx.wait(REEVALUATE_MS),
+        (true, _) if promotion.has_failed(cx) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
         (true, None) => cx.wait(REEVALUATE_MS),
         // No leader has sent a promotion, so there is nothing to roll back.
         (true, Some(false)) if plan.leader_generation <= 1 => {
@@ -134,10 +142,18 @@ fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
     cx.facts(&plan.old_address).is_some_and(serves) && cx.view().is_recorded_process(&plan.old_address)
 }
 
-/// Whether some sentinel has just reached the master again, so that the others are about to.
+fn is_loading(cx: &Context<'_>, plan: &Plan) -> bool {
+    cx.facts(&plan.old_address)
+        .is_some_and(|facts| facts.connected && facts.class == EvidenceClass::Loading)
+}
+
+/// Whether the master is about to be judged, or some sentinel has just reached it again, so that the others are about to.
 fn is_recovering(cx: &Context<'_>) -> bool {
-    just_recovered(cx.group, cx.observations, cx.now)
-        && matches!(verdict(&cx.view()), None | Some(Verdict::Keep | Verdict::Wait))
+    match verdict(&cx.view()) {
+        Some(Verdict::Wait) => true,
+        None | Some(Verdict::Keep) => just_recovered(cx.group, cx.observations, cx.now),
+        Some(_) => false,
+    }
 }
 
 /// Whether the old master should stay. A reply to this node is not enough, because this node may have been outvoted. The fault

@@ -308,7 +308,8 @@ fn a_slowly_committed_switchover_is_aborted_if_its_replica_dies_unpromoted() {
 /// A replica can copy a restarted master between its recheck and its promotion, which are a round trip apart.
 #[test]
 fn a_replica_that_was_overwritten_just_before_its_promotion_is_replaced() {
-    for (offset, expected) in [(0, 6381), (99, 6381), (100, 6380)] {
+    // Its offset is in another stream, so it says nothing.
+    for offset in [0, 99, 100, 5_000] {
         let mut world = World::new();
         world.server(6379).up = false;
         world.probe();
@@ -317,6 +318,6 @@ fn a_replica_that_was_overwritten_just_before_its_promotion_is_replaced() {
         (replica.offset, replica.former) = (offset, Some(("restarted", offset + 1)));
         world.open(ME, false, Some(at(6380)));
         world.run(400);
-        assert_eq!(world.group().address, at(expected), "{}", world.transcript);
+        assert_eq!(world.group().address, at(6381), "{}", world.transcript);
     }
 }

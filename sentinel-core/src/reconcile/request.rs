@@ -10,7 +10,7 @@ use super::context::Context;
 use super::steps::select;
 use crate::commit::disabled::disabled_reason;
 use crate::commit::{Command, PlanCause, State};
-use crate::decide::data::selection::{needs_accept_loss, tolerated_link_down_ms};
+use crate::decide::data::selection::{is_link_down_too_long, needs_accept_loss};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::{GroupsCore, GroupsEffect};
 use crate::observe::delegation::{is_counted, monitors_here, sentinel_with_most_candidates};
@@ -113,7 +113,8 @@ fn target(cx: &Context<'_>, requested: &FailoverRequest) -> Result<Option<HostPo
     }
     if let Some(ledger) = &cx.group.ledger {
         let may_wait = !requested.accept_loss && ledger.replicas.keys().any(|server| cx.is_slow(server));
-        return match crate::decide::data::sync::requested(&cx.view(), ledger, requested) {
+        let fsync = cx.observations.surveyed.master_fsync;
+        return match crate::decide::data::sync::requested(&cx.view(), ledger, requested, fsync) {
             Err(NoChoice::Unproven(_) | NoChoice::Unreachable(_)) if may_wait => Ok(requested.target.clone()),
             chosen => chosen.map(Some),
         };
@@ -139,17 +140,7 @@ fn is_cut_off(cx: &Context<'_>, replica: &HostPort) -> bool {
     let master = cx.facts(&cx.group.address);
     let serves =
         master.is_some_and(|m| m.is_reachable(cx.now, 1_000) && !is_unrelated(&cx.view(), &m.address));
-    // The link has stayed down since the report.
-    let down_ms = cx.facts(replica).and_then(|facts| {
-        let report = facts.report.as_ref()?;
-        Some(
-            report
-                .link_down_ms
-                .filter(|ms| *ms > 0)?
-                .saturating_add(cx.now.ms_since(report.last_io_at)),
-        )
-    });
-    serves && down_ms > Some(tolerated_link_down_ms(0, cx.group.options.down_after_ms))
+    serves && is_link_down_too_long(&cx.view(), replica)
 }
 
 /// Naming a replica overrides priority and rank. An empty or unrelated server also needs `ACCEPT-LOSS`.

@@ -290,7 +290,14 @@ impl SyncFailover {
             _ => None,
         };
         let mut next = match named_target(plan).filter(|_| accepts_loss(plan)) {
-            Some(kept) => ledger.overridden(fenced.get(kept)?, fenced, &cx.group.address),
+            Some(kept) => {
+                // The operator chose the data of one process. A later one may have started with less.
+                let named = cx.work.candidates.run_id(kept);
+                let receipt = fenced
+                    .get(kept)
+                    .filter(|receipt| named.is_none_or(|named| *named == receipt.run_id))?;
+                ledger.overridden(receipt, fenced, &cx.group.address)
+            }
             None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
             // `false`: an automatic failover need not keep the old master's unconfirmed writes.
             None => ledger.released(fenced, false).ok()?,

@@ -430,7 +430,7 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
     world.probe();
     world.before = Some(|world, instance, command| {
         // The replica catches up while writes are paused.
-        if *command == Operation::ReadRole {
+        if *command == Operation::ReadReplication {
             let server = world.servers.get_mut(instance).unwrap();
             server.offset = (server.offset + 100).min(500);
         }

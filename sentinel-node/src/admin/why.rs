@@ -98,6 +98,9 @@ pub struct Forecast {
     /// The same for a master whose process ends. Sentinels before 0.5.0 omit it.
     #[serde(default)]
     pub crash_notice_ms: Option<u64>,
+    /// Why that equals `notice_ms` at present, in spite of `crash-down-after-milliseconds`; null = nothing delays it.
+    #[serde(default)]
+    pub crash_delay: Option<String>,
     /// Milliseconds from detection to the new address in this master's last failover; null = it has had none.
     pub switch_ms: Option<u64>,
     /// The replicas that would not be promoted.
@@ -154,6 +157,7 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
             loss_bytes: forecast.loss_bytes,
             notice_ms: forecast.notice_ms,
             crash_notice_ms: Some(forecast.crash_notice_ms),
+            crash_delay: forecast.crash_delay.as_ref().map(ToString::to_string),
             switch_ms: forecast.switch_ms,
             refused: forecast
                 .refused

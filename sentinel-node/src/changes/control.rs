@@ -46,6 +46,7 @@ impl From<NoChoice> for ControlError {
             | NoChoice::Unproven(_)
             | NoChoice::Coordinated
             | NoChoice::NothingHeld
+            | NoChoice::Incomparable(..)
             | NoChoice::WouldLose(_) => Self::Refused(why.to_string()),
         }
     }

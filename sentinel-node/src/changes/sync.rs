@@ -11,6 +11,7 @@ use raft_store::{Proposal, RaftHandle};
 use sentinel_core::commit::{Command, Group, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::preflight::Surveyed;
+use sentinel_core::observe::preflight::sync::Survey;
 use sentinel_core::operators::requests;
 use sentinel_proto::MasterName;
 
@@ -77,14 +78,10 @@ async fn review(
         tracing::info!("{name}: durability sync is in force");
     }
     let troubled = (!found.is_empty()).then(|| name.clone());
+    let survey = Survey::of(&group, &surveyed, found);
     // This fails only during shutdown.
     let _ = quorum_actor
-        .send(ToQuorum(GroupsInput::Surveyed(
-            name.clone(),
-            // Whether the guarantee was in force when the survey began.
-            group.ledger.is_some(),
-            found,
-        )))
+        .send(ToQuorum(GroupsInput::Surveyed(name.clone(), survey)))
         .await;
     troubled
 }

@@ -165,6 +165,7 @@ mod tests {
                 loss_bytes: Some(0),
                 notice_ms: 1,
                 crash_notice_ms: None,
+                crash_delay: None,
                 switch_ms: Some(9),
                 refused: Vec::new(),
             },

@@ -10,7 +10,8 @@ use sentinel_proto::{HostPort, MasterName};
 
 use crate::views::view::NodeView;
 use crate::views::view::ReportedRole;
-use sentinel_core::membership::{Input, recovery::Roles};
+use sentinel_core::membership::Input;
+use sentinel_core::membership::recovery::{Processes, Roles};
 
 /// Returns `None` if the store changed cluster while the arguments were being read. The caller should read them again.
 pub(super) fn raft_facts(
@@ -105,6 +106,30 @@ pub(super) fn roles(view: &NodeView) -> BTreeMap<MasterName, Roles> {
         }
     }
     roles
+}
+
+/// The processes of all servers.
+pub(super) fn processes(view: &NodeView, now: sentinel_core::time::MonoTime) -> Processes {
+    let mut processes = Processes::default();
+    for ((_, address), cell) in view.instances.load().iter() {
+        let instance = cell.load();
+        if instance.connected && instance.has_current_snapshot {
+            processes.run_ids.insert(address.clone(), instance.run_id.clone());
+            let uptime_s = instance
+                .info_text
+                .as_ref()
+                .and_then(|info| info.report().uptime_s);
+            let uptime_ms = uptime_s
+                .zip(instance.info_at)
+                .map(|(s, at)| s.saturating_mul(1_000).saturating_add(now.ms_since(at)));
+            processes
+                .uptimes_ms
+                .extend(uptime_ms.map(|ms| (address.clone(), ms)));
+        } else if instance.class == sentinel_proto::evidence::EvidenceClass::Refused {
+            processes.stopped.insert(address.clone());
+        }
+    }
+    processes
 }
 
 /// The last `INFO` of the reachable servers that report the master role.

@@ -288,7 +288,10 @@ impl Task {
         self.step(Input::Masters(facts::masters(&self.parts.view)));
         self.step(Input::Foreign(facts::foreign(&self.parts.view)));
         if self.core.wants_roles() {
-            self.step(Input::Roles(facts::roles(&self.parts.view)));
+            self.step(Input::Roles(
+                facts::roles(&self.parts.view),
+                facts::processes(&self.parts.view, self.parts.clock.mono()),
+            ));
         }
         self.read_raft_status();
         for input in facts::replicating(&self.parts.view) {

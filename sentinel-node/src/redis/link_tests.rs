@@ -185,6 +185,7 @@ fn promotion() -> Operation {
             run_id: Some("a".into()),
             condition: Condition::Promotable {
                 id: None,
+                master_id: None,
                 had_data: false,
                 is_named: false,
             },

@@ -36,6 +36,7 @@ const HAND_OVER: &[&str] = &["FAILOVER", "ABORT"];
 const OPTIONS: &[&str] = &[
     "save",
     "appendonly",
+    "appendfsync",
     "repl-backlog-size",
     "requirepass",
     "masterauth",

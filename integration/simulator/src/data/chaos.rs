@@ -86,6 +86,7 @@ impl World {
             Fault::FailLoad { at, lasts } => self.servers.fail_loads(self.resolve(at), self.now + lasts),
             Fault::FailCommand { at } => self.servers.fail_command(self.resolve(at)),
             Fault::Override { node } => self.force_failover(node),
+            Fault::FailoverTo { node, to } => self.fail_over_to(node, self.resolve(to)),
             Fault::Password { bytes } => self.set_password(bytes),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
             Fault::UnrelatedServer { at, same_file } => {
@@ -379,6 +380,16 @@ impl World {
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 
+    fn fail_over_to(&mut self, node: usize, server: usize) {
+        let requested = FailoverRequest {
+            master: self.master.clone(),
+            target: Some(self.servers.address_of(server)),
+            accept_loss: false,
+            coordinated: false,
+        };
+        self.ask_failover(node, requested);
+    }
+
     /// Builds a random request. Some name the replica, and some of those also accept data loss.
     fn draw_failover_request(&mut self, coordinated: bool) -> FailoverRequest {
         // A scenario's request is not randomised.
@@ -406,6 +417,13 @@ impl World {
         match answer {
             Ok(preview) if self.now - asking.since <= CHOICE_WITHIN_MS => {
                 let mut requested = asking.requested;
+                let kept = preview
+                    .target
+                    .as_ref()
+                    .filter(|_| requested.accept_loss && requested.target.is_none());
+                if let Some(kept) = kept.and_then(|kept| self.servers.number_of(kept)) {
+                    self.check_kept_copy(node, kept);
+                }
                 if requested.accept_loss {
                     requested.target = requested.target.or(preview.target);
                 }

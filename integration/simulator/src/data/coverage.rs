@@ -168,7 +168,7 @@ impl DataCoverage {
             Fault::Flush => "fault: flush",
             Fault::UnrelatedServer { .. } => "fault: stranger",
             Fault::Priority { .. } => "fault: priority",
-            Fault::Failover { .. } => "fault: failover",
+            Fault::Failover { .. } | Fault::FailoverTo { .. } => "fault: failover",
         });
     }
 }

@@ -54,6 +54,20 @@ pub enum DataMutant {
     PingForgotten,
     /// A plan does not keep the evidence that it was opened on.
     NoReasons,
+    /// An early failover does not compare the replicas with the master's last seen offset.
+    LagUnread,
+    /// An early failover does not know of the failover before it.
+    FailoversForgotten,
+    /// A replica is promoted at once, however long its link has been down.
+    LinkAgeUnread,
+    /// A plan does not notice that its master has returned.
+    ReturnUnseen,
+    /// Whatever is at a named replica's address is promoted.
+    NamedUnchecked,
+    /// `ACCEPT-LOSS` ignores the position of an empty server.
+    EmptyIsUnplaced,
+    /// `ACCEPT-LOSS` does not know that the master restarted from an append-only file.
+    AofUnread,
 }
 
 /// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
@@ -175,6 +189,48 @@ const ROWS: &[Row] = &[
     ("two-names", M::TwoNames, &[K::Permit], scenario!("two-names")),
     ("ping-forgotten", M::PingForgotten, &[K::Unanswered], seed(3)),
     ("no-reasons", M::NoReasons, &[K::Audit], seed(3)),
+    (
+        "lag-unread",
+        M::LagUnread,
+        &[K::BestCopy],
+        scenario!("lag-unread"),
+    ),
+    (
+        "failovers-forgotten",
+        M::FailoversForgotten,
+        &[K::BestCopy],
+        scenario!("failovers-forgotten"),
+    ),
+    (
+        "link-age-unread",
+        M::LinkAgeUnread,
+        &[K::BestCopy],
+        scenario!("link-age-unread"),
+    ),
+    (
+        "return-unseen",
+        M::ReturnUnseen,
+        &[K::BestCopy],
+        scenario!("return-unseen"),
+    ),
+    (
+        "named-unchecked",
+        M::NamedUnchecked,
+        &[K::BestCopy],
+        scenario!("named-unchecked"),
+    ),
+    (
+        "empty-is-unplaced",
+        M::EmptyIsUnplaced,
+        &[K::BestCopy],
+        scenario!("empty-is-unplaced"),
+    ),
+    (
+        "aof-unread",
+        M::AofUnread,
+        &[K::BestCopy],
+        scenario!("aof-unread"),
+    ),
 ];
 
 impl DataMutant {

@@ -19,6 +19,14 @@ impl DataMutant {
     }
 }
 
+/// A promotion of whatever process answers.
+fn unchecked() -> Operation {
+    Operation::Promote {
+        recheck: Box::default(),
+        is_disk_tested: false,
+    }
+}
+
 impl World {
     pub(crate) fn has_mutation(&self, mutant: DataMutant) -> bool {
         self.mutant == Some(mutant)
@@ -26,9 +34,31 @@ impl World {
 
     /// Applies the mutation to a node's observations of a server.
     pub(crate) fn mutate_facts(&self, server: usize, facts: &mut InstanceFacts) {
-        if self.has_mutation(DataMutant::TwoNames) && facts.address != self.servers.list[server].address {
-            facts.run_id = "".into();
+        let (report, snapshot) = (facts.report.as_mut(), facts.snapshot.as_mut());
+        match (self.mutant, report, snapshot) {
+            (Some(DataMutant::TwoNames), ..) if facts.address != self.servers.list[server].address => {
+                facts.run_id = "".into()
+            }
+            (Some(DataMutant::LagUnread), Some(report), _) if report.follows.is_none() => report.offset = 0,
+            (Some(DataMutant::LinkAgeUnread), Some(report), _) => {
+                report.link_down_ms = report.link_down_ms.filter(|ms| *ms == 0)
+            }
+            (Some(DataMutant::EmptyIsUnplaced), _, Some(snapshot)) if snapshot.is_empty => {
+                Arc::make_mut(snapshot).id = "unplaced".into()
+            }
+            (Some(DataMutant::AofUnread), _, Some(snapshot)) => Arc::make_mut(snapshot).has_aof = false,
+            _ => {}
         }
+    }
+
+    /// Whether the mutation keeps a server's reports from the cores.
+    pub(crate) fn is_hidden(&self, server: usize) -> bool {
+        let group = self.mutant.and_then(|_| self.log.last().groups.get(&self.master));
+        group.is_some_and(|group| {
+            group.is_replacing_master()
+                && (self.has_mutation(DataMutant::NamedUnchecked)
+                    || self.has_mutation(DataMutant::ReturnUnseen) && server == self.committed_master())
+        })
     }
 
     /// Executes an operation on a server, as altered by the mutation.
@@ -53,10 +83,12 @@ impl World {
                 };
                 self.servers.operate(server, &longer, sending)
             }
-            (DataMutant::OffsetsAhead, Operation::ReadRole) => {
+            (DataMutant::OffsetsAhead, Operation::ReadReplication) => {
                 self.servers.operate(server, operation, sending).with_max_offset()
             }
-            (DataMutant::SecondUncompared, Operation::ReadRole) if self.has_failed_candidate(guard) => {
+            (DataMutant::SecondUncompared, Operation::ReadReplication)
+                if self.has_failed_candidate(guard) =>
+            {
                 self.servers.operate(server, operation, sending).with_max_offset()
             }
             (DataMutant::NotDemoted, Operation::StepDown { parking: itself, .. }) => {
@@ -75,11 +107,11 @@ impl World {
                 .operate(server, operation, sending)
                 .with_master_offset(self.paused_at),
             (DataMutant::OldReports, Operation::Promote { .. }) => {
-                let unchecked = Operation::Promote {
-                    recheck: Box::default(),
-                    is_disk_tested: false,
-                };
-                self.servers.operate(server, &unchecked, sending)
+                self.servers.operate(server, &unchecked(), sending)
+            }
+            (DataMutant::NamedUnchecked, Operation::Promote { .. }) => {
+                let promoted = self.servers.operate(server, &unchecked(), sending);
+                promoted.with_report(|report| report.replid2 = None)
             }
             _ => self.servers.operate(server, operation, sending),
         }
@@ -141,13 +173,23 @@ impl World {
 
     /// Changes the state after an entry as the mutant would have.
     pub(crate) fn mutate_state(&mut self, command: &Command) {
-        if let (Some(DataMutant::NoLimits), Command::SetOptions { changes, .. }, Some(state)) =
-            (self.mutant, command, self.log.states.last_mut())
-            && let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master)
-        {
-            changes
-                .iter()
-                .for_each(|change| change.apply_to(&mut Arc::make_mut(group).options));
+        let Some(state) = self.mutant.and(self.log.states.last_mut()) else {
+            return;
+        };
+        match (self.mutant, command) {
+            (Some(DataMutant::NoLimits), Command::SetOptions { changes, .. }) => {
+                if let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master) {
+                    changes
+                        .iter()
+                        .for_each(|change| change.apply_to(&mut Arc::make_mut(group).options));
+                }
+            }
+            (Some(DataMutant::FailoversForgotten), Command::Conclude { .. }) => {
+                if let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master) {
+                    Arc::make_mut(group).history.clear();
+                }
+            }
+            _ => {}
         }
     }
 

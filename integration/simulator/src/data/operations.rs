@@ -58,23 +58,33 @@ impl AttemptOutcome {
     }
 
     /// Makes a replica report the highest possible offset, for a mutation.
-    pub(crate) fn with_max_offset(self) -> Self {
-        match self {
-            Self::Answer {
-                result:
-                    OperationResult::Done {
-                        role: Some(RoleReport::Replica { master, link, .. }),
-                        report,
-                    },
-                clients_cut,
-            } => {
-                let offset = i64::MAX;
-                let role = Some(RoleReport::Replica { master, link, offset });
-                let result = OperationResult::Done { role, report };
-                Self::Answer { result, clients_cut }
-            }
-            other => other,
+    pub(crate) fn with_max_offset(mut self) -> Self {
+        if let Self::Answer {
+            result:
+                OperationResult::Done {
+                    role: Some(RoleReport::Replica { offset, .. }),
+                    ..
+                },
+            ..
+        } = &mut self
+        {
+            *offset = i64::MAX;
         }
+        self
+    }
+
+    /// Alters the `INFO` in the reply.
+    pub(crate) fn with_report(mut self, alter: impl FnOnce(&mut InstanceReport)) -> Self {
+        if let Self::Answer {
+            result: OperationResult::Done {
+                report: Some(report), ..
+            },
+            ..
+        } = &mut self
+        {
+            alter(report);
+        }
+        self
     }
 }
 

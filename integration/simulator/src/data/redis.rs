@@ -8,6 +8,7 @@
 //! `replicationAttachToNewMaster`, `replicationCron`), server.c (`loadDataFromDisk`, `genRedisInfoString`), rdb.c
 //! (`rdbPopulateSaveInfo`).
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use sentinel_proto::types::HostPort;
@@ -38,6 +39,8 @@ pub(crate) struct Denied {
 #[derive(Debug, Clone)]
 pub(crate) struct Settings {
     pub(crate) persistence: Persistence,
+    /// With an append-only file: `appendfsync always`.
+    pub(crate) fsyncs_always: bool,
     /// The interval between snapshots, if the data has changed.
     pub(crate) save_every: u64,
     pub(crate) priority: u64,
@@ -63,6 +66,7 @@ impl Settings {
     pub(crate) fn new(persistence: Persistence) -> Self {
         Self {
             persistence,
+            fsyncs_always: false,
             save_every: 60_000,
             priority: 100,
             min_replicas: 0,
@@ -80,6 +84,19 @@ impl Settings {
 }
 
 impl Settings {
+    /// The replies to `CONFIG GET` that a survey needs.
+    pub(crate) fn config(&self) -> BTreeMap<String, String> {
+        let has_aof = if self.persistence == Persistence::Aof {
+            "yes"
+        } else {
+            "no"
+        };
+        let fsync = if self.fsyncs_always { "always" } else { "everysec" };
+        [("appendonly", has_aof), ("appendfsync", fsync)]
+            .map(|(option, value)| (option.to_owned(), value.to_owned()))
+            .into()
+    }
+
     /// `config_file`.
     pub(crate) fn file_name(&self) -> String {
         format!("/etc/redis/{}.conf", self.file)

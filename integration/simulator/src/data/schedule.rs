@@ -140,6 +140,11 @@ pub(crate) enum Fault {
         node: usize,
         coordinated: bool,
     },
+    /// `SENTINEL FAILOVER ... TO`. Only scenarios have it: a random `Failover` may name a replica itself.
+    FailoverTo {
+        node: usize,
+        to: Target,
+    },
 }
 
 /// Directions of a cut.

@@ -156,6 +156,7 @@ fn setting(schedule: &mut Schedule, server: usize, words: &[&str]) -> Result<(),
             ["is", "apart"] => schedule.standalone.push(server),
             ["is", "unknown"] => schedule.unknown.push(server),
             ["is", "known-twice"] => schedule.known_twice.push(server),
+            ["appendfsync", "always"] => settings.fsyncs_always = true,
             ["priority", value] => settings.priority = number(value)?,
             ["lag", value] => settings.lag = ms(value)?,
             ["save-every", value] => settings.save_every = ms(value)?,
@@ -314,6 +315,10 @@ fn operator_action(words: &[&str]) -> Result<Fault, String> {
             node: sentinel(node)?,
             coordinated: false,
         },
+        ["failover", "to", to, "at", node] => Fault::FailoverTo {
+            node: sentinel(node)?,
+            to: server(to)?,
+        },
         ["coordinated", "failover", "at", node] => Fault::Failover {
             node: sentinel(node)?,
             coordinated: true,
@@ -380,6 +385,7 @@ impl Fault {
                 format!("stranger at {}{file}", at.label())
             }
             Self::Priority { at, priority } => format!("priority {} {priority}", at.label()),
+            Self::FailoverTo { node, to } => format!("failover to {} at s{}", to.label(), node + 1),
             Self::Failover { node, coordinated } => {
                 let kind = if coordinated { "coordinated " } else { "" };
                 format!("{kind}failover at s{}", node + 1)

@@ -6,6 +6,7 @@
 use sentinel_core::commit::{Command, LedgerChange};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::model::durability::{Ledger, Receipt};
+use sentinel_core::observe::preflight::sync::Survey;
 use sentinel_core::observe::preflight::{Access, Surveyed};
 use sentinel_core::operation::FailoverRequest;
 use sentinel_core::operators::Explanation;
@@ -156,7 +157,7 @@ impl World {
             .as_ref()
             .and_then(|memory| memory.groups.groups().get(&self.master));
         let period = match observations {
-            Some(observations) if observations.surveyed.1.is_empty() => SURVEY_MS.1,
+            Some(observations) if observations.surveyed.findings.is_empty() => SURVEY_MS.1,
             _ => SURVEY_MS.0,
         };
         let is_due = sentinel.runs(self.now) && (self.now + node as u64 * 700) % period == 0;
@@ -174,6 +175,7 @@ impl World {
             match process.and_then(|_| self.servers.info(server, true)) {
                 Some(info) => Surveyed {
                     report: InstanceReport::parse(info),
+                    config: self.servers.list[server].settings.config(),
                     ..Surveyed::new(address, Access::Open)
                 },
                 None => Surveyed::new(address, Access::Failed("timeout".to_owned())),
@@ -181,8 +183,7 @@ impl World {
         };
         let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
         let (found, _) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
-        // `true`: the guarantee was in force during the survey.
-        let input = GroupsInput::Surveyed(self.master.clone(), true, found);
+        let input = GroupsInput::Surveyed(self.master.clone(), Survey::of(group, &servers, found));
         self.inbox.push_back((node, Inbound::Groups(input)));
     }
 

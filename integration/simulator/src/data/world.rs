@@ -518,6 +518,9 @@ impl World {
         let Some(facts) = self.monitor_mut(node, instance).map(|w| w.core.facts().clone()) else {
             return;
         };
+        if self.is_hidden(server_of(instance)) {
+            return;
+        }
         let mut reported = facts;
         self.mutate_facts(server_of(instance), &mut reported);
         let input = GroupsInput::Instance(self.master.clone(), reported.into());

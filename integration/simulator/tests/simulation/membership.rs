@@ -119,18 +119,28 @@ fn every_rule_of_automatic_recovery_is_needed() {
 #[test]
 fn every_rule_of_a_merge_is_needed() {
     use sentinel_core::membership::Mutant;
+    use simulator::AnyMutant::Core;
     use simulator::evictions::{Script, run};
     let overwrites = "overwrote the unprotected master";
     for (script, mutant, complaint) in [
-        (Script::Divergence, Mutant::NoMerge, "in a merge"),
-        (Script::Divergence, Mutant::MergeUnprotected, overwrites),
-        (Script::ThereAndBack, Mutant::MergeKeepsEpoch, "the config epoch"),
+        (Script::Divergence, Core(Mutant::NoMerge), "in a merge"),
+        (Script::Divergence, Core(Mutant::MergeUnprotected), overwrites),
+        (
+            Script::ThereAndBack,
+            Core(Mutant::MergeKeepsEpoch),
+            "the config epoch",
+        ),
         // A branch without a Raft leader takes longer to leave than a repair waits.
-        (Script::LateMerge, Mutant::MergeWithoutHold, overwrites),
+        (Script::LateMerge, Core(Mutant::MergeWithoutHold), overwrites),
+        (
+            Script::PowerCut,
+            AnyMutant::RESTARTS_UNSEEN,
+            "a restarted master prevailed",
+        ),
     ] {
         let errors = |mutant| (1..=12).filter_map(move |seed| run(script, seed, mutant).err());
         assert_eq!(errors(None).next(), None, "{script:?}");
-        let mut mutated = errors(Some(AnyMutant::Core(mutant)));
+        let mut mutated = errors(Some(mutant));
         assert!(mutated.any(|what| what.contains(complaint)), "{mutant:?}");
     }
 }

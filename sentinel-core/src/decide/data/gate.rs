@@ -2,7 +2,7 @@
 //!
 //! Each one carries a [`Recheck`]. The node evaluates it against `INFO` on the connection that sends the command, so a
 //! server that restarted or changed since the decision is not touched. The exception is a promotion target that an operator
-//! named: any process at that address is accepted.
+//! named: another process or history is accepted there if it is a copy of the recorded master process.
 
 use sentinel_proto::HostPort;
 
@@ -63,17 +63,17 @@ pub(crate) fn build_operation(
         } => {
             let is_named = matches!(cause, Some(PlanCause::Named { .. }));
             let chosen = chosen.or(snapshot);
-            // An operator names an address, not a process, so its run ID and replication ID are not rechecked.
-            let rechecked = chosen.filter(|_| !is_named);
             let condition = Condition::Promotable {
-                id: rechecked
-                    .map(|chosen| chosen.id.clone())
-                    .filter(|id| !id.is_empty()),
+                id: chosen.map(|chosen| chosen.id.clone()).filter(|id| !id.is_empty()),
+                master_id: view
+                    .recorded_master_id()
+                    .filter(|id| is_named && !id.is_empty())
+                    .cloned(),
                 had_data: !accepts_loss && chosen.is_some_and(|chosen| !chosen.is_empty),
                 is_named,
             };
             Operation::Promote {
-                recheck: recheck(rechecked, condition),
+                recheck: recheck(chosen, condition),
                 is_disk_tested,
             }
         }

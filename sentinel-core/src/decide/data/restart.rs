@@ -5,7 +5,7 @@ use sentinel_proto::HostPort;
 use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
-use crate::model::instance::{ServerSnapshot, Start};
+use crate::model::instance::{ReportedRole, ServerSnapshot, Start};
 
 /// How long a verdict waits for the replicas to report what they have.
 const REPORTS_WITHIN_MS: u64 = 1_000;
@@ -84,6 +84,13 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
     } else {
         Verdict::Keep
     })
+}
+
+/// Whether a replica has copied a restarted master, while another still has the data that this master lost.
+pub(crate) fn has_copied_stale_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let both = view.snapshot(replica).zip(view.snapshot(&view.group.address));
+    both.is_some_and(|(own, master)| own.id == master.id && master.role == ReportedRole::Master)
+        && verdict(view) == Some(Verdict::Stale)
 }
 
 fn is_candidate(view: &GroupView<'_>, replica: &HostPort) -> bool {

@@ -1,4 +1,4 @@
-//! Chooses the replica to promote. This includes data rule 2 (wait for an unreachable server that may have more data) and rule 3
+//! Chooses the replica to promote. This includes data rule 2 (wait for an absent server that may have more data) and rule 3
 //! (do not promote an empty server while another has data).
 //!
 //! Any reachable, related server of non-zero priority is a candidate. Filters narrow the candidates in steps, and Redis Sentinel's
@@ -9,9 +9,9 @@ use std::cmp::Reverse;
 use sentinel_proto::HostPort;
 
 use super::protection::is_manually_promoted;
-use super::restart::{Verdict, before_restart, has_more_than_master, verdict};
+use super::restart::{Verdict, before_restart, has_copied_stale_master, has_more_than_master, verdict};
 use super::unrelated::is_unrelated;
-use super::{GroupView, Loss};
+use super::{GroupView, Loss, early};
 use crate::commit::{Refusal, RefusalReason};
 use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
 use crate::time::MonoTime;
@@ -32,6 +32,8 @@ pub(crate) struct Criteria<'a> {
     pub(crate) reports_since: MonoTime,
     /// Replicas whose promotion failed in this plan.
     pub(crate) failed: &'a [HostPort],
+    /// The master has crashed, and `down-after-milliseconds` has not passed. See [`super::early`].
+    pub(crate) is_early: bool,
 }
 
 /// The result of a selection.
@@ -106,13 +108,16 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
     empty.into_iter().for_each(|x| refuse(x, RefusalReason::Blank));
     let mut awaited = awaited(view, &candidates);
     // While an unfenced master serves, waiting would only let the candidates copy it.
-    let is_urgent = view.is_master(&view.group.address) && !view.group.options.data_park;
+    let master = &view.group.address;
+    let is_urgent = view.is_master(master) && !view.group.options.data_park && !awaited.contains(master);
     let waits = !awaited.is_empty() && !view.is_grace_over() && !is_urgent;
-    let chosen = best(view, candidates.clone()).filter(|_| !waits);
+    let eligible =
+        (candidates.iter().copied()).filter(|x| !criteria.is_early || early::may_be_promoted(view, x));
+    let chosen = best(view, eligible.collect()).filter(|_| !waits);
     for other in candidates.into_iter().filter(|x| Some(*x) != chosen) {
         refuse(
             other,
-            if waits {
+            if chosen.is_none() {
                 RefusalReason::Awaiting
             } else {
                 RefusalReason::RankedLower
@@ -183,11 +188,32 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
         Reason::NotAReplica,
     )?;
     refuse_if(is_syncing, Reason::Syncing)?;
-    let master_down_ms = master
-        .and_then(|m| m.sdown_since)
-        .map_or(0, |since| view.now.ms_since(since));
-    let tolerated = tolerated_link_down_ms(master_down_ms, group.options.down_after_ms);
-    refuse_if(report.link_down_ms > Some(tolerated), Reason::LinkDownTooLong)
+    refuse_if(is_link_down_too_long(view, address), Reason::LinkDownTooLong)
+}
+
+/// Whether Redis Sentinel refuses a replica, because its link broke ten times `down-after-milliseconds` before the master's SDOWN.
+pub(crate) fn is_link_down_too_long(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let down_after_ms = view.group.options.down_after_ms;
+    let master_down_ms = view.instances.get(&view.group.address).and_then(|master| {
+        // Redis Sentinel has no early SDOWN.
+        let since = master
+            .sdown_since?
+            .max(master.silent_since.unwrap_or_default().plus(down_after_ms));
+        Some(view.now.ms_since(since))
+    });
+    let tolerated_ms = down_after_ms
+        .saturating_mul(10)
+        .saturating_add(master_down_ms.unwrap_or(0));
+    let report = view
+        .instances
+        .get(replica)
+        .and_then(|facts| facts.report.as_ref());
+    // The link has stayed down since the report.
+    let down_ms = report.and_then(|report| {
+        let reported_ms = report.link_down_ms.filter(|ms| *ms > 0)?;
+        Some(reported_ms.saturating_add(view.now.ms_since(report.last_io_at)))
+    });
+    down_ms > Some(tolerated_ms)
 }
 
 /// Whether a server receives data from a server of the group other than the recorded master. Somebody has then decided on another
@@ -206,11 +232,6 @@ fn follows_newer_decision(view: &GroupView<'_>, server: &HostPort) -> bool {
     })
 }
 
-/// How long Sentinel lets a candidate's link be down.
-pub(crate) fn tolerated_link_down_ms(master_down_ms: u64, down_after_ms: u64) -> u64 {
-    master_down_ms.saturating_add(down_after_ms.saturating_mul(10))
-}
-
 /// Rule 3: whether `x` is empty while another server has data. A server that replicated a `FLUSHALL` is rightly empty.
 fn is_empty_unlike(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
     let mut others = others.iter().copied().chain([&view.group.address]);
@@ -218,10 +239,16 @@ fn is_empty_unlike(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> 
     !view.are_rules_off() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
 }
 
-/// Rule 2: the unreachable servers that may return with more than any candidate has.
+/// Rule 2: the servers that may return with more than any candidate has.
 fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
-    let is_up_to_date = |x: &&HostPort| view.stayed_in_sync(x) || successor(view) == Some(*x);
-    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_up_to_date) {
+    let (master, is_successor) = (&view.group.address, |x: &&HostPort| successor(view) == Some(*x));
+    if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_successor) {
+        return Vec::new();
+    }
+    // A replica that Redis Sentinel refuses is a last resort: even without persistence, the master may only be stalled.
+    let is_last_resort = candidates.iter().all(|x| is_link_down_too_long(view, x))
+        && (view.snapshot(master).is_none() || view.is_master(master) && verdict(view).is_none());
+    if !is_last_resort && candidates.iter().any(|x| view.stayed_in_sync(x)) {
         return Vec::new();
     }
     // A candidate that restarted with data suggests that the other servers are persistent too.
@@ -236,7 +263,9 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
         .missing()
         .filter(|(server, record)| all_persist || record.persists || has_saved(*server));
     let mut awaited: Vec<HostPort> = persistent.map(|(server, _)| server.clone()).collect();
+    awaited.extend(is_last_resort.then(|| master.clone()));
     awaited.sort();
+    awaited.dedup();
     awaited
 }
 
@@ -388,6 +417,7 @@ pub(crate) fn needs_accept_loss(view: &GroupView<'_>, named: &HostPort) -> bool 
         .is_some_and(|snapshot| snapshot.is_empty && !snapshot.is_linked);
     let is_detached = view.is_master(named) || view.group.lineage.protected.contains_key(named);
     is_unrelated(view, named)
+        || has_copied_stale_master(view, named)
         || is_empty && view.group.servers().any(has_data)
         || is_detached && has_data(master) && view.loss(named, master) != Loss::None
 }

@@ -50,6 +50,7 @@ fn pick_after(replicas: &[InstanceFacts], handed_to: Option<&HostPort>) -> Selec
         Criteria {
             reports_since: MonoTime(NOW.0 - 100),
             failed: &[],
+            is_early: false,
         },
     )
 }

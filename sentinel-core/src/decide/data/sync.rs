@@ -14,6 +14,7 @@ use sentinel_proto::types::HostPort;
 use crate::commit::{Refusal, RefusalReason};
 use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
 use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
+use crate::observe::preflight::sync::Fsync;
 use crate::operation::{FailoverRequest, NoChoice};
 
 use super::GroupView;
@@ -217,6 +218,7 @@ pub(crate) fn requested(
     view: &GroupView<'_>,
     ledger: &Ledger,
     requested: &FailoverRequest,
+    master_fsync: Option<Fsync>,
 ) -> Result<HostPort, NoChoice> {
     let (servers, master) = (reported(view), &view.group.address);
     let is_planned = is_serving(view, ledger);
@@ -237,7 +239,7 @@ pub(crate) fn requested(
         Some(target) if servers[target].has_failed_load => return Err(NoChoice::NoGoodReplica),
         Some(target) if requested.accept_loss => return Ok(target.clone()),
         None if requested.accept_loss => {
-            return with_most_data(ledger, &servers, master).ok_or(NoChoice::NoGoodReplica);
+            return super::best_copy::choose(view, ledger, &servers, master_fsync);
         }
         _ => {}
     }
@@ -255,28 +257,6 @@ pub(crate) fn requested(
         allowed,
     )
     .map_err(NoChoice::Unproven)
-}
-
-/// The server that `ACCEPT-LOSS` keeps by default. If the master's offset cannot be compared, as after a restart from an AOF, it is
-/// kept unless it is empty or a sync replica has kept running.
-fn with_most_data(ledger: &Ledger, servers: &Receipts, master: &HostPort) -> Option<HostPort> {
-    let has_survivor = servers.iter().any(|(server, receipt)| {
-        ledger.is_enrolled(server, &receipt.run_id)
-            && !receipt.defects.is_empty
-            && ledger.progress(receipt).is_some()
-    });
-    let loaded = servers.iter().filter(|(_, receipt)| !receipt.has_failed_load);
-    let fullest = loaded.max_by_key(|(server, receipt)| {
-        let (is_master, progress) = (*server == master, ledger.progress(receipt));
-        (
-            !receipt.defects.is_empty,
-            is_master && progress.is_none() && !has_survivor,
-            progress,
-            is_master,
-            receipt.keys,
-        )
-    });
-    fullest.map(|(server, _)| server.clone())
 }
 
 /// Whether a sync replica streams from the master, and has reached the floor in the master's ID.

@@ -144,6 +144,7 @@ impl World {
             Criteria {
                 reports_since: MonoTime(0),
                 failed: &[],
+                is_early: false,
             },
         )
     }

@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 
 use sentinel_proto::{HostPort, WallTime};
+use smol_str::SmolStr;
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
@@ -145,6 +146,22 @@ impl<'a> GroupView<'a> {
         Some(Position::end_of(&recorded.id))
     }
 
+    /// The replication ID of the recorded master process. A server that has it has copied that process.
+    pub(crate) fn recorded_master_id(&self) -> Option<&'a SmolStr> {
+        let master = &self.group.address;
+        let seen = self
+            .last_snapshot(master)
+            .filter(|snapshot| snapshot.role == ReportedRole::Master && !self.has_restarted(master));
+        seen.map(|snapshot| &snapshot.id)
+            .or_else(|| Some(&self.record(master)?.position.as_ref()?.id))
+    }
+
+    /// Whether a server at `position` has everything up to `earlier`. Offsets are compared only within one history.
+    pub(crate) fn includes(&self, position: &Position, earlier: &Position) -> bool {
+        let excess = self.chain.excess(earlier, position, false);
+        excess.is_some_and(|excess| excess.is_exact && excess.bytes == 0)
+    }
+
     /// What a server reports now; `None` if it is unreachable or loading.
     pub(crate) fn snapshot(&self, server: &HostPort) -> Option<&'a ServerSnapshot> {
         let facts = self.instances.get(server)?;
@@ -278,12 +295,16 @@ impl<'a> GroupView<'a> {
         self.waited_ms >= self.group.options.data_grace_ms
     }
 
-    /// How far a candidate may trail the best one and still win by priority: half a second of writes.
-    pub(super) fn lag_limit(&self) -> u64 {
+    /// The mean growth of the replication stream in bytes a second; `None` until it has been monitored for long enough.
+    pub(super) fn write_rate(&self) -> Option<u64> {
         let rate = |server| Some(self.last_snapshot(server)?.memory.mean_rate).filter(|rate| *rate > 0);
         // A replica that has just caught up received faster than clients wrote.
-        let mean = rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min());
-        (mean.unwrap_or(0) / 2).max(MIN_BYTES)
+        rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min())
+    }
+
+    /// How far a candidate may trail the best one and still win by priority: half a second of writes.
+    pub(super) fn lag_limit(&self) -> u64 {
+        (self.write_rate().unwrap_or(0) / 2).max(MIN_BYTES)
     }
 
     /// Failovers that changed the master, newest first.

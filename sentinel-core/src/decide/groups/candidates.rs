@@ -144,6 +144,7 @@ impl GroupObservations {
             Criteria {
                 reports_since,
                 failed: round.failed,
+                is_early: self.odown.is_early() && view.snapshot(&group.address).is_none(),
             },
         )
     }

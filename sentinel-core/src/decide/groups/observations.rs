@@ -16,8 +16,7 @@ use crate::decide::data::RedisSentinel;
 use crate::model::instance::Instances;
 use crate::observe::monitor::{Listing, ProbeLevel};
 use crate::observe::odown::Opinions;
-use crate::observe::preflight::Finding;
-use crate::observe::preflight::sync::{DEGRADED, UNCONFIRMED};
+use crate::observe::preflight::sync::{DEGRADED, Survey, UNCONFIRMED};
 use crate::time::MonoTime;
 
 /// The uncommitted state of one group.
@@ -34,8 +33,8 @@ pub struct GroupObservations {
     pub instances: Instances,
     /// A master's address, and the replicas that it lists.
     pub(crate) listed: Option<(HostPort, Listing)>,
-    /// The last regular check of the servers under `durability sync`: whether the guarantee was in force then, and the findings.
-    pub surveyed: (bool, Vec<Finding>),
+    /// The last regular check of the servers under `durability sync`.
+    pub surveyed: Survey,
     /// The last opinion of each sentinel, including this one.
     pub opinions: Opinions,
     /// What Redis Sentinels have announced in this config epoch.
@@ -169,8 +168,9 @@ impl GroupObservations {
         self.odown.master_changed();
         self.published.master_changed();
         (self.delay, self.grace_clock, self.listed, self.redis_sentinel) = Default::default();
+        self.surveyed.master_fsync = None;
         self.surveyed
-            .1
+            .findings
             .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
     }
 }

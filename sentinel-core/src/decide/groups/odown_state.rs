@@ -16,6 +16,8 @@ pub struct OdownState {
     since: Option<MonoTime>,
     /// The start of ODOWN on the wall clock, for the timeline.
     at: Option<WallTime>,
+    /// Without crash detection, too few sentinels would agree.
+    is_early: bool,
 }
 
 impl OdownState {
@@ -28,6 +30,15 @@ impl OdownState {
     /// Since when a quorum reports it down. This node may not agree yet.
     pub(crate) fn reached_since(&self) -> Option<MonoTime> {
         self.reached_since
+    }
+
+    /// Whether the master is objectively down only because of `crash-down-after-milliseconds`.
+    pub(crate) fn is_early(&self) -> bool {
+        self.is_early && self.since.is_some()
+    }
+
+    pub(crate) fn set_early(&mut self, is_early: bool) {
+        self.is_early = is_early;
     }
 
     pub(crate) fn agreeing(&self) -> u32 {
@@ -58,9 +69,9 @@ impl OdownState {
         (self.since, self.at) = (Some(now), Some(wall));
     }
 
-    /// Pretends that ODOWN began at `since`, for a forecast.
+    /// Pretends that ODOWN began at `since`, after `down-after-milliseconds`, for a forecast.
     pub(crate) fn assume_since(&mut self, since: MonoTime) {
-        self.since = Some(since);
+        (self.since, self.is_early) = (Some(since), false);
     }
 
     pub(crate) fn end(&mut self) {

@@ -72,8 +72,8 @@ pub enum GroupsInput {
     },
     /// The proxies have drained for the [`GroupsEffect::ProxyHold`] with this failover epoch.
     Drained(MasterName, u64),
-    /// The latest preflight survey of a `durability sync` group: whether the guarantee was in force, and the findings.
-    Surveyed(MasterName, bool, Vec<crate::observe::preflight::Finding>),
+    /// The latest preflight survey of a `durability sync` group.
+    Surveyed(MasterName, crate::observe::preflight::sync::Survey),
     /// Replaces the crashes armed by `SENTINEL SIMULATE-FAILURE`.
     Arm(BTreeSet<Crash>),
     /// New timing values from `SENTINEL DEBUG`.

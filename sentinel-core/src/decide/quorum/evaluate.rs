@@ -8,13 +8,14 @@ use sentinel_proto::types::{MasterName, NodeId, WallTime};
 use super::opinion::{differs, mark_changed, own_opinion};
 use super::{grace_period, open, parking, recording};
 use crate::commit::{Command, Group};
+use crate::decide::data::early::crash_delay;
 use crate::decide::groups::Delay;
 use crate::decide::groups::candidates::FRESH_REPORT_MS;
 use crate::decide::groups::probe_level::update_probe_level;
 use crate::decide::groups::proposal::Proposing;
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect, Proposer};
 use crate::observe::delegation::{is_counted, monitors_here, repairer, stand_in};
-use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, crash_is_plausible, tally};
+use crate::observe::odown::{OPINION_REFRESH_MS, OPINION_TTL_MS, Subject, Tally, crash_is_plausible, tally};
 use crate::time::MonoTime;
 
 impl GroupsCore {
@@ -190,6 +191,41 @@ const BUSY_PERIOD_MS: u64 = 1_000;
 /// How long the other sentinels must agree before a node that disagrees accepts ODOWN.
 const OUTVOTED_MS: u64 = 1_000;
 
+/// Counts the opinions. Also returns whether a failover would be early: `down-after-milliseconds` alone gives no ODOWN yet.
+fn count_opinions(
+    group: &Group,
+    observations: &GroupObservations,
+    now: MonoTime,
+    wall: WallTime,
+) -> (Tally, bool) {
+    let since = |ms| MonoTime(now.0.saturating_sub(ms));
+    let plausible = crash_is_plausible(&observations.replicas(group), since(FRESH_REPORT_MS));
+    let count = |allows_early| {
+        let subject = Subject {
+            address: &group.address,
+            config_epoch: group.config_epoch,
+            odown_quorum: group.options.odown_quorum,
+            down_after_ms: group.options.down_after_ms,
+            allows_early,
+        };
+        tally(&observations.opinions, subject, plausible, now)
+    };
+    let all = count(true);
+    if group.options.crash_down_after_ms == 0 {
+        return (all, false);
+    }
+    let late = count(false);
+    let is_early = !late.reached;
+    let is_delayed = is_early
+        && all.reached
+        && crash_delay(
+            &observations.view(group, now, wall),
+            since(open::RECENT_REPORT_MS),
+        )
+        .is_some();
+    (if is_delayed { late } else { all }, is_early)
+}
+
 /// Updates ODOWN. `me` is `None` if this node does not monitor the group; it then relies on its peers and publishes no events.
 fn update_odown(
     group: &Group,
@@ -199,21 +235,10 @@ fn update_odown(
     wall: WallTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let subject = Subject {
-        address: &group.address,
-        config_epoch: group.config_epoch,
-        odown_quorum: group.options.odown_quorum,
-        down_after_ms: group.options.down_after_ms,
-    };
-    let replicas = observations.replicas(group);
-    let plausible = crash_is_plausible(&replicas, MonoTime(now.0.saturating_sub(FRESH_REPORT_MS)));
-    let count = tally(&observations.opinions, subject, plausible, now);
-    observations.odown.count(
-        &count,
-        observations.opinions.values().any(|(o, _)| o.down),
-        now,
-        wall,
-    );
+    let (count, is_early) = count_opinions(group, observations, now, wall);
+    let is_suspected = observations.opinions.values().any(|(o, _)| o.down);
+    observations.odown.count(&count, is_suspected, now, wall);
+    observations.odown.set_early(is_early);
     let mine = me.is_none_or(|me| observations.opinions.get(&me).is_some_and(|(o, _)| o.down));
     let outvoted = observations
         .odown

@@ -517,6 +517,7 @@ fn select_by_reports(view: &GroupView<'_>, within_ms: u64, now: MonoTime) -> Sel
         Criteria {
             reports_since,
             failed: &[],
+            is_early: false,
         },
     )
 }

@@ -3,7 +3,7 @@
 use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
-use crate::commit::{Command, Group, Positions};
+use crate::commit::{Command, FOR_MERGE, Group, Positions};
 use crate::decide::data::recording::{Unrecorded, differs, forks, timestamp, unrecorded};
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect};
 use crate::model::history::Record;
@@ -24,7 +24,9 @@ pub(super) fn record(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let records = core.is_recorder(name) && !group.is_replacing_master();
+    // In a merge, a new record would make a restarted old master look as if it had served.
+    let is_merging = core.state.membership.suspended.get(name) == Some(&FOR_MERGE);
+    let records = core.is_recorder(name) && !group.is_replacing_master() && !is_merging;
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };

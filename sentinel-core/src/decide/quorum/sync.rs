@@ -29,7 +29,7 @@ pub(crate) fn cannot_confirm(
     let is_about_master =
         |finding: &Finding| finding.code == UNCONFIRMED && finding.about == group.address.to_string();
     group.ledger.is_some()
-        && observations.surveyed.1.iter().any(is_about_master)
+        && observations.surveyed.findings.iter().any(is_about_master)
         && !is_replicating(group, observations, now)
         && group
             .history
@@ -183,9 +183,9 @@ pub(crate) fn sync_health(
     now: MonoTime,
     wall: WallTime,
 ) -> Option<SyncHealth> {
-    let (was_in_force, surveyed) = group.options.is_sync.then_some(&observations.surveyed)?;
-    let mut findings = if *was_in_force == group.ledger.is_some() {
-        surveyed.clone()
+    let survey = group.options.is_sync.then_some(&observations.surveyed)?;
+    let mut findings = if survey.was_in_force == group.ledger.is_some() {
+        survey.findings.clone()
     } else {
         Vec::new()
     };

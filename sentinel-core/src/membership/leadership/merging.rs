@@ -201,6 +201,7 @@ fn merge_offer(
             their_group,
             is_serving: (peer.statement.masters.get(&their_group.name))
                 .is_some_and(|about| about.is_master && about.address == their_group.address),
+            processes: &known.processes,
             mutants: known.mutants,
         })
         .collect();
@@ -271,6 +272,8 @@ fn changes(
             master.ours.groups.get(&master.their_group.name),
         );
         let roles = known.roles.get(&other.name).unwrap_or(&none);
+        // A stopped server can only come back restarted, and then its role would not count.
+        let is_settled = |server| roles.contains_key(server) || known.processes.stopped.contains(server);
         match own {
             Some(own) if own.ledger.is_some() && own.plan.is_some() => is_waiting = true,
             Some(own)
@@ -288,9 +291,7 @@ fn changes(
                 });
             }
             Some(own)
-                if master.is_disputed()
-                    && waited_ms < ROLE_TIMEOUT_MS
-                    && !own.servers().all(|server| roles.contains_key(server)) =>
+                if master.is_disputed() && waited_ms < ROLE_TIMEOUT_MS && !own.servers().all(is_settled) =>
             {
                 is_waiting = true;
             }

@@ -112,6 +112,10 @@ pub struct Memory {
     pub(crate) unwritten: Option<ChangeMark>,
     /// Its last reply on an earlier connection.
     pub(crate) answered_at: MonoTime,
+    /// Its offset in that reply.
+    pub(crate) answered_offset: u64,
+    /// The last seen position of the last master that ran at this address before it.
+    pub(crate) predecessor_end: Option<Box<Position>>,
     /// When the previous process at this address last answered.
     pub(crate) predecessor_seen: Option<MonoTime>,
     pub(crate) predecessor_had_backlog: Option<bool>,
@@ -132,8 +136,16 @@ impl Memory {
         // A restart must not make an unrelated server look like one of the group.
         let is_doubtful =
             predecessor.loaded_snapshot || predecessor.is_loading || predecessor.memory.overlapped;
+        let end = predecessor
+            .position()
+            .filter(|_| predecessor.role == ReportedRole::Master);
+        let end = end.map(|end| {
+            let offset = end.offset.max(predecessor.memory.answered_offset);
+            Box::new(Position { offset, ..end })
+        });
         Self {
             predecessor_seen: Some(seen),
+            predecessor_end: end.or_else(|| predecessor.memory.predecessor_end.clone()),
             predecessor_had_backlog: match predecessor.has_backlog {
                 Some(false) if is_doubtful && !predecessor.memory.was_linked => {
                     predecessor.memory.predecessor_had_backlog

@@ -74,7 +74,8 @@ impl Server {
             .as_mut()
             .filter(|_| self.facts.has_current_snapshot);
         if let Some((snapshot, report)) = snapshot.zip(self.facts.report.as_ref()) {
-            Arc::make_mut(snapshot).memory.answered_at = report.at;
+            let memory = &mut Arc::make_mut(snapshot).memory;
+            (memory.answered_at, memory.answered_offset) = (report.at, report.offset);
         }
         self.facts.has_current_snapshot = false;
     }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::types::HostPort;
 
+use super::sync::Fsync;
 use super::{Finding, Surveyed};
 use crate::commit::{Group, State};
 
@@ -23,8 +24,22 @@ pub(super) fn findings(state: &State, group: &Group, servers: &[Surveyed]) -> Ve
         mixed_versions(group, servers),
         two_names(state, group),
         short_failover_timeout(group),
+        early_failover(group, servers),
     ];
     found.into_iter().flatten().collect()
+}
+
+fn early_failover(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
+    let is_early = group.options.crash_down_after_ms > 0 && !group.options.is_sync;
+    (is_early && Fsync::of_master(group, servers) == Some(Fsync::Always)).then(|| {
+        Finding::new(
+            "early-failover",
+            &group.name,
+            "the master has appendfsync always, and crash-down-after-milliseconds is set",
+            "a failover after a crash can discard the last 1.3 s of writes, although the master would restart with them",
+            format!("run 'sentinel-node set {} crash-down-after-milliseconds=0', or use durability sync", group.name),
+        )
+    })
 }
 
 fn no_replica(group: &Group) -> Option<Finding> {

@@ -138,7 +138,7 @@ impl Finding {
 /// Whether a failover works in spite of a finding with this code.
 #[must_use]
 pub fn is_advice(code: &str) -> bool {
-    matches!(code, "not-looked-at" | "small-backlog")
+    matches!(code, "not-looked-at" | "small-backlog" | "early-failover")
 }
 
 /// Runs all checks on one group. The faults of a server in downtime are ignored.

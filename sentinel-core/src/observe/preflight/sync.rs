@@ -19,6 +19,58 @@ const REQUIRED_COMMANDS: [&str; 6] = [
     "CLIENT UNPAUSE",
 ];
 
+/// A server's `appendfsync`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fsync {
+    /// It has an AOF, and syncs each write before it replies or replicates.
+    Always,
+    /// Any other setting.
+    Weaker,
+}
+
+impl Fsync {
+    /// `None` if the master did not report its settings.
+    pub(crate) fn of_master(group: &Group, servers: &[Surveyed]) -> Option<Self> {
+        let master = servers
+            .iter()
+            .find(|server| server.address == group.address && !server.config.is_empty())?;
+        match master.has_config("appendonly", "yes") && master.has_config("appendfsync", "always") {
+            true => Some(Self::Always),
+            false => Some(Self::Weaker),
+        }
+    }
+}
+
+/// What a regular survey has shown.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// The guarantee was in force when it began.
+    pub was_in_force: bool,
+    /// The problems that it found.
+    pub findings: Vec<Finding>,
+    /// The master's setting, when it last reported one.
+    pub master_fsync: Option<Fsync>,
+}
+
+impl Survey {
+    /// `group` is the group as it was when the survey began.
+    #[must_use]
+    pub fn of(group: &Group, servers: &[Surveyed], findings: Vec<Finding>) -> Self {
+        Self {
+            was_in_force: group.ledger.is_some(),
+            findings,
+            master_fsync: Fsync::of_master(group, servers),
+        }
+    }
+
+    pub(crate) fn update(&mut self, later: Self) {
+        *self = Self {
+            master_fsync: later.master_fsync.or(self.master_fsync),
+            ..later
+        };
+    }
+}
+
 /// A reason why a group is unsuitable.
 pub fn finding(about: &impl ToString, what: impl Into<String>, remedy: impl Into<String>) -> Finding {
     Finding::new(

@@ -189,3 +189,17 @@ fn neither_reads_nor_full_copies_count_as_writes() {
     );
     assert_eq!(received_per_s(""), 0);
 }
+
+#[test]
+fn an_early_failover_is_advised_against_only_with_appendfsync_always() {
+    let with = |crash_down_after_ms, fsync| {
+        found(|world| {
+            world.group().options.crash_down_after_ms = crash_down_after_ms;
+            world.set(0, "appendonly", "yes");
+            world.set(0, "appendfsync", fsync);
+        })
+    };
+    assert_eq!(with(100, "always"), ["early-failover"]);
+    assert_eq!(with(100, "everysec"), [""; 0]);
+    assert_eq!(with(0, "always"), [""; 0]);
+}

@@ -9,8 +9,10 @@ use sentinel_proto::types::{HostPort, WallTime};
 use super::pause::reports_role;
 use super::select::{self, may_choose};
 use super::switch::LossBound;
-use crate::commit::{Plan, PlanOutcome};
+use crate::commit::{Plan, PlanCause, PlanOutcome};
+use crate::deadlines::ANSWERING_MS;
 use crate::decide::data::gate::RoleChange;
+use crate::decide::data::restart::has_copied_stale_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::model::history::Position;
 use crate::model::instance::InstanceFacts;
@@ -137,6 +139,25 @@ impl Promotion {
         self.objection == Some(Objection::Unfit)
     }
 
+    /// Whether it is not promoted, and has ended or is subjectively down. A promotion that it may have received is not waited for.
+    pub(super) fn is_gone(&self, cx: &Context<'_>) -> bool {
+        let facts = cx.facts(&self.replica);
+        !self.is_promoted()
+            && facts.is_some_and(|facts| {
+                facts.has_crashed() || !facts.answers(cx.now, ANSWERING_MS) && facts.sdown_since.is_some()
+            })
+    }
+
+    fn is_failing(&self, cx: &Context<'_>) -> bool {
+        let since = self.backoff.failing_since;
+        since.is_some_and(|since| cx.now.ms_since(since) >= GIVE_UP_MS)
+    }
+
+    /// Whether another replica would be tried now.
+    pub(crate) fn has_failed(&self, cx: &Context<'_>) -> bool {
+        !self.is_promoted() && (self.is_unfit() || self.is_failing(cx) || self.is_gone(cx))
+    }
+
     fn note_promoted(&mut self, cx: &Context<'_>) {
         if !self.is_promoted() {
             self.status = Status::Promoted(cx.wall);
@@ -166,7 +187,7 @@ impl Promotion {
 
     /// Reads the monitor's report. If a promotion is expected, this is how a successor detects that it has already happened.
     pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
-        if may_choose(plan) && !self.is_switch_proposed && self.was_overwritten(cx) {
+        if !self.is_switch_proposed && self.was_overwritten(cx) {
             (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
             return;
         }
@@ -187,7 +208,7 @@ impl Promotion {
         }
     }
 
-    /// Whether it was promoted with less than it was chosen for. It can copy a restarted master even after its recheck.
+    /// Whether it was promoted without the history that it was chosen for. It can copy a restarted master even after its recheck.
     fn was_overwritten(&self, cx: &Context<'_>) -> bool {
         let Some(chosen) = cx.work.candidates.snapshot(&self.replica) else {
             return false;
@@ -198,8 +219,13 @@ impl Promotion {
             snapshot.former.clone().filter(|_| is_promoted)
         };
         let fork = self.report.as_deref().map_or_else(monitored, Position::before);
+        let is_other_history = |fork: &Position| {
+            let view = cx.view();
+            Some(&fork.id) != view.recorded_master_id()
+                && chosen.position().is_some_and(|had| !view.includes(fork, &had))
+        };
         chosen.role == ReportedRole::Replica
-            && fork.is_some_and(|fork| fork.id != chosen.id && Some(fork.offset) < chosen.offset)
+            && fork.is_some_and(|fork| fork.id != chosen.id && is_other_history(&fork))
     }
 
     /// Whether the master at the replica's address cannot result from the promotion. A leader that has restarted does not know
@@ -232,17 +258,21 @@ impl Promotion {
         {
             self.objection = Some(Objection::Unfit);
         }
-        let is_failing = self
-            .backoff
-            .failing_since
-            .is_some_and(|since| cx.now.ms_since(since) >= GIVE_UP_MS);
+        // A leader that has restarted does not know which history was named.
+        if plan.cause == (PlanCause::Named { accept_loss: false })
+            && has_copied_stale_master(&cx.view(), &self.replica)
+        {
+            self.objection = Some(Objection::Unfit);
+        }
+        let is_failing = self.is_failing(cx);
         if may_choose(plan) && (self.is_unfit() || is_failing) {
             let failed: Vec<HostPort> = plan.failed.iter().chain([&self.replica]).cloned().collect();
             if cx.select(&failed, started).chosen.is_some() {
                 return select::replace(cx, plan, self);
             }
         }
-        if self.is_unfit() {
+        // An open plan keeps a master that starts through `boot-role` from returning.
+        if self.is_unfit() || !plan.cause.is_requested() && is_failing && self.is_gone(cx) {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         // Paused clients do not wait for a replica that refuses.

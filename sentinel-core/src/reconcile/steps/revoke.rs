@@ -22,6 +22,7 @@ use super::promote::{Comparison, Promotion};
 use super::select::reply_within_ms;
 use crate::commit::{Plan, PlanCause, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
+use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::operation::{Operation, OperationResult};
@@ -124,6 +125,10 @@ impl Revocation {
     /// Before the promotion, complete once the replica has caught up. After it, complete once the master has also stepped down.
     pub(crate) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
         let (master, is_promoted) = (&plan.old_address, promotion.is_promoted());
+        // The replicas are about to copy a master that has restarted with less, and data rule 1 waits for this plan to end.
+        if !is_promoted && !matches!(self.stage, Stage::Skipped) && is_stale_master(cx, master) {
+            return self.give_up(cx, plan);
+        }
         let is_reachable = cx.may_serve(master);
         if is_reachable && cx.work.term.unanswered.contains(master) {
             return cx.cancel_late_commands(plan, master);
@@ -194,19 +199,8 @@ impl Revocation {
     fn poll(&self, cx: &mut Context<'_>, promotion: &mut Promotion) -> Flow {
         cx.not_before(promotion.backoff.not_before)?;
         promotion.backoff.not_before = Some(cx.now.plus(OFFSET_POLL_MS));
-        // ROLE is shorter, but does not say which stream an offset belongs to.
-        let follows = cx
-            .facts(&promotion.replica)
-            .and_then(|facts| facts.report.as_ref()?.follows.as_ref());
-        let needs_info = promotion.is_promoted() || self.is_demoted || follows != Some(&cx.group.address);
-        cx.send(
-            &promotion.replica,
-            if needs_info {
-                Operation::ReadReplication
-            } else {
-                Operation::ReadRole
-            },
-        );
+        // ROLE does not say which stream an offset belongs to.
+        cx.send(&promotion.replica, Operation::ReadReplication);
         cx.wait(OFFSET_POLL_MS)
     }
 
@@ -361,7 +355,7 @@ impl Revocation {
             (Operation::StepUp { .. }, Refused(_) | Unfit(_)) => {
                 self.restore_after = Some(cx.now.plus(ASK_AGAIN_MS))
             }
-            (Operation::ReadRole | Operation::ReadReplication, Done { .. }) => self.compare(promotion, reply),
+            (Operation::ReadReplication, Done { .. }) => self.compare(promotion, reply),
             _ => {}
         }
         rollback
@@ -395,6 +389,11 @@ impl Revocation {
             (_, None) => self.stage = Stage::Skipped,
         }
     }
+}
+
+fn is_stale_master(cx: &Context<'_>, master: &HostPort) -> bool {
+    let view = cx.view();
+    view.has_restarted(master) && verdict(&view) == Some(Verdict::Stale)
 }
 
 fn accepts_loss(plan: &Plan) -> bool {

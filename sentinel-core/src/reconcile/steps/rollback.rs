@@ -1,7 +1,8 @@
 //! Rolls back a failover before its switch: the old master accepts writes again, and a promoted replica replicates from it.
 //!
 //! The plan (the log's record of the failover) is closed only when no switch can still be committed, and the replica is known to be
-//! a replica or to hold writes of its own.
+//! a replica or to hold writes of its own. An automatic plan does not wait for a replica that is gone: the repair between plans
+//! demotes it if it returns as a master.
 
 use sentinel_proto::types::HostPort;
 
@@ -38,6 +39,10 @@ pub(crate) fn step(
 ) -> Option<PlanOutcome> {
     let master = &plan.old_address;
     cx.wake_in(ASK_AGAIN_MS);
+    if !plan.cause.is_requested() && !promotion.is_switch_proposed && promotion.is_gone(cx) {
+        cx.close(plan, outcome.clone());
+        return Some(outcome);
+    }
     if restore_master(cx, plan, promotion, revocation.as_deref()).is_err() {
         return Some(outcome);
     }

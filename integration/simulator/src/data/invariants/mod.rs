@@ -5,6 +5,7 @@
 mod addresses;
 mod audit;
 mod authorized_promotion;
+mod best_copy;
 mod confirmed;
 mod convergence;
 mod events;
@@ -70,11 +71,13 @@ pub enum Kind {
     Confirmed,
     /// Under `durability sync`, a `healthy` group survives the crash of any one server.
     Heals,
+    /// No failover discards data that Redis Sentinel would keep by waiting.
+    BestCopy,
 }
 
 impl Kind {
     /// All invariants, with their names.
-    pub const ALL: [(&'static str, Self); 17] = [
+    pub const ALL: [(&'static str, Self); 18] = [
         ("executors", Self::FailoverLeaders),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -92,6 +95,7 @@ impl Kind {
         ("audit", Self::Audit),
         ("confirmed", Self::Confirmed),
         ("heals", Self::Heals),
+        ("best-copy", Self::BestCopy),
     ];
 
     /// Looks up an invariant by name.
@@ -120,6 +124,7 @@ pub(crate) struct Invariants {
     now: u64,
     failover_leaders: failover_leaders::FailoverLeaders,
     addresses: addresses::Addresses,
+    best_copy: best_copy::BestCopy,
     events: events::Events,
     deposed: Option<planned_loss::Deposed>,
     reads: reads::Reads,
@@ -240,6 +245,7 @@ impl World {
         self.note_plan_opened();
         self.check_reasons();
         self.check_choice();
+        self.check_best_copy();
         self.check_confirmed();
     }
 
@@ -262,6 +268,7 @@ impl World {
         self.sample_outcomes();
         self.sample_reachability();
         self.sample_last_io();
+        self.sample_copies();
         self.check_pauses();
         self.check_starved();
         self.check_never_delayed();

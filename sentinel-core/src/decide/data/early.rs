@@ -1,0 +1,125 @@
+//! Decides whether a crashed master may be replaced *early*, before `down-after-milliseconds` has passed.
+//!
+//! A crashed master is often a process that is about to return with the best copy, which Redis Sentinel keeps by waiting. An early
+//! failover therefore needs a replica that lacks almost nothing. The crash may also come from a request that the client retries on
+//! the new master, so it needs a copy that would survive that, and happens only once at a time.
+
+use std::fmt;
+
+use sentinel_proto::HostPort;
+
+use super::GroupView;
+use super::selection::{Criteria, select};
+use crate::model::instance::ReplicationLink;
+use crate::time::MonoTime;
+
+/// After an automatic failover, an early one waits this long for the old master to be attached again.
+const REATTACH_WITHIN_MS: u64 = 60_000;
+
+/// Why a crashed master is replaced only after `down-after-milliseconds`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CrashDelay {
+    /// The last failover replaced this master less than a minute ago, and it is not a replica yet.
+    RecentFailover(HostPort),
+    /// No replica that can be promoted is current.
+    NoCurrentReplica,
+    /// Only this replica is current, and it has no AOF.
+    LastCopy(HostPort),
+}
+
+impl fmt::Display for CrashDelay {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RecentFailover(old) => write!(
+                f,
+                "{old} was replaced less than a minute ago, and is not attached again"
+            ),
+            Self::NoCurrentReplica => {
+                f.write_str("no replica that can be promoted has the master's latest writes")
+            }
+            Self::LastCopy(replica) => write!(
+                f,
+                "{replica} is the only current replica, and has no append-only file"
+            ),
+        }
+    }
+}
+
+/// What rules out an early failover; `None` if nothing does. Replica reports from before `reports_since` do not count.
+pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Option<CrashDelay> {
+    if let Some(old) = recently_replaced(view) {
+        return Some(CrashDelay::RecentFailover(old.clone()));
+    }
+    let criteria = Criteria {
+        reports_since,
+        failed: &[],
+        is_early: true,
+    };
+    // Under `durability sync`, the ledger proves the replica.
+    if view.group.ledger.is_some() || select(view, criteria).chosen.is_some() {
+        return None;
+    }
+    let last_copy = current_replicas(view).find(|replica| !may_be_promoted(view, replica));
+    Some(
+        last_copy
+            .cloned()
+            .map_or(CrashDelay::NoCurrentReplica, CrashDelay::LastCopy),
+    )
+}
+
+fn recently_replaced<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    let last = view.switches().next()?;
+    let old = &last.old_address;
+    let is_attached = view.record(old).is_some_and(|record| record.in_sync) || view.stayed_in_sync(old);
+    (!last.cause.is_requested() && last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
+}
+
+/// Whether an early failover may choose this replica: it is current, and its data would outlive a crash of its own.
+pub(super) fn may_be_promoted(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let has_aof = view.snapshot(replica).is_some_and(|snapshot| snapshot.has_aof);
+    is_current(view, replica) && (has_aof || current_replicas(view).any(|other| other != replica))
+}
+
+fn current_replicas<'a>(view: &GroupView<'a>) -> impl Iterator<Item = &'a HostPort> {
+    let has_priority = |replica: &&HostPort| {
+        view.instances
+            .get(replica)
+            .is_some_and(|facts| facts.priority > 0)
+    };
+    view.replicas()
+        .filter(has_priority)
+        .filter(|replica| is_current(view, replica))
+}
+
+/// Whether a replica was linked until the crash, and has the master's last seen offset within the lag limit.
+fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let master = view.instances.get(&view.group.address);
+    // A sentinel that lost the master long before its crash knows no recent offset.
+    let master = master.filter(|facts| {
+        let silent_ms = facts.silent_since.map_or(0, |since| view.now.ms_since(since));
+        silent_ms < view.group.options.down_after_ms
+    });
+    let own = view
+        .instances
+        .get(replica)
+        .and_then(|facts| facts.report.as_ref());
+    let Some((written, own)) = master.and_then(|facts| facts.report.as_ref()).zip(own) else {
+        return false;
+    };
+    // In a forecast the master still runs, and may have been asked later than the replica.
+    let later_ms = match own.link {
+        ReplicationLink::Up => written.offset_at.ms_since(own.offset_at),
+        ReplicationLink::Syncing | ReplicationLink::Down => 0,
+    };
+    let written_since = match view.write_rate() {
+        _ if later_ms == 0 => 0,
+        Some(rate) => rate.saturating_mul(later_ms).div_ceil(1_000),
+        None => u64::MAX,
+    };
+    view.stayed_in_sync(replica)
+        && written
+            .offset
+            .saturating_sub(own.offset)
+            .saturating_sub(written_since)
+            <= view.lag_limit()
+}
