@@ -172,6 +172,18 @@ fn release_957bfe04_is_upgraded_under_durability_sync() -> Result<()> {
 
 #[test]
 #[ignore = "make upgrade-test"]
+fn release_80dbce7d_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
+    upgrade_one_at_a_time("80dbce7d", false)
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
+fn release_80dbce7d_is_upgraded_under_durability_sync() -> Result<()> {
+    upgrade_one_at_a_time("80dbce7d", true)
+}
+
+#[test]
+#[ignore = "make upgrade-test"]
 fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
     with_servers(|d| {
         let (old, new) = (release("1247ca4"), d.program.clone());

@@ -298,6 +298,7 @@ fn close_on_switch_closes_idle_connections() {
 fn mixed_versions_of_proxy_and_sentinels_work_together() {
     work_together("b786344", false);
     work_together("957bfe04", true);
+    work_together("80dbce7d", true);
 }
 
 /// Pairs the proxy of `release` with current sentinels, and the reverse. `has_holds`: that release knows `SENTINEL HOLD`.

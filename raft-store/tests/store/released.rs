@@ -10,6 +10,9 @@
 //!
 //! `957bfe04/` is a cluster that recovered automatically from two lost directories. Then it did the same as in `b786344/`, and
 //! paused `m`.
+//!
+//! `80dbce7d/` did the same as `b786344/`, with crash detection for `m`. Then the replica of `m` on port 17002 was promoted manually
+//! and written to, and the replica of `s` on port 17012 was drained.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -72,6 +75,47 @@ async fn the_recovery_pause_and_ledger_of_957bfe04_are_recovered() {
         assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
         assert!(m.config_epoch > 1_000_000 && !state.may_act(&m.name));
         assert!(state.recovery.recovered_at.is_some() && state.membership.predecessors.len() == 1);
+        assert_eq!(
+            (s.address.port, s.ledger.as_ref().unwrap().replicas.len()),
+            (17013, 2)
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_protection_drain_mark_and_ledger_of_80dbce7d_are_recovered() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = released("80dbce7d", folder.path());
+    let exported = raft_store::read_state(&path).unwrap().unwrap();
+    let opened = open(&Arc::default(), path, RaftSettings::default())
+        .await
+        .unwrap();
+    assert_eq!(opened.handle.status().voters.len(), 3);
+    for state in [&exported, &opened.recovered] {
+        let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
+        assert_eq!((state.members.len(), state.log_version), (3, 12));
+        assert_eq!(
+            (
+                m.address.port,
+                m.options.parallel_syncs,
+                m.options.crash_down_after_ms
+            ),
+            (17003, 7, 100)
+        );
+        assert!(
+            m.lineage
+                .protected
+                .keys()
+                .eq([&HostPort::new("127.0.0.1", 17002)])
+        );
+        assert!(
+            s.draining
+                .as_ref()
+                .unwrap()
+                .marks
+                .keys()
+                .eq([&HostPort::new("127.0.0.1", 17012)])
+        );
         assert_eq!(
             (s.address.port, s.ledger.as_ref().unwrap().replicas.len()),
             (17013, 2)
