@@ -14,6 +14,7 @@ mod limits;
 mod load_balancer;
 mod manual;
 mod pause;
+mod procedures;
 mod rpc;
 mod sight;
 mod switchover;

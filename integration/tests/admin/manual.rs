@@ -241,12 +241,25 @@ fn the_figures_in_the_readme_are_those_of_the_benchmarks() {
     );
 }
 
+/// The words of a page outside its code blocks, which are fenced or indented.
+fn prose_words(page: &str) -> usize {
+    let paragraphs = page.split("```").step_by(2).flat_map(|part| part.split("\n\n"));
+    let prose = paragraphs.filter(|paragraph| !paragraph.starts_with("    "));
+    let words = prose.flat_map(str::split_whitespace);
+    words.filter(|word| word.contains(char::is_alphanumeric)).count()
+}
+
 #[test]
-fn the_manual_has_fewer_than_20_000_words() {
+fn the_readme_and_the_guides_have_at_most_16_000_words_of_prose() {
+    assert_eq!(
+        prose_words("# One\n\n    code\n\n```sh\ncode\n\ncode\n```\n\n| two | three |\n|---|---|\n"),
+        3
+    );
     let pages = texts(&["docs", "README.md"]);
-    let manual = pages
+    let exempt = ["docs/dev", "docs/reference", "docs/BENCHMARKS.md"].map(|path| root().join(path));
+    let guides = pages
         .iter()
-        .filter(|(path, _)| !path.starts_with(root().join("docs/dev")));
-    let words: usize = manual.map(|(_, text)| text.split_whitespace().count()).sum();
-    assert!(words < 20_000, "{words}");
+        .filter(|(path, _)| !exempt.iter().any(|other| path.starts_with(other)));
+    let words: usize = guides.map(|(_, text)| prose_words(text)).sum();
+    assert!(words <= 16_000, "{words}");
 }
