@@ -388,4 +388,9 @@ pub enum NoChoice {
         "it is unknown whether the master {0} or the replica {1} has the later data: compare them, and name the server to keep"
     )]
     Incomparable(HostPort, HostPort),
+    /// Under `durability sync`, this running server may turn out to have the latest data.
+    #[error(
+        "{0} is loading its data or has not reported yet, and may have the latest: try again, or name the server to keep"
+    )]
+    NotReported(HostPort),
 }

@@ -47,6 +47,7 @@ impl From<NoChoice> for ControlError {
             | NoChoice::Coordinated
             | NoChoice::NothingHeld
             | NoChoice::Incomparable(..)
+            | NoChoice::NotReported(_)
             | NoChoice::WouldLose(_) => Self::Refused(why.to_string()),
         }
     }

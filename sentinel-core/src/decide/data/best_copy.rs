@@ -18,6 +18,14 @@ pub(super) fn choose(
     master_fsync: Option<Fsync>,
 ) -> Result<HostPort, NoChoice> {
     let master = &view.group.address;
+    let is_about_to_report = |server: &&HostPort| {
+        let facts = view.instances.get(server);
+        view.snapshot(server).is_none()
+            && facts.is_some_and(|facts| facts.connected && facts.sdown_since.is_none())
+    };
+    if let Some(server) = view.group.servers().find(is_about_to_report) {
+        return Err(NoChoice::NotReported(server.clone()));
+    }
     let loaded = || servers.iter().filter(|(_, receipt)| !receipt.has_failed_load);
     // Clients may have deleted every key. A position shows that, and so does an AOF whose commands were replayed.
     let has_data = |server: &HostPort, receipt: &Receipt| {

@@ -116,7 +116,14 @@ fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
         Some(rate) => rate.saturating_mul(later_ms).div_ceil(1_000),
         None => u64::MAX,
     };
+    // The link's age is too coarse to show that a replica was linked only to the master's previous process.
+    let both = view
+        .last_snapshot(&view.group.address)
+        .zip(view.snapshot(replica));
+    let is_other_stream =
+        both.is_some_and(|(master, own)| master.memory.predecessor_seen.is_some() && master.id != own.id);
     view.stayed_in_sync(replica)
+        && !is_other_stream
         && written
             .offset
             .saturating_sub(own.offset)

@@ -24,9 +24,7 @@ pub(super) fn record(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    // In a merge, a new record would make a restarted old master look as if it had served.
-    let is_merging = core.state.membership.suspended.get(name) == Some(&FOR_MERGE);
-    let records = core.is_recorder(name) && !group.is_replacing_master() && !is_merging;
+    let records = may_record(core, name, group);
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
@@ -88,6 +86,12 @@ pub(super) fn record(
             effects,
         );
     }
+}
+
+fn may_record(core: &GroupsCore, name: &MasterName, group: &Group) -> bool {
+    // In a merge, a new record would make a restarted old master look as if it had served.
+    let is_merging = core.state.membership.suspended.get(name) == Some(&FOR_MERGE);
+    core.is_recorder(name) && !group.is_replacing_master() && !is_merging
 }
 
 /// The new records of replicas whose link has been down for too long.

@@ -8,7 +8,7 @@
 //!
 //! Source: docs/DATA.md and docs/DURABILITY.md.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_core::commit::{Plan, PlanCause};
 
@@ -29,6 +29,8 @@ const DATA_GRACE_MS: u64 = 30_000;
 pub(super) struct BestCopy {
     /// When each server last answered all sentinels as a master.
     answered_at: BTreeMap<usize, u64>,
+    /// The addresses at which an unrelated server ran last. The data that the simulation remembers there is not that server's.
+    foreign: BTreeSet<usize>,
     /// The master that the last automatic failover replaced and when, until it is linked again.
     unattached: Option<(usize, u64)>,
     /// The data of the named replica when its plan was opened.
@@ -45,6 +47,10 @@ impl World {
             let is_reached = (0..self.nodes.len()).all(|node| self.answering(node, server).is_some());
             let serves = is_master && is_reached && !process.is_busy(self.now) && !process.disk_full;
             let copies = &mut self.invariants.best_copy;
+            match self.servers.list[server].is_foreign() {
+                true => copies.foreign.insert(server),
+                false => copies.foreign.remove(&server),
+            };
             if serves {
                 copies.answered_at.insert(server, self.now);
             }
@@ -123,7 +129,10 @@ impl World {
         let (history, server) = (&self.servers.history, &self.servers.list[old]);
         let master = server.process.as_ref().filter(|master| master.is_master());
         let best = master.map_or(server.last_data, |master| master.data);
-        if self.lacks(chosen.data, best) == 0 || server.is_foreign() {
+        if self.lacks(chosen.data, best) == 0
+            || server.is_foreign()
+            || self.invariants.best_copy.foreign.contains(&old)
+        {
             return None;
         }
         let mut first_lost = history.towards(history.common(chosen.data, best), best);

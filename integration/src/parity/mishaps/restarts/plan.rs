@@ -134,10 +134,18 @@ impl Dice {
             self.pick(&[Exit::Kill, Exit::Stop]),
             self.pick(&[800, 2_000, 4_000]),
         );
+        let weak = self.pick(&[
+            Persistence::None,
+            Persistence::None,
+            Persistence::Snapshots,
+            plan.persistence,
+        ]);
+        plan.setup.has_crash_detection |= self.is_heads();
         let race = match self.below(4) {
             // The master outlasts `down-after-milliseconds`, and Redis Sentinel has no candidate.
             0 => {
                 plan.replicas.fill(Replica::Unlinked);
+                plan.persistence = weak;
                 vec![(
                     0,
                     away(
@@ -164,7 +172,10 @@ impl Dice {
                 plan.replicas.fill(Replica::Behind);
                 vec![(0, away(exit, 0, briefly_ms))]
             }
+            // Each retry can crash the next master.
             _ => {
+                plan.replicas.fill(Replica::Current);
+                plan.persistence = weak;
                 let (retry_ms, restart_ms) = (self.pick(&[300, 1_000, 1_500]), self.pick(&[4_000, 10_000]));
                 vec![(0, Event::CrashingRequest { retry_ms, restart_ms })]
             }

@@ -179,7 +179,7 @@ impl Timeline<'_> {
         }
     }
 
-    /// A crashed server runs on for seconds while it writes its report, and must be restarted afterwards.
+    /// A crashed server runs on while it writes its report, and must be restarted afterwards.
     fn all_answer(&self) -> bool {
         let daemons = self.site.deployment.servers.iter();
         (self.servers.iter().zip(daemons))
@@ -267,10 +267,10 @@ impl Timeline<'_> {
                 let mut connect = self.site.connector();
                 // An attempt that finds no master is used up, like one that crashes it.
                 std::thread::spawn(move || {
-                    (0..3)
-                        .find_map(|_| connect().ok())?
-                        .command(&["DEBUG", "SEGFAULT"])
-                        .ok()
+                    let mut master = (0..3).find_map(|_| connect().ok())?;
+                    // On a busy machine the memory test delays the exit until all retries are over.
+                    let _ = master.command(&["CONFIG", "SET", "crash-memcheck-enabled", "no"]);
+                    master.command(&["DEBUG", "SEGFAULT"]).ok()
                 });
             }
             Action::Thaw(server, scope) => {
