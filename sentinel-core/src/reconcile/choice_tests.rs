@@ -312,6 +312,7 @@ fn a_replica_that_was_overwritten_just_before_its_promotion_is_replaced() {
     for offset in [0, 99, 100, 5_000] {
         let mut world = World::new();
         world.server(6379).up = false;
+        world.shows_ids = true;
         for port in [6380, 6381] {
             world.server(port).replid = Some("aaaa");
         }

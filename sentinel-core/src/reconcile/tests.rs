@@ -70,6 +70,8 @@ struct World {
     is_stepping: bool,
     /// A hook that runs before each operation, to inject a fault.
     before: Option<fn(&mut World, &HostPort, &Operation)>,
+    /// Whether the monitors see replication IDs.
+    shows_ids: bool,
 }
 
 const ME: NodeId = NodeId(1);
@@ -117,6 +119,7 @@ impl World {
             crashed: None,
             answers: BTreeMap::new(),
             before: None,
+            shows_ids: false,
             inbox: VecDeque::new(),
             is_stepping: false,
             flags: BTreeMap::new(),
@@ -265,7 +268,11 @@ impl World {
             )
             .map(|snapshot| {
                 Arc::new(crate::model::instance::ServerSnapshot {
-                    id: "".into(),
+                    id: server
+                        .replid
+                        .filter(|_| self.shows_ids)
+                        .unwrap_or_default()
+                        .into(),
                     ..snapshot
                 })
             });
