@@ -59,6 +59,8 @@ enum State {
 pub(super) struct History {
     pub(super) first_event: Instant,
     pub(super) exits: Vec<i64>,
+    /// How many of the exits a crashing request caused.
+    pub(super) crashes: usize,
     pub(super) starts: Vec<i64>,
 }
 
@@ -85,6 +87,7 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
         history: History {
             first_event: now() + Duration::from_millis(lead_ms),
             exits: Vec::new(),
+            crashes: 0,
             starts: Vec::new(),
         },
     };
@@ -191,6 +194,7 @@ impl Timeline<'_> {
         let daemon = &mut self.site.deployment.servers[server];
         match &mut self.servers[server] {
             State::Up if !daemon.is_running() => {
+                self.history.crashes += 1;
                 self.history.exits.push(self.now_ms());
                 self.servers[server] = State::Away;
                 self.after(

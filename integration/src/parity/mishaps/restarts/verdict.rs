@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 
-use super::plan::Plan;
+use super::plan::{Persistence, Plan};
 use super::run;
 use super::timeline::History;
 use crate::harness::sentinel::Program;
@@ -95,15 +95,18 @@ pub enum Limit {
     ImmediateSync,
     /// A server that returns after `data-grace` is protected until an operator decides.
     LateReturn,
+    /// Without an AOF, one copy is left after a request has crashed the master and its early successor.
+    LastCopy,
 }
 
 impl Limit {
     /// Every limit.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::EarlyFailover,
         Self::RestartedMaster,
         Self::ImmediateSync,
         Self::LateReturn,
+        Self::LastCopy,
     ];
 
     /// The limit, if any, under which the write of this time may be destroyed.
@@ -114,6 +117,11 @@ impl Limit {
             .any(|exit| (-SAME_TIME_MS..=EARLY_LOSS_MS).contains(&(exit - at)));
         let follows_start =
             (starts.iter()).any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= RULE_REACTION_MS));
+        let has_no_aof = matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
+        // The request crashed two of three servers, and a further outage followed.
+        let has_lost_last_copy = plan.replicas.len() == 2
+            && ours.history.crashes == 2
+            && exits.iter().skip(2).any(|exit| at <= *exit);
         let limits = [
             (
                 plan.setup.has_crash_detection && precedes_exit,
@@ -123,6 +131,10 @@ impl Limit {
             (
                 !plan.has_boot_role && ours.has_copied_a_restarted_master,
                 Self::ImmediateSync,
+            ),
+            (
+                plan.setup.has_crash_detection && has_no_aof && has_lost_last_copy,
+                Self::LastCopy,
             ),
         ];
         limits
@@ -138,6 +150,7 @@ impl fmt::Display for Limit {
             Self::RestartedMaster => "A restarted master accepts writes until it is replaced",
             Self::ImmediateSync => "Replicas without a sync delay copy a restarted master",
             Self::LateReturn => "A server that returns after data-grace needs an operator",
+            Self::LastCopy => "A retried crash leaves one copy without an AOF, and that server failed too",
         })
     }
 }
