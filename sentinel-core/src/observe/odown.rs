@@ -4,7 +4,7 @@
 //!
 //! * An opinion counts if it is fresh, is about the committed address and config epoch, and reports the master down.
 //! * An early one, based on refused connections (`crash-down-after-milliseconds`), counts only while no reachable replica
-//!   contradicts it, and [`crate::decide::data::early`] allows a failover. An opinion that the master's process was replaced does
+//!   contradicts it, and `decide/data/early.rs` allows a failover. An opinion that the master's process was replaced does
 //!   not depend on refusals, and always counts.
 //! * A sentinel that cannot reconnect because of a local fault, such as a lack of descriptors, agrees with the others once the
 //!   replicas have lost their links too.

@@ -116,6 +116,8 @@ pub struct Memory {
     pub(crate) answered_offset: u64,
     /// The last seen position of the last master that ran at this address before it.
     pub(crate) predecessor_end: Option<Box<Position>>,
+    /// A process that loaded its predecessor's AOF, and shows no base file, has replayed at least this many changes.
+    pub(crate) min_replayed: u64,
     /// When the previous process at this address last answered.
     pub(crate) predecessor_seen: Option<MonoTime>,
     pub(crate) predecessor_had_backlog: Option<bool>,
@@ -143,7 +145,15 @@ impl Memory {
             let offset = end.offset.max(predecessor.memory.answered_offset);
             Box::new(Position { offset, ..end })
         });
+        let min_replayed = match predecessor.memory.start {
+            _ if !predecessor.has_aof => 0,
+            // Its AOF had a base file.
+            Some(Start::WithData) => u64::MAX,
+            // A power loss can cut off the end of the file.
+            _ => predecessor.change.map_or(0, |mark| mark.changes / 2),
+        };
         Self {
+            min_replayed,
             predecessor_seen: Some(seen),
             predecessor_end: end.or_else(|| predecessor.memory.predecessor_end.clone()),
             predecessor_had_backlog: match predecessor.has_backlog {
@@ -159,14 +169,23 @@ impl Memory {
 }
 
 impl Start {
-    fn of(info: &InstanceReport) -> Self {
+    fn of(info: &InstanceReport, min_replayed: u64) -> Self {
         let has_aof = info.aof_enabled == Some(true);
+        // Without `aof-use-rdb-preamble`, an AOF that was never rewritten has an empty base file too.
+        let has_no_base = has_aof && info.aof_base_size == Some(0);
         match info.rdb_last_load_keys_loaded {
             _ if info.is_empty() => Self::Empty,
             Some(1..) => Self::WithData,
             Some(0) if !has_aof && info.libraries.unwrap_or(0) == 0 => Self::Empty,
+            _ if has_no_base
+                && info
+                    .rdb_changes_since_last_save
+                    .is_some_and(|changes| changes < min_replayed) =>
+            {
+                Self::Empty
+            }
             // The AOF was empty at the start or, without an AOF, the writes since the last save could account for every key.
-            _ if has_aof && info.aof_base_size == Some(0) => Self::PossiblyEmpty,
+            _ if has_no_base => Self::PossiblyEmpty,
             _ if !has_aof && info.keys > Some(0) && info.rdb_changes_since_last_save >= info.keys => {
                 Self::PossiblyEmpty
             }
@@ -219,7 +238,7 @@ impl ServerSnapshot {
         };
         let memory = &mut snapshot.memory;
         if memory.start.is_none() {
-            memory.start = (!snapshot.is_loading).then(|| Start::of(info));
+            memory.start = (!snapshot.is_loading).then(|| Start::of(info, memory.min_replayed));
             memory.ready_at = now;
             memory.was_loading |= snapshot.is_loading;
             memory.has_saved = snapshot.loaded_snapshot && info.master_link_up != Some(true);
@@ -329,5 +348,46 @@ impl ServerSnapshot {
             .unwrap_or(0)
             .saturating_mul(1_000)
             .saturating_add(now.ms_since(self.full_info_at))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A master with an AOF and one key.
+    fn process(
+        run_id: &str,
+        base_bytes: u64,
+        changes: u64,
+        before: Option<&ServerSnapshot>,
+    ) -> ServerSnapshot {
+        let info = InstanceReport {
+            role: Some(ReportedRole::Master),
+            run_id: Some(run_id.into()),
+            keys: Some(1),
+            aof_enabled: Some(true),
+            aof_base_size: Some(base_bytes),
+            rdb_last_load_keys_loaded: Some(0),
+            rdb_changes_since_last_save: Some(changes),
+            rdb_last_save_time: Some(1),
+            ..InstanceReport::default()
+        };
+        ServerSnapshot::of(&info, before, None, MonoTime(1)).unwrap()
+    }
+
+    #[test]
+    fn a_lost_aof_is_noticed_although_clients_have_written_since() {
+        for (base_bytes, changes, expected) in [
+            (88, 2_000, Start::Empty),
+            (0, 10, Start::Empty),
+            (0, 900, Start::PossiblyEmpty),
+        ] {
+            let before = process("old", base_bytes, 1_000, None);
+            assert_eq!(
+                process("new", 0, changes, Some(&before)).memory.start,
+                Some(expected)
+            );
+        }
     }
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -13,8 +14,10 @@ use rustix::process::Signal;
 use super::plan::{Event, Exit, Outage, Plan, Replica, Scope};
 use crate::harness::hosts::Hosts;
 use crate::harness::process::Process;
+use crate::harness::resp::Client;
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::{now, pause_ms};
+use crate::harness::wait::wait_for;
 use crate::parity::mishaps::site::{PASSWORD, SENTINEL_PORT, SERVER_PORT, Site, log_in};
 
 const SLOW_LINK_MBIT: u64 = 8;
@@ -22,6 +25,8 @@ const SLOW_LINK_MBIT: u64 = 8;
 const BURST: (usize, usize) = (40, 100_000);
 /// A lost sentinel is replaced after this long.
 const REPLACED_AFTER_MS: i64 = 2_000;
+/// A client gives up if it finds no master for this long.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// A request that was sent as the last action has arrived after this long.
 const CALM_MS: i64 = 2_000;
 /// How long `boot-role` may keep a server waiting after the last action. It is more than `data-grace`.
@@ -34,7 +39,6 @@ enum Action {
     Burst,
     BreakLink(usize),
     RepairLink(usize),
-    CrashMaster,
     Thaw(usize, Scope),
     ReplaceSentinel(usize),
     /// The host of this server is connected again, and its sentinel starts.
@@ -71,6 +75,8 @@ struct Timeline<'a> {
     servers: Vec<State>,
     /// A server that ends by itself is restarted after this long.
     restart_ms: i64,
+    /// The clients that send crashing requests.
+    requests: Vec<JoinHandle<()>>,
     history: History,
 }
 
@@ -84,6 +90,7 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
         plan,
         due,
         restart_ms: 0,
+        requests: Vec::new(),
         history: History {
             first_event: now() + Duration::from_millis(lead_ms),
             exits: Vec::new(),
@@ -174,6 +181,9 @@ impl Timeline<'_> {
                 continue;
             }
             (0..self.servers.len()).try_for_each(|server| self.supervise(server))?;
+            if !self.requests.iter().all(JoinHandle::is_finished) {
+                last_ms = now_ms;
+            }
             let calm_ms = now_ms - last_ms;
             if self.due.is_empty() && (calm_ms > BOOT_TIMEOUT_MS || calm_ms > CALM_MS && self.all_answer()) {
                 return Ok(());
@@ -236,7 +246,7 @@ impl Timeline<'_> {
             Action::Event(Event::Outage(outage)) => self.begin_outage(outage)?,
             Action::Event(Event::CrashingRequest { retry_ms, restart_ms }) => {
                 self.restart_ms = restart_ms;
-                (0..3).for_each(|attempt| self.after(attempt * retry_ms, Action::CrashMaster));
+                self.send_crashing_request(retry_ms.unsigned_abs());
             }
             Action::Event(Event::Failover) => self.request_failover(),
             Action::SetBandwidth(server, mbit) => self
@@ -266,16 +276,6 @@ impl Timeline<'_> {
                 // This fails only for a server that `boot-role` still keeps out, which the result shows.
                 let _ =
                     self.site.deployment.servers[server].command(&["CONFIG", "SET", "masterauth", password]);
-            }
-            Action::CrashMaster => {
-                let mut connect = self.site.connector();
-                // An attempt that finds no master is used up, like one that crashes it.
-                std::thread::spawn(move || {
-                    let mut master = (0..3).find_map(|_| connect().ok())?;
-                    // On a busy machine the memory test delays the exit until all retries are over.
-                    let _ = master.command(&["CONFIG", "SET", "crash-memcheck-enabled", "no"]);
-                    master.command(&["DEBUG", "SEGFAULT"]).ok()
-                });
             }
             Action::Thaw(server, scope) => {
                 self.signal(server, scope, Signal::CONT);
@@ -351,6 +351,28 @@ impl Timeline<'_> {
         let is_empty = outage.returns_empty;
         self.after(start_ms, Action::Start { server, is_empty });
         Ok(())
+    }
+
+    /// The first attempt waits for a master, so that it strikes under both implementations. A retry that finds none is used up.
+    fn send_crashing_request(&mut self, retry_ms: u64) {
+        let [mut first, second, third] = [(); 3].map(|()| self.site.connector());
+        let crash = |mut master: Client| {
+            // On a busy machine the memory test delays the exit until all retries are over.
+            let _ = master.command(&["CONFIG", "SET", "crash-memcheck-enabled", "no"]);
+            let _ = master.command(&["DEBUG", "SEGFAULT"]);
+        };
+        self.requests.push(std::thread::spawn(move || {
+            let Ok(master) = wait_for("a master", REQUEST_TIMEOUT, &mut first) else {
+                return;
+            };
+            std::thread::scope(|scope| {
+                scope.spawn(|| crash(master));
+                for mut connect in [second, third] {
+                    pause_ms(retry_ms);
+                    scope.spawn(move || (0..3).find_map(|_| connect().ok()).map(crash));
+                }
+            });
+        }));
     }
 
     /// An operator sends it once, to a sentinel that accepts the connection. It may be refused.
