@@ -255,7 +255,8 @@ fn after_a_long_time_without_sentinels_a_replica_is_promoted() {
                 Ok(())
             })?;
             cluster.start_sentinels(&nodes)?;
-            let new = cluster.wait_new_master(old, Duration::from_secs(20))?;
+            // Redis Sentinel refuses these replicas, so they are promoted only after the 30 s of `data-grace`.
+            let new = cluster.wait_new_master(old, Duration::from_secs(50))?;
             ensure!(keys(cluster, new)? == KEYS);
             Ok(())
         },

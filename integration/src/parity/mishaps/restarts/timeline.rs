@@ -289,9 +289,10 @@ impl Timeline<'_> {
                     .set_plugged(self.site.servers[server].host, true)?;
                 self.site.start_sentinel(server)?;
             }
-            // A clean stop may outlast the planned absence.
+            // A clean stop may outlast the planned absence, and Redis refuses one while it writes its first AOF.
             Action::Start { server, .. } if self.site.deployment.servers[server].is_running() => {
-                self.after(10, action)
+                self.signal(server, Scope::Server, Signal::TERM);
+                self.after(50, action);
             }
             Action::Start { server, is_empty } => self.start(server, is_empty)?,
         }
