@@ -1,8 +1,8 @@
 //! Rolls back a failover before its switch: the old master accepts writes again, and a promoted replica replicates from it.
 //!
 //! The plan (the log's record of the failover) is closed only when no switch can still be committed, and the replica is known to be
-//! a replica or to hold writes of its own. An automatic plan does not wait for a replica that is gone: the repair between plans
-//! demotes it if it returns as a master.
+//! a replica or to hold writes of its own. An automatic plan does not wait for a replica that has crashed, nor for a stalled
+//! one once the master is back: the repair between plans demotes it if it returns as a master.
 
 use sentinel_proto::types::HostPort;
 
@@ -39,7 +39,12 @@ pub(crate) fn step(
 ) -> Option<PlanOutcome> {
     let master = &plan.old_address;
     cx.wake_in(ASK_AGAIN_MS);
-    if !plan.cause.is_requested() && !promotion.is_switch_proposed && promotion.is_gone(cx) {
+    let has_crashed = cx
+        .facts(&promotion.replica)
+        .is_some_and(|facts| facts.has_crashed());
+    let is_dispensable = has_crashed || outcome == PlanOutcome::MasterReturned;
+    if !plan.cause.is_requested() && !promotion.is_switch_proposed && promotion.is_gone(cx) && is_dispensable
+    {
         cx.close(plan, outcome.clone());
         return Some(outcome);
     }
