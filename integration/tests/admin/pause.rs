@@ -8,7 +8,7 @@ use integration::harness::cli::{cli, options};
 use integration::harness::http::{get, get_json};
 use integration::harness::sentinel::GROUP;
 use integration::harness::time::{ms_since, now, pause_ms};
-use integration::harness::wait::wait_for;
+use integration::harness::wait::{wait_for, wait_for_every};
 use integration::harness::{Cluster, ClusterOptions, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,6 +34,28 @@ fn expect_ready(node: &Daemon) -> Result<()> {
     let (status, body) = get(node.admin_port(), "/readyz")?;
     ensure!(status == 200, "{status} {body}");
     Ok(())
+}
+
+#[test]
+fn members_shows_a_pause_and_its_end_as_soon_as_why_does() {
+    scenario("members_agrees_with_why", ClusterOptions::default(), |cluster| {
+        cluster.require_ours();
+        let node = cluster.node(0)?;
+        for is_paused in [true, false].repeat(5) {
+            node.expect_ok(&["SENTINEL", if is_paused { "PAUSE" } else { "RESUME" }, GROUP])?;
+            wait_for_every(Duration::ZERO, "why has followed", TIMEOUT, || {
+                let why = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}/why"))?;
+                ensure!((why["obstacle"]["reason"] == "paused") == is_paused, "{why}");
+                Ok(())
+            })?;
+            let master = &get_json(node.admin_port(), "/v1/members")?["names"][0];
+            ensure!(
+                master["paused"] == is_paused && master["reason"].is_null() != is_paused,
+                "{master}"
+            );
+        }
+        Ok(())
+    });
 }
 
 #[test]

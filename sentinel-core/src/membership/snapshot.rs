@@ -9,6 +9,8 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
 use super::HELLO_TTL_MS;
 use super::knowledge::Knowledge;
 use super::output::Reasons;
+use super::reasons::Reason;
+use crate::commit::State;
 use crate::observe::infrastructure::Measured;
 use crate::time::MonoTime;
 
@@ -114,6 +116,29 @@ impl ClusterSnapshot {
         let voters = || self.members.iter().filter(|member| member.role == Role::Voter);
         voters().any(|voter| voter.measured.is_stalled())
             && voters().filter(|voter| voter.healthy).count() <= voters().count() / 2
+    }
+
+    /// This snapshot with the masters as `state` has them, or `None` if they already agree. Snapshots are taken on ticks, so
+    /// they lag behind the log, from which `why` and the replies to changes are answered.
+    #[must_use]
+    pub fn caught_up_with(&self, state: &State) -> Option<Self> {
+        let membership = &state.membership;
+        let agrees = |row: &MasterSnapshot| {
+            row.enabled == membership.enabled.contains(&row.name)
+                && row.suspended_for == membership.suspended.get(&row.name).copied()
+        };
+        if self.cluster_id != membership.cluster_id || self.masters.iter().all(agrees) {
+            return None;
+        }
+        let mut current = self.clone();
+        for row in current.masters.iter_mut().filter(|row| !agrees(row)) {
+            row.enabled = membership.enabled.contains(&row.name);
+            row.suspended_for = membership.suspended.get(&row.name).copied();
+            row.reason = row
+                .suspended_for
+                .map(|other| Reason::Suspended { other }.to_string());
+        }
+        Some(current)
     }
 }
 

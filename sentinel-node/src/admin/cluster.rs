@@ -20,7 +20,7 @@ use sentinel_proto::SentinelId;
     responses((status = 200, body = Members))
 )]
 pub(super) async fn list(State(admin): State<Admin>) -> Response {
-    Json(members::members(&admin.context.view.members.load())).into_response()
+    Json(members::members(&admin.context.view.cluster())).into_response()
 }
 
 #[utoipa::path(

@@ -9,7 +9,7 @@ use super::model::Health;
 
 /// The reasons why clients should avoid this sentinel. Empty if it is ready.
 pub(super) fn unready_reasons(reader: &Reader<'_>) -> Vec<String> {
-    let snapshot = reader.view.members.load();
+    let snapshot = reader.view.cluster();
     let mut reasons = why_all_disabled(&snapshot, reader.has_majority());
     // A sentinel that has not joined a cluster has no majority to lose.
     if snapshot.cluster_id != 0 {

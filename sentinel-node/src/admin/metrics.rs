@@ -24,7 +24,7 @@ pub(super) fn page(context: &Context, reader: &Reader<'_>, explained: &[Explanat
     let mut page = Page::new();
     node(&mut page, context, reader);
     raft(&mut page, &context.control.raft_status());
-    members(&mut page, &reader.view.members.load());
+    members(&mut page, &reader.view.cluster());
     clients(&mut page, context);
     masters(&mut page, reader);
     downtimes(&mut page, reader, context.clock.wall());

@@ -81,7 +81,7 @@ fn sentinels(reader: &Reader<'_>) -> Vec<model::Sentinel> {
 
 /// The response to `/v1/masters`.
 pub(super) fn masters(reader: &Reader<'_>, now: WallTime) -> Vec<model::MasterSummary> {
-    let snapshot = reader.view.members.load();
+    let snapshot = reader.view.cluster();
     let names = members::by_name(&snapshot);
     let groups = reader.state.groups.values();
     groups
@@ -164,7 +164,7 @@ pub(super) fn master(reader: &Reader<'_>, name: &str, now: WallTime) -> Option<m
     let group = reader.group(name)?;
     let line = info::line(reader, group);
     let options = &group.options;
-    let snapshot = reader.view.members.load();
+    let snapshot = reader.view.cluster();
     let snapshot = snapshot
         .masters
         .iter()

@@ -192,7 +192,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
         ));
     };
     let reader = snapshot::reader(&admin.context);
-    let (members, refusals) = (reader.view.members.load(), reader.view.refusals.load());
+    let (members, refusals) = (reader.view.cluster(), reader.view.refusals.load());
     // A member that refuses this sentinel's connections may explain a missing majority, so its reason starts that remedy.
     let mut missing = members.members.iter().filter(|member| !member.healthy);
     let refusal = missing.find_map(|member| refusals.get(&member.address));

@@ -7,7 +7,7 @@ use crate::views::view::NodeView;
 
 /// The cluster as this node sees it, with the addresses that are announced to clients.
 pub(super) fn description(view: &NodeView) -> MembersDescription {
-    let snapshot = view.members.load();
+    let snapshot = view.cluster();
     MembersDescription {
         cluster_id: (snapshot.cluster_id != 0).then_some(snapshot.cluster_id),
         masters: snapshot.masters.iter().map(master).collect(),

@@ -93,6 +93,15 @@ pub struct NodeView {
 }
 
 impl NodeView {
+    /// [`Self::members`] for operators: it agrees with [`Self::state`] on the masters for which failover is enabled.
+    #[must_use]
+    pub fn cluster(&self) -> Arc<ClusterSnapshot> {
+        let snapshot = self.members.load_full();
+        snapshot
+            .caught_up_with(&self.state.load())
+            .map_or(snapshot, Arc::new)
+    }
+
     /// Whether a majority has confirmed this node recently, and enough disks work for it to commit.
     #[must_use]
     pub fn has_majority(&self) -> bool {
