@@ -62,9 +62,10 @@ enum State {
 #[derive(Debug, Clone)]
 pub(super) struct History {
     pub(super) first_event: Instant,
-    pub(super) exits: Vec<i64>,
-    /// How many of the exits a crashing request caused.
-    pub(super) crashes: usize,
+    /// The time and the server of each exit.
+    pub(super) exits: Vec<(i64, usize)>,
+    /// The servers that a crashing request ended.
+    pub(super) crashed: Vec<usize>,
     pub(super) starts: Vec<i64>,
 }
 
@@ -94,7 +95,7 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
         history: History {
             first_event: now() + Duration::from_millis(lead_ms),
             exits: Vec::new(),
-            crashes: 0,
+            crashed: Vec::new(),
             starts: Vec::new(),
         },
     };
@@ -204,8 +205,8 @@ impl Timeline<'_> {
         let daemon = &mut self.site.deployment.servers[server];
         match &mut self.servers[server] {
             State::Up if !daemon.is_running() => {
-                self.history.crashes += 1;
-                self.history.exits.push(self.now_ms());
+                self.history.crashed.push(server);
+                self.history.exits.push((self.now_ms(), server));
                 self.servers[server] = State::Away;
                 self.after(
                     self.restart_ms,
@@ -340,7 +341,7 @@ impl Timeline<'_> {
                 Signal::TERM
             },
         );
-        self.history.exits.push(self.now_ms());
+        self.history.exits.push((self.now_ms(), server));
         let mut start_ms = for_ms;
         if let Scope::Host { boot_ms, is_replaced } = scope {
             start_ms += boot_ms;

@@ -111,17 +111,25 @@ impl Limit {
 
     /// The limit, if any, under which the write of this time may be destroyed.
     fn of_write(plan: &Plan, ours: &RunResult, at: i64) -> Option<Self> {
-        let History { exits, starts, .. } = &ours.history;
+        let History {
+            exits,
+            starts,
+            crashed,
+            ..
+        } = &ours.history;
         let precedes_exit = exits
             .iter()
-            .any(|exit| (-SAME_TIME_MS..=EARLY_LOSS_MS).contains(&(exit - at)));
+            .any(|(exit, _)| (-SAME_TIME_MS..=EARLY_LOSS_MS).contains(&(exit - at)));
         let follows_start =
             (starts.iter()).any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= RULE_REACTION_MS));
         let has_no_aof = matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
-        // The request crashed two of three servers, and a further outage followed.
+        // The request crashed two of three servers, and then the third went down.
         let has_lost_last_copy = plan.replicas.len() == 2
-            && ours.history.crashes == 2
-            && exits.iter().skip(2).any(|exit| at <= *exit);
+            && crashed.len() == 2
+            && exits
+                .iter()
+                .skip(2)
+                .any(|(exit, server)| at <= *exit && !crashed.contains(server));
         let limits = [
             (
                 plan.setup.has_crash_detection && precedes_exit,
