@@ -48,7 +48,6 @@ pub(crate) struct LogStore {
     writer: Writer,
     committed_file: Arc<CommittedFile>,
     pub(crate) disk: Disk,
-
     /// True while a vote is being written.
     pub(crate) saving_vote: watch::Sender<bool>,
 }
@@ -108,7 +107,6 @@ impl LogStore {
                 writer,
                 committed_file: Arc::new(committed_file),
                 disk,
-
                 saving_vote: watch::Sender::default(),
             },
             found,

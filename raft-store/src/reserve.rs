@@ -8,7 +8,6 @@ use std::fs::File;
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use redb::backends::FileBackend;

@@ -45,11 +45,7 @@ fn a_named_replica_that_copies_an_emptied_master_is_not_promoted() {
         })?;
 
         // The sentinels are frozen meanwhile, so that they cannot win the race.
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.freeze())?;
+        group.freeze_sentinels()?;
         group.kill(0)?;
         group.start(0, None, "")?;
         group.world.servers[1].expect_ok(&["CONFIG", "SET", "masterauth", ""])?;
@@ -57,11 +53,7 @@ fn a_named_replica_that_copies_an_emptied_master_is_not_promoted() {
         group.server_cmd(1, &format!("REPLICAOF {}", group.host_port(0)))?;
         group.await_info(1, "master_link_status:up")?;
         group.server_cmd(0, &format!("PUBLISH filler {}", "x".repeat(100_000)))?;
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.thaw())?;
+        group.thaw_sentinels()?;
 
         let master = group.await_failover(0)?;
         ensure!(master == 2, "server {master} was promoted");
@@ -167,18 +159,10 @@ fn accept_loss_asks_for_a_name_if_it_cannot_compare_an_aof_with_a_survivor() {
     with_servers(|group| {
         start_with_list(group, ALWAYS.0, false)?;
         // No sentinel sees the last writes.
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.freeze())?;
+        group.freeze_sentinels()?;
         push(group, 50)?;
         (0..2).try_for_each(|server| group.kill(server))?;
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.thaw())?;
+        group.thaw_sentinels()?;
         (0..2).try_for_each(|server| group.start(server, Some(server), ALWAYS.1))?;
         group.await_state("held")?;
         let (status, text) = group.cli(&format!("accept-loss {GROUP}"))?;

@@ -172,6 +172,14 @@ impl Group<'_> {
         self.world.servers[server].kill()
     }
 
+    pub(crate) fn freeze_sentinels(&mut self) -> Result<()> {
+        (self.world.nodes.iter_mut()).try_for_each(|node| node.process()?.freeze())
+    }
+
+    pub(crate) fn thaw_sentinels(&mut self) -> Result<()> {
+        (self.world.nodes.iter_mut()).try_for_each(|node| node.process()?.thaw())
+    }
+
     pub(crate) fn start_sentinels(&mut self, durability: &str) -> Result<()> {
         let port = self.world.port()?;
         for (index, host) in SENTINELS.into_iter().enumerate() {

@@ -20,11 +20,7 @@ fn new_connections_are_held_during_a_failover() {
         let mut earlier = proxy.session()?;
         proxy.await_page("/readyz", 200, &group.relays[0].address())?;
         // Without sentinels, the failover cannot finish before the clients have connected.
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.freeze())?;
+        group.freeze_sentinels()?;
         group.kill(0)?;
         expect_closed(&mut earlier)?;
         proxy.await_metric("ready 0")?;
@@ -36,11 +32,7 @@ fn new_connections_are_held_during_a_failover() {
         held.send(&["INCR", "held"])?;
         proxy.await_metric("connections_total 3")?;
         proxy.await_metric("connections 1")?;
-        group
-            .world
-            .nodes
-            .iter_mut()
-            .try_for_each(|node| node.process()?.thaw())?;
+        group.thaw_sentinels()?;
         contains(held.read()?, ":1")?;
         let new = group.await_failover(0)?;
         ensure!(group.server_cmd(new, "GET held")? == "1");

@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use raft_store::{DataDir, DirOptions, RaftSettings};
+use sentinel_core::commit::State;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::common::open;
@@ -38,16 +39,21 @@ pub(crate) fn released(commit: &str, folder: &Path) -> PathBuf {
     path
 }
 
-#[tokio::test]
-async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
+/// The state of a release's store of three voters, as an export reads it and as a start recovers it.
+async fn states_of(commit: &str) -> [Arc<State>; 2] {
     let folder = tempfile::tempdir().unwrap();
-    let path = released("b786344", folder.path());
+    let path = released(commit, folder.path());
     let exported = raft_store::read_state(&path).unwrap().unwrap();
     let opened = open(&Arc::default(), path, RaftSettings::default())
         .await
         .unwrap();
     assert_eq!(opened.handle.status().voters.len(), 3);
-    for state in [&exported, &opened.recovered] {
+    [Arc::new(exported), opened.recovered]
+}
+
+#[tokio::test]
+async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
+    for state in states_of("b786344").await {
         let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
         assert_eq!((state.members.len(), state.log_version), (3, 8));
         assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
@@ -62,14 +68,7 @@ async fn the_masters_options_and_ledger_of_b786344_are_recovered() {
 
 #[tokio::test]
 async fn the_recovery_pause_and_ledger_of_957bfe04_are_recovered() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = released("957bfe04", folder.path());
-    let exported = raft_store::read_state(&path).unwrap().unwrap();
-    let opened = open(&Arc::default(), path, RaftSettings::default())
-        .await
-        .unwrap();
-    assert_eq!(opened.handle.status().voters.len(), 3);
-    for state in [&exported, &opened.recovered] {
+    for state in states_of("957bfe04").await {
         let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
         assert_eq!((state.members.len(), state.log_version), (3, 11));
         assert_eq!((m.address.port, m.options.parallel_syncs), (17003, 7));
@@ -84,14 +83,7 @@ async fn the_recovery_pause_and_ledger_of_957bfe04_are_recovered() {
 
 #[tokio::test]
 async fn the_protection_drain_mark_and_ledger_of_80dbce7d_are_recovered() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = released("80dbce7d", folder.path());
-    let exported = raft_store::read_state(&path).unwrap().unwrap();
-    let opened = open(&Arc::default(), path, RaftSettings::default())
-        .await
-        .unwrap();
-    assert_eq!(opened.handle.status().voters.len(), 3);
-    for state in [&exported, &opened.recovered] {
+    for state in states_of("80dbce7d").await {
         let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
         assert_eq!((state.members.len(), state.log_version), (3, 12));
         assert_eq!(
