@@ -254,6 +254,7 @@ pub(crate) fn write(path: &Path, kind: Kind, state: &State) -> Result<(), OpenEr
 
 #[cfg(test)]
 mod tests {
+    use sentinel_core::commit::payload::SetDowntime;
     use sentinel_core::commit::{Attribution, Author, Command, Downtime, GroupOptions, apply};
     use sentinel_proto::types::{HostPort, SentinelId, WallTime};
 
@@ -338,7 +339,7 @@ mod tests {
         let mut state = with(&attributed(monitor()));
         state.log_version = 3;
         state.unknown = Arc::new([(70, vec![1, 2, 3]), (77, Vec::new())].into());
-        let command = Command::SetDowntime {
+        let command = Command::SetDowntime(SetDowntime {
             master: MasterName::new("m").unwrap(),
             server: HostPort::new("10.0.0.1", 6379),
             downtime: Downtime {
@@ -347,7 +348,7 @@ mod tests {
                 by: "anna".to_owned(),
             },
             at: WallTime(1),
-        };
+        });
         apply(&mut state, 2, &command);
         let bytes = encode(&state).unwrap();
         assert!(

@@ -19,6 +19,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use sentinel_core::commit::payload::OpenFailover;
 use sentinel_core::commit::{Command, State, apply};
 use sentinel_proto::peer::{FormerMembership, LeaveReason};
 use sentinel_proto::types::{NodeId, SentinelId};
@@ -199,7 +200,7 @@ fn apply_old(state: &mut State, entry: Entry) {
         return;
     };
     // Enable failover for this entry only. While it is enabled, `Import` cannot change a master's address.
-    if let Command::OpenFailover { master, .. } = &logged.0 {
+    if let Command::OpenFailover(OpenFailover { master, .. }) = &logged.0 {
         let membership = Arc::make_mut(&mut state.membership);
         membership.enabled.insert(master.clone());
     }

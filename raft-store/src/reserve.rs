@@ -75,7 +75,6 @@ fn page_bytes(left: u64) -> usize {
     usize::try_from(left).map_or(PAGE_BYTES, |left| left.min(PAGE_BYTES))
 }
 
-#[cfg(target_os = "linux")]
 fn allocate(file: &File) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt as _;
 
@@ -91,11 +90,6 @@ fn allocate(file: &File) -> io::Result<()> {
         Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
         other => Ok(other?),
     }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn allocate(_: &File) -> io::Result<()> {
-    Ok(())
 }
 
 /// Frees the reserved space of a log that is no longer written.
@@ -167,7 +161,7 @@ impl StorageBackend for ReservedFile {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt as _;
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+pub use sentinel_core::membership::Config;
 use sentinel_proto::types::NodeId;
 
 use crate::generation::Generation;
@@ -42,36 +43,6 @@ impl fmt::Display for RaftRole {
     }
 }
 
-/// The membership that a node uses: the last one in its log, committed or not.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Config {
-    /// The previous voters, if the configuration is joint. A commit then needs a majority of both sets.
-    pub old: Option<BTreeSet<NodeId>>,
-    /// The voters or, in a joint configuration, the new voters.
-    pub new: BTreeSet<NodeId>,
-    /// Members that do not vote.
-    pub learners: BTreeSet<NodeId>,
-    /// The index of the membership entry, or 0 if there is none. A change must name it as its precondition.
-    pub index: u64,
-    /// Whether it is known to be committed.
-    pub committed: bool,
-}
-
-impl Config {
-    /// Whether this is the intermediate configuration of a change: see `RaftHandle::finish_joint`.
-    #[must_use]
-    pub fn is_joint(&self) -> bool {
-        self.old.is_some()
-    }
-
-    /// The union of the old and new voters.
-    #[must_use]
-    pub fn voters(&self) -> BTreeSet<NodeId> {
-        let old = self.old.iter().flatten();
-        old.chain(&self.new).copied().collect()
-    }
-}
-
 /// A snapshot of one node's view; published on every change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftStatus {
@@ -105,7 +76,7 @@ pub struct RaftStatus {
     pub voters: BTreeSet<NodeId>,
     /// The non-voting members.
     pub learners: BTreeSet<NodeId>,
-    /// The membership in use.
+    /// The membership in use: the last one in the log, committed or not. A change must name its index as a precondition.
     pub config: Config,
     /// Each member's match index. Empty except on the Raft leader.
     pub matched: BTreeMap<NodeId, u64>,

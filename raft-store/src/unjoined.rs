@@ -163,7 +163,7 @@ fn is_setting(command: &Command, me: NodeId) -> bool {
         | Command::AddReplicas { .. }
         | Command::ForgetAliases { .. }
         | Command::RecordLineage { .. }
-        | Command::Import { .. }
+        | Command::Import(_)
         | Command::CorrectAddress { .. }
         | Command::MonitorByAll { .. } => true,
         // This records a sentinel. Without a cluster, a node may record only itself.

@@ -91,7 +91,7 @@ pub(crate) fn every_membership() -> impl Iterator<Item = Membership> {
             membership.enabled.insert(name());
         }
         if has(2) {
-            membership.suspended.insert(name(), 9);
+            membership.suspended.insert(name(), 9.into());
         }
         membership
     })

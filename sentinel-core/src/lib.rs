@@ -6,8 +6,14 @@
 //!
 //! It uses no clock, IO, async or randomness. The caller passes in the time and the inputs, and runs the returned effects.
 #![forbid(unsafe_code)]
-#![deny(missing_docs)]
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
+#![cfg_attr(
+    test,
+    allow(
+        clippy::unwrap_used,
+        clippy::expect_used,
+        reason = "a test fails by panicking"
+    )
+)]
 
 pub mod clients;
 pub mod commit;

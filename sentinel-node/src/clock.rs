@@ -1,4 +1,4 @@
-//! Provides monotonic and wall-clock time. No other module in the workspace reads a clock.
+//! Provides monotonic and wall-clock time. No other module of this crate reads a clock; `raft-store` has its own.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,7 +8,14 @@
 //! ```
 //!
 //! Client reads never go through an actor: they read [`views::view::NodeView`].
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
+#![cfg_attr(
+    test,
+    allow(
+        clippy::unwrap_used,
+        clippy::expect_used,
+        reason = "a test fails by panicking"
+    )
+)]
 
 pub mod acl;
 pub mod actors;

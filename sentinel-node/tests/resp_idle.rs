@@ -1,10 +1,10 @@
 //! Tests the memory use of idle connections. It measures the process's resident size, so it needs its own test binary.
 #![allow(
-    missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     unreachable_pub,
-    dead_code
+    dead_code,
+    reason = "a test fails by panicking"
 )]
 
 #[path = "servers/server_support.rs"]

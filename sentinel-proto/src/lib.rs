@@ -3,16 +3,19 @@
 //! This crate has no IO, clocks or async code. It defines the formats on which sentinels and their clients must agree.
 //! The word `slave` is confined to this crate, where the protocol requires it.
 #![forbid(unsafe_code)]
-#![deny(
-    missing_docs,
-    unreachable_pub,
-    clippy::unwrap_used,
-    clippy::arithmetic_side_effects
-)]
+#![deny(unreachable_pub, clippy::unwrap_used, clippy::arithmetic_side_effects)]
 #![cfg_attr(
     test,
-    allow(clippy::unwrap_used, clippy::expect_used, clippy::arithmetic_side_effects)
+    allow(
+        clippy::unwrap_used,
+        clippy::expect_used,
+        clippy::arithmetic_side_effects,
+        reason = "a test fails by panicking"
+    )
 )]
+
+#[cfg(not(target_os = "linux"))]
+compile_error!("Sentinel on Raft builds only on Linux, whose boot clock and file metadata it relies on.");
 
 pub mod command;
 pub mod conf;

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use sentinel_core::commit::payload::OpenFailover;
 use sentinel_core::commit::{Command, PlanCause, PlanOutcome};
 use sentinel_core::membership::{Input, Request};
 use sentinel_proto::hello::{ClusterHello, Hello};
@@ -311,7 +312,7 @@ impl Node {
             .push(Note::Promotes((group.address.clone(), replica.clone())));
         let (master, failover_epoch, at) = (group.name.clone(), state.current_epoch + 1, WallTime(cx.now));
         let commands = [
-            Command::OpenFailover {
+            Command::OpenFailover(OpenFailover {
                 master: master.clone(),
                 config_epoch: group.config_epoch,
                 failover_epoch,
@@ -321,7 +322,7 @@ impl Node {
                 earlier_steps: Vec::new(),
                 choice: Some((replica.clone(), Vec::new())),
                 at,
-            },
+            }),
             Command::Switch {
                 master: master.clone(),
                 failover_epoch,

@@ -128,7 +128,7 @@ impl Coverage {
             Reason::Rival { .. } => "reason rival",
             Reason::UnjoinedNode => "reason lone-node",
             Reason::AwaitingStability => "reason quiet",
-            Reason::Suspended { .. } => "reason suspended",
+            Reason::Suspended(_) => "reason suspended",
             Reason::NoRaftLeader(_) => "reason no-raft-leader",
             Reason::Infrastructure(_) => "reason infrastructure",
             Reason::NoLog => "reason no-log",

@@ -157,7 +157,7 @@ pub(crate) fn apply(
         (mutant, command),
         (
             Some(WorldMutant::ImportMoves),
-            Some(Command::Import { .. } | Command::CorrectAddress { .. })
+            Some(Command::Import(_) | Command::CorrectAddress { .. })
         ) | (Some(WorldMutant::DissolveApplied), Some(Command::Dissolve { .. }))
     );
     if !blinded {

@@ -427,7 +427,7 @@ impl Raft {
     }
 
     /// Returns whether the entries were accepted, and the last matching index or, after a mismatch, the highest that may match.
-    #[allow(clippy::too_many_arguments)]
+    #[allow(clippy::too_many_arguments, reason = "they are the fields of a Raft message")]
     fn take_entries(
         &mut self,
         from: NodeId,

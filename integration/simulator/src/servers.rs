@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Command, Expected, GroupOptions, State, apply};
 use sentinel_proto::types::{HostPort, MasterName, SentinelId, WallTime};
 
@@ -56,7 +57,7 @@ impl Directory {
         for n in monitored.iter().copied() {
             let (server, config_epoch) = file.master[n];
             let others = (0..SERVERS).filter(|other| *other != server && file.replicas);
-            let command = Command::Import {
+            let command = Command::Import(Import {
                 master: self.names[n].clone(),
                 address: Self::server(n, server),
                 options: Box::new(GroupOptions::with_quorum(odown_quorum[n])),
@@ -64,7 +65,7 @@ impl Directory {
                 current_epoch: config_epoch,
                 replicas: others.map(|other| Self::server(n, other)).collect(),
                 at: WallTime(0),
-            };
+            });
             apply(&mut state, 0, &command);
         }
         let membership = Arc::make_mut(&mut state.membership);

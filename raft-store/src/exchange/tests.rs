@@ -326,9 +326,15 @@ async fn a_blocked_receiver_does_not_prevent_the_engine_from_stopping() {
         (opened.await.unwrap().0, applied)
     };
     live.bootstrap(7, 7, first_state).await.unwrap();
-    for n in 0..6 {
-        // The first entries fill the channel. The others are committed and wait to be applied.
-        let answer = live.propose(monitor(&format!("m{n}")), SECOND / 5).await;
+    // The first entries fill the channel. The others are committed and wait to be applied, so their timeouts overlap.
+    let proposals = (0..6).map(|n| {
+        let live = &live;
+        async move {
+            tokio::time::sleep(SECOND / 2 * n).await;
+            live.propose(monitor(&format!("m{n}")), SECOND / 5).await
+        }
+    });
+    for answer in futures::future::join_all(proposals).await {
         assert!(
             matches!(answer, Proposal::Applied { .. } | Proposal::Unknown(_)),
             "{answer:?}"

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use openraft::EntryPayload;
+use sentinel_core::commit::payload::{Choose, Import, OpenFailover};
 use sentinel_core::commit::{
     ClosedPlan, Command, EvidenceNote, Group, GroupOptions, KnownReplica, Member, OptionChange, Plan,
     PlanCause, PlanOutcome, Refusal, State, Step,
@@ -320,7 +321,13 @@ impl From<OldCommand> for Command {
             }
             OldCommand::Import { master, address, options, config_epoch, current_epoch, replicas, at } => {
                 let options = Box::new((*options).into());
-                Self::Import { master, address, options, config_epoch, current_epoch, replicas, at }
+                Self::Import(Import { master, address, options, config_epoch, current_epoch, replicas, at })
+            }
+            OldCommand::OpenFailover { master, config_epoch, failover_epoch, failover_leader, cause, evidence, earlier_steps, choice, at } => {
+                Self::OpenFailover(OpenFailover { master, config_epoch, failover_epoch, failover_leader, cause, evidence, earlier_steps, choice, at })
+            }
+            OldCommand::Choose { master, failover_epoch, leader_generation, replica, failed, refused, at } => {
+                Self::Choose(Choose { master, failover_epoch, leader_generation, replica, failed, refused, at })
             }
             OldCommand::RecordLineage { master, address, ids, files: _ } => {
                 let (branches, servers) = (branches(ids), Vec::new());
@@ -332,8 +339,6 @@ impl From<OldCommand> for Command {
             SetAddress { master address expected }
             Reset { masters }
             AddReplicas { master listed_by replicas at }
-            OpenFailover { master config_epoch failover_epoch failover_leader cause evidence earlier_steps choice at }
-            Choose { master failover_epoch leader_generation replica failed refused at }
             Switch { master failover_epoch address steps at }
             Reassign { master failover_epoch leader_generation failover_leader at }
             Close { master failover_epoch outcome loss_bound_bytes at }

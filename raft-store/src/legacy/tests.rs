@@ -1,5 +1,6 @@
 use std::path::PathBuf;
 
+use sentinel_core::commit::payload::{Import, OpenFailover};
 use sentinel_core::commit::{GroupOptions, PlanCause};
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use tempfile::TempDir;
@@ -68,7 +69,7 @@ fn set_member(node: u64, byte: u8, port: u16) -> Command {
 }
 
 fn open_failover(master: &str, failover_epoch: u64, replica: Option<u16>) -> Command {
-    Command::OpenFailover {
+    Command::OpenFailover(OpenFailover {
         master: name(master),
         config_epoch: 0,
         failover_epoch,
@@ -78,7 +79,7 @@ fn open_failover(master: &str, failover_epoch: u64, replica: Option<u16>) -> Com
         earlier_steps: Vec::new(),
         choice: replica.map(|port| (at(port), Vec::new())),
         at: WallTime(2),
-    }
+    })
 }
 
 /// The log of a cluster that has failed over one master, and is in the middle of another failover.
@@ -105,7 +106,7 @@ fn commands() -> Vec<Command> {
         open_failover("open", 2, None),
         // The old release had no `EnableFailover`, so an import could change the address.
         monitor("imported", 6400),
-        Command::Import {
+        Command::Import(Import {
             master: name("imported"),
             address: at(6401),
             options: Box::new(GroupOptions::with_quorum(2)),
@@ -113,7 +114,7 @@ fn commands() -> Vec<Command> {
             current_epoch: 9,
             replicas: Vec::new(),
             at: WallTime(4),
-        },
+        }),
         // Not known to be committed.
         monitor("late", 6500),
     ]

@@ -1,6 +1,7 @@
 //! Converts current types back to layout version 2, so that tests can write old data directories.
 
 use openraft::EntryPayload;
+use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
 use sentinel_core::model::history::Lineage;
 
@@ -108,7 +109,7 @@ impl From<Command> for OldCommand {
                 let changes = changes.into_iter().map(change).collect();
                 Self::SetOptions { master, changes }
             }
-            Command::Import {
+            Command::Import(Import {
                 master,
                 address,
                 options,
@@ -116,7 +117,7 @@ impl From<Command> for OldCommand {
                 current_epoch,
                 replicas,
                 at,
-            } => {
+            }) => {
                 let options = Box::new((*options).into());
                 Self::Import {
                     master,

@@ -101,6 +101,7 @@ impl Query<'_> {
 
 #[cfg(test)]
 mod tests {
+    use crate::commit::payload::OpenFailover;
     use sentinel_proto::types::{MasterName, NodeId};
 
     use super::*;
@@ -126,7 +127,7 @@ mod tests {
 
     fn failing_over(cause: PlanCause) -> State {
         let mut state = three_nodes(options());
-        let open = Command::OpenFailover {
+        let open = Command::OpenFailover(OpenFailover {
             master: name(),
             config_epoch: 0,
             failover_epoch: 1,
@@ -136,7 +137,7 @@ mod tests {
             earlier_steps: Vec::new(),
             choice: None,
             at: WallTime(3),
-        };
+        });
         apply(&mut state, 6, &open);
         assert!(state.groups[&name()].plan.is_some());
         state

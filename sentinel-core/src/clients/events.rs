@@ -31,7 +31,7 @@ mod servers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::commit::disabled::BY_OPERATOR;
+use crate::commit::Suspension;
 use crate::commit::{Change, Group, Member, Phase, PlanOutcome, State};
 use crate::observe::delegation::{is_counted, monitoring_differs, monitors_here};
 use sentinel_proto::event::{Event, EventName, InstanceRef};
@@ -129,18 +129,18 @@ fn of_sentinels(change: &Change, before: NodeState<'_>, view: NodeState<'_>) -> 
         Change::FailoverEnabled(master) => about_monitored(view, master, |_| {
             vec![Event::failover_enabled(master, view.state.membership.cluster_id)]
         }),
-        // A suspension names the other cluster that manages the master, or `BY_OPERATOR` for a pause. `true` gives the `+` event.
-        Change::Suspended(master, BY_OPERATOR) => {
+        // `true` gives the `+` event.
+        Change::Suspended(master, Suspension::Paused) => {
             about_monitored(view, master, |_| vec![Event::paused(master, true)])
         }
-        Change::Suspended(master, other) => {
-            about_monitored(view, master, |_| vec![Event::suspended(master, *other, true)])
-        }
+        Change::Suspended(master, other) => about_monitored(view, master, |_| {
+            vec![Event::suspended(master, (*other).into(), true)]
+        }),
         Change::Resumed(master) => about_monitored(view, master, |_| {
             let other = before.state.membership.suspended.get(master).copied();
             match other {
-                Some(BY_OPERATOR) => vec![Event::paused(master, false)],
-                other => vec![Event::suspended(master, other.unwrap_or(0), false)],
+                Some(Suspension::Paused) => vec![Event::paused(master, false)],
+                other => vec![Event::suspended(master, other.map_or(0, u64::from), false)],
             }
         }),
         // `Dissolved` is not about a master: the node logs it in `actors/gateway.rs`.

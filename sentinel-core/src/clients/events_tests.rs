@@ -1,6 +1,7 @@
 //! Compares events with expected transcripts in the format of a node's log: level mark, name and payload.
 
 use super::*;
+use crate::commit::payload::{Choose, OpenFailover};
 use crate::commit::{
     Command, GroupOptions, Membership, OptionChange, Outcome, PlanCause, apply, apply_raft_config,
 };
@@ -97,7 +98,7 @@ fn replicas(ports: &[u16]) -> Command {
 }
 
 fn open(choice: Option<u16>) -> Command {
-    Command::OpenFailover {
+    Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
@@ -110,11 +111,11 @@ fn open(choice: Option<u16>) -> Command {
         earlier_steps: Vec::new(),
         choice: choice.map(|port| (at(port), Vec::new())),
         at: WallTime(2),
-    }
+    })
 }
 
 fn choose(port: u16, leader_generation: u32) -> Command {
-    Command::Choose {
+    Command::Choose(Choose {
         master: name(),
         failover_epoch: 1,
         leader_generation,
@@ -122,7 +123,7 @@ fn choose(port: u16, leader_generation: u32) -> Command {
         failed: None,
         refused: Vec::new(),
         at: WallTime(3),
-    }
+    })
 }
 
 fn switch(port: u16) -> Command {

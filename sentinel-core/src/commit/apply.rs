@@ -12,6 +12,7 @@ use super::apply_members;
 use super::change::Change;
 use super::command::{Command, Conclusion, Outcome, Rejection};
 use super::limits;
+use super::payload::{Choose, Conclude, OpenFailover};
 use super::plan::{ClosedPlan, Phase, Plan, PlanCause, PlanOutcome, Step};
 use super::state::{Group, HISTORY_LENGTH, KnownReplica, State};
 use crate::model::history::Record;
@@ -77,9 +78,9 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         | Command::Park { .. }
         | Command::Protect { .. }
         | Command::RecordGraceUsed { .. } => super::apply_data::apply_data(state, command),
-        Command::Import { .. } => super::apply_import::apply_import(state, index, command),
-        Command::OpenFailover { .. } => open_failover(state, command),
-        Command::Choose { .. } => choose(state, command),
+        Command::Import(command) => super::apply_import::apply_import(state, index, command),
+        Command::OpenFailover(command) => open_failover(state, command),
+        Command::Choose(command) => choose(state, command),
         Command::Switch {
             master,
             failover_epoch,
@@ -105,8 +106,8 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::LedgerWithStrays(master, change, strays) => {
             apply_ledger(state, index, master, change, Some(strays))
         }
-        Command::Conclude { .. } => conclude(state, command),
-        Command::SetDowntime { .. } => super::downtime::set_downtime(state, command),
+        Command::Conclude(command) => conclude(state, command),
+        Command::SetDowntime(command) => super::downtime::set_downtime(state, command),
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
@@ -147,8 +148,8 @@ fn may_open(group: &Group, config_epoch: u64, chosen: Option<&HostPort>) -> Resu
     }
 }
 
-fn open_failover(state: &mut State, command: &Command) -> Applied {
-    let Command::OpenFailover {
+fn open_failover(state: &mut State, command: &OpenFailover) -> Applied {
+    let OpenFailover {
         master,
         config_epoch,
         failover_epoch,
@@ -158,10 +159,7 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
         earlier_steps,
         choice,
         at,
-    } = command
-    else {
-        return Err(Rejection::WrongPhase);
-    };
+    } = command;
     if !state.may_act(master) {
         return Err(Rejection::NotEnabled);
     }
@@ -209,8 +207,8 @@ fn open_failover(state: &mut State, command: &Command) -> Applied {
     Ok(changes)
 }
 
-fn choose(state: &mut State, command: &Command) -> Applied {
-    let Command::Choose {
+fn choose(state: &mut State, command: &Choose) -> Applied {
+    let Choose {
         master,
         failover_epoch,
         leader_generation,
@@ -218,10 +216,7 @@ fn choose(state: &mut State, command: &Command) -> Applied {
         failed,
         refused,
         at,
-    } = command
-    else {
-        return Err(Rejection::WrongPhase);
-    };
+    } = command;
     let group = group_mut(state, master)?;
     let is_known_replica = group.replicas.contains_key(replica);
     let plan = plan_mut(group, *failover_epoch)?;
@@ -256,17 +251,14 @@ fn choose(state: &mut State, command: &Command) -> Applied {
     Ok(vec![Change::ReplicaChosen(master.clone(), replica.clone())])
 }
 
-fn conclude(state: &mut State, command: &Command) -> Applied {
-    let Command::Conclude {
+fn conclude(state: &mut State, command: &Conclude) -> Applied {
+    let Conclude {
         master,
         failover_epoch,
         leader_generation,
         conclusion,
         at,
-    } = command
-    else {
-        return Err(Rejection::WrongPhase);
-    };
+    } = command;
     let group = state.groups.get(master).ok_or(Rejection::NoSuchMaster)?;
     let plan = group
         .plan

@@ -19,9 +19,10 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use super::apply::group_mut;
 use super::apply_group::check_options;
 use super::change::Change;
-use super::command::{Command, Rejection};
+use super::command::Rejection;
 use super::limits::MAX_REPLICAS;
 use super::options::GroupOptions;
+use super::payload::Import;
 use super::state::{Group, KnownReplica, State};
 
 /// What an import would do to a group that is known already.
@@ -69,9 +70,9 @@ pub fn is_change<'a>(
 pub(super) fn apply_import(
     state: &mut State,
     index: u64,
-    command: &Command,
+    command: &Import,
 ) -> Result<Vec<Change>, Rejection> {
-    let Command::Import {
+    let Import {
         master,
         address,
         options,
@@ -79,10 +80,7 @@ pub(super) fn apply_import(
         current_epoch,
         replicas,
         at,
-    } = command
-    else {
-        return Err(Rejection::WrongPhase);
-    };
+    } = command;
     // Checked before anything changes; a known group keeps its options.
     let effect = match state.groups.get(master) {
         None => {

@@ -1,6 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::commit::Command;
+use crate::commit::payload::{Import, OpenFailover};
 use crate::commit::{GroupOptions, Outcome, apply};
 
 fn name() -> MasterName {
@@ -12,7 +14,7 @@ fn at(port: u16) -> HostPort {
 }
 
 fn import(port: u16, config_epoch: u64, current_epoch: u64, replicas: &[u16]) -> Command {
-    Command::Import {
+    Command::Import(Import {
         master: name(),
         address: at(port),
         options: Box::new(GroupOptions::with_quorum(2)),
@@ -20,7 +22,7 @@ fn import(port: u16, config_epoch: u64, current_epoch: u64, replicas: &[u16]) ->
         current_epoch,
         replicas: replicas.iter().copied().map(at).collect(),
         at: WallTime(1),
-    }
+    })
 }
 
 fn run(state: &mut State, command: &Command) -> Vec<Change> {
@@ -108,16 +110,18 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
     };
     run(&mut state, &member);
     state.membership = crate::fixture::enabled();
-    let open = |config_epoch, failover_epoch| Command::OpenFailover {
-        master: name(),
-        config_epoch,
-        failover_epoch,
-        failover_leader: node,
-        cause: crate::commit::PlanCause::Forced,
-        evidence: Vec::new(),
-        earlier_steps: Vec::new(),
-        choice: Some((at(6380), Vec::new())),
-        at: WallTime(2),
+    let open = |config_epoch, failover_epoch| {
+        Command::OpenFailover(OpenFailover {
+            master: name(),
+            config_epoch,
+            failover_epoch,
+            failover_leader: node,
+            cause: crate::commit::PlanCause::Forced,
+            evidence: Vec::new(),
+            earlier_steps: Vec::new(),
+            choice: Some((at(6380), Vec::new())),
+            at: WallTime(2),
+        })
     };
     let (outcome, _) = apply(&mut state, 3, &open(1, 1));
     assert!(
@@ -152,7 +156,7 @@ fn once_a_failover_was_opened_no_file_moves_the_group() {
 fn an_import_with_invalid_options_changes_nothing() {
     let mut state = State::default();
     let mut command = import(6379, 4, 4, &[]);
-    if let Command::Import { options, .. } = &mut command {
+    if let Command::Import(Import { options, .. }) = &mut command {
         options.odown_quorum = 0;
     }
     let (outcome, changes) = apply(&mut state, 1, &command);

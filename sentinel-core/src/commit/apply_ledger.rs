@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::durability::{Ledger, Strays};
 
 use super::apply::{apply_command, group_mut};
+use super::payload::Conclude;
 use super::{
     Change, Command, Conclusion, Group, KnownReplica, Phase, Refusal, Rejection, State, Step, limits,
 };
@@ -102,13 +103,13 @@ pub(super) fn apply_ledger(
         } => {
             let chosen = check_version(ledger)?.chosen.as_ref();
             let (failover_epoch, _) = *chosen.ok_or(Rejection::WrongPhase)?;
-            let conclude = Command::Conclude {
+            let conclude = Command::Conclude(Conclude {
                 master: master.clone(),
                 failover_epoch,
                 leader_generation: *leader_generation,
                 conclusion: conclusion.clone(),
                 at: *at,
-            };
+            });
             (ledger.clone(), apply_command(state, index, &conclude)?)
         }
         LedgerChange::Add(server, at) => return add(group, server, *at),

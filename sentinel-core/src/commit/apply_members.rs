@@ -8,7 +8,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::change::Change;
 use super::command::{Command, Rejection};
-use super::state::{Expected, FOR_MERGE, MAX_BANNED_KEYS, MAX_VOTER_HISTORY, Member, Membership, State};
+use super::state::{Expected, MAX_BANNED_KEYS, MAX_VOTER_HISTORY, Member, Membership, State, Suspension};
 
 pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
     match command {
@@ -92,14 +92,22 @@ fn enable_failover(state: &mut State, master: &MasterName) -> Result<Vec<Change>
     Ok(vec![Change::FailoverEnabled(master.clone())])
 }
 
-pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Result<Vec<Change>, Rejection> {
+pub(super) fn suspend(
+    state: &mut State,
+    master: &MasterName,
+    other: Suspension,
+) -> Result<Vec<Change>, Rejection> {
     if !state.membership.enabled.contains(master) {
         return Err(Rejection::NotEnabled);
     }
     // Only an automatic recovery can leave a predecessor running.
-    let is_ended = state.log_version < sentinel_proto::peer::RECOVERY_SINCE
-        && state.membership.predecessors.contains(&other);
-    if other == state.membership.cluster_id || is_ended {
+    let is_ended = |cluster_id| {
+        state.log_version < sentinel_proto::peer::RECOVERY_SINCE
+            && state.membership.predecessors.contains(&cluster_id)
+    };
+    if let Suspension::ForCluster(other) = other
+        && (other == state.membership.cluster_id || is_ended(other))
+    {
         return Err(Rejection::Stale(format!(
             "cluster {other:016x} is this cluster or its predecessor"
         )));
@@ -109,7 +117,7 @@ pub(super) fn suspend(state: &mut State, master: &MasterName, other: u64) -> Res
         .membership
         .suspended
         .get(master)
-        .is_some_and(|suspended_for| *suspended_for != FOR_MERGE)
+        .is_some_and(|suspended_for| *suspended_for != Suspension::Merging)
     {
         return Ok(Vec::new());
     }

@@ -34,7 +34,7 @@ fn enabling_failover_is_permanent_and_prevents_dissolving() {
         &mut state,
         &Command::Suspend {
             master: name(),
-            other: 9,
+            other: 9.into(),
         },
         Rejection::NotEnabled,
     );
@@ -51,7 +51,7 @@ fn enabling_failover_is_permanent_and_prevents_dissolving() {
         &mut state,
         &Command::Suspend {
             master: name(),
-            other: 9,
+            other: 9.into(),
         },
     );
     assert!(!state.may_act(&name()));
@@ -64,7 +64,7 @@ fn enabling_failover_is_permanent_and_prevents_dissolving() {
         index,
         &Command::Suspend {
             master: name(),
-            other: 9,
+            other: 9.into(),
         },
     );
     assert!(matches!(outcome, Outcome::Rejected(Rejection::Stale(_))));

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::commit::payload::{Choose, Import, OpenFailover};
 use crate::commit::{GroupOptions, OptionChange, PlanCause};
 use crate::fixture::{at, name, three_nodes};
 use crate::model::history::Branch;
@@ -10,7 +11,7 @@ fn group_of_three() -> State {
 }
 
 fn open(failover_epoch: u64, choice: Option<HostPort>) -> Command {
-    Command::OpenFailover {
+    Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: 0,
         failover_epoch,
@@ -23,7 +24,7 @@ fn open(failover_epoch: u64, choice: Option<HostPort>) -> Command {
         earlier_steps: Vec::new(),
         choice: choice.map(|c| (c, Vec::new())),
         at: WallTime(3),
-    }
+    })
 }
 
 fn switch_to(failover_epoch: u64, port: u16) -> Command {
@@ -129,14 +130,16 @@ fn only_the_chosen_replica_can_become_the_master() {
     let mut state = group_of_three();
     apply(&mut state, 10, &open(1, None));
     assert_eq!(rejected(&mut state, &switch_to(1, 6380)), Rejection::WrongPhase);
-    let choose = |port, generation, failed| Command::Choose {
-        master: name(),
-        failover_epoch: 1,
-        leader_generation: generation,
-        replica: at(port),
-        failed,
-        refused: Vec::new(),
-        at: WallTime(4),
+    let choose = |port, generation, failed| {
+        Command::Choose(Choose {
+            master: name(),
+            failover_epoch: 1,
+            leader_generation: generation,
+            replica: at(port),
+            failed,
+            refused: Vec::new(),
+            at: WallTime(4),
+        })
     };
     assert_eq!(
         rejected(&mut state, &choose(7000, 1, None)),
@@ -265,7 +268,7 @@ fn replicas_listed_by_a_former_master_are_ignored() {
 
 fn any_import() -> impl Strategy<Value = Command> {
     (6379..6383u16, 0..6u64, 0..6u64, 6379..6383u16).prop_map(|(a, config_epoch, current_epoch, b)| {
-        Command::Import {
+        Command::Import(Import {
             master: name(),
             address: at(a),
             options: Box::new(GroupOptions::with_quorum(2)),
@@ -273,7 +276,7 @@ fn any_import() -> impl Strategy<Value = Command> {
             current_epoch,
             replicas: vec![at(b)],
             at: WallTime(0),
-        }
+        })
     })
 }
 
@@ -283,7 +286,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     prop_oneof![
         (epoch.clone(), 0..6u64, prop::option::of(port.clone())).prop_map(|(failover, config, choice)| {
             match open(failover, choice.map(at)) {
-                Command::OpenFailover {
+                Command::OpenFailover(OpenFailover {
                     master,
                     failover_leader,
                     cause,
@@ -292,7 +295,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                     choice,
                     at,
                     ..
-                } => Command::OpenFailover {
+                }) => Command::OpenFailover(OpenFailover {
                     master,
                     config_epoch: config,
                     failover_epoch: failover,
@@ -302,12 +305,12 @@ fn any_command() -> impl Strategy<Value = Command> {
                     earlier_steps,
                     choice,
                     at,
-                },
+                }),
                 other => other,
             }
         }),
         (epoch.clone(), port.clone(), 1..3u32).prop_map(|(failover_epoch, p, leader_generation)| {
-            Command::Choose {
+            Command::Choose(Choose {
                 master: name(),
                 failover_epoch,
                 leader_generation,
@@ -315,7 +318,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                 failed: None,
                 refused: Vec::new(),
                 at: WallTime(0),
-            }
+            })
         }),
         (epoch.clone(), port.clone()).prop_map(|(e, p)| switch_to(e, p)),
         (epoch.clone(), 1..3u32, 1..4u64).prop_map(|(failover_epoch, leader_generation, n)| {

@@ -7,13 +7,14 @@ use sentinel_proto::types::{HostPort, MasterName};
 use serde::de::value::EnumAccessDeserializer;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, EnumAccess, Error, IntoDeserializer, Visitor};
 
-use super::BY_OPERATOR;
 use super::LedgerChange;
+use super::Suspension;
 use super::apply::apply_command;
 use super::audit::{Attribution, Entry, OptionDiff};
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
+use super::payload::{OpenFailover, SetDowntime};
 use super::plan::PlanCause;
 use super::state::State;
 
@@ -136,12 +137,12 @@ fn summarize(state: &State, command: &Command) -> Option<Summary> {
 /// Describes the commands that start, pause or otherwise control a master's failovers.
 fn summarize_control(state: &State, command: &Command) -> Option<Summary> {
     Some(match command {
-        Command::OpenFailover {
+        Command::OpenFailover(OpenFailover {
             master,
             cause,
             choice,
             ..
-        } => {
+        }) => {
             let to = choice
                 .as_ref()
                 .map(|(replica, _)| format!(" TO {}", as_args(replica)));
@@ -159,16 +160,16 @@ fn summarize_control(state: &State, command: &Command) -> Option<Summary> {
             master,
             format!("SENTINEL ACCEPT-LOSS {master} {}", as_args(address)),
         ),
-        Command::Suspend { master, other } if *other == BY_OPERATOR => {
+        Command::Suspend { master, other } if *other == Suspension::Paused => {
             let new = !state.membership.suspended.contains_key(master);
             new.then(|| Summary::of(master, format!("SENTINEL PAUSE {master}")))?
         }
-        Command::SetDowntime {
+        Command::SetDowntime(SetDowntime {
             master,
             server,
             downtime,
             at: now,
-        } => {
+        }) => {
             let seconds = downtime.until.0.saturating_sub(now.0) / 1_000;
             let reason = &downtime.reason;
             let text = format!("SENTINEL DOWNTIME {} {seconds} {reason}", as_args(server));

@@ -10,7 +10,7 @@ use sentinel_proto::types::{MasterName, NodeId};
 
 use super::apply_members::admit;
 use super::provenance::{Departure, Provenance, Stamp};
-use super::state::{BY_OPERATOR, Member, Membership, State};
+use super::state::{Member, Membership, State, Suspension};
 
 /// The maximum number of predecessor cluster IDs that a rebuilt cluster remembers.
 const PREDECESSORS_KEPT: usize = 64;
@@ -154,7 +154,7 @@ pub fn departed(mut settings: State, (former, committed): (&State, u64)) -> Stat
     let paused = membership
         .suspended
         .iter()
-        .filter(|(_, suspended_for)| **suspended_for == BY_OPERATOR);
+        .filter(|(_, suspended_for)| **suspended_for == Suspension::Paused);
     let departure = Some(Departure {
         cluster_id: membership.cluster_id,
         file_masters,

@@ -20,8 +20,8 @@ pub enum Change {
     MemberGone(NodeId, Member),
     /// Failover is now enabled for this master.
     FailoverEnabled(MasterName),
-    /// Failover is suspended in favour of the cluster with this ID, or paused by an operator.
-    Suspended(MasterName, u64),
+    /// Failover is suspended in favour of another cluster, or paused by an operator.
+    Suspended(MasterName, super::Suspension),
     /// The suspension or pause ended.
     Resumed(MasterName),
     /// The cluster was dissolved in favour of the one with this ID.

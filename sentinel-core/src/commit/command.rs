@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use super::audit::Attribution;
-use super::downtime::Downtime;
 use super::options::{GroupOptions, OptionChange};
-use super::plan::{EvidenceNote, PlanCause, PlanOutcome, Refusal, Step};
+use super::payload;
+use super::plan::{PlanOutcome, Step};
 use super::positions::Positions;
-use super::state::{Expected, Member};
+use super::state::{Expected, Member, Suspension};
 use crate::model::history::{Branch, ChosenData, Record};
 
 /// A proposed change. It carries the proposer's wall time and all decisions, so that applying it is deterministic.
@@ -76,43 +76,9 @@ pub enum Command {
         at: WallTime,
     },
     /// Opens a failover.
-    OpenFailover {
-        /// The master's name.
-        master: MasterName,
-        /// The config epoch that the proposer saw. A later one means that the master has already been replaced.
-        config_epoch: u64,
-        /// Must be above `current_epoch`.
-        failover_epoch: u64,
-        /// The sentinel that leads the failover.
-        failover_leader: NodeId,
-        /// Why the failover starts.
-        cause: PlanCause,
-        /// What each sentinel observed.
-        evidence: Vec<EvidenceNote>,
-        /// Steps before opening (first down, ODOWN).
-        earlier_steps: Vec<(Step, WallTime)>,
-        /// The chosen and the refused replicas, if the proposer could already choose. This saves one commit.
-        choice: Option<(HostPort, Vec<Refusal>)>,
-        /// Proposer's clock.
-        at: WallTime,
-    },
+    OpenFailover(payload::OpenFailover),
     /// Names the replica to promote (again, after a failed promotion).
-    Choose {
-        /// The master's name.
-        master: MasterName,
-        /// The epoch that identifies the plan.
-        failover_epoch: u64,
-        /// The failover leader's generation.
-        leader_generation: u32,
-        /// Chosen replica.
-        replica: HostPort,
-        /// A replica whose promotion failed before.
-        failed: Option<HostPort>,
-        /// The replicas that were not chosen, with reasons.
-        refused: Vec<Refusal>,
-        /// Proposer's clock.
-        at: WallTime,
-    },
+    Choose(payload::Choose),
     /// Commits the chosen replica as the master, without a generation check. Superseded by [`Command::Conclude`].
     Switch {
         /// The master's name.
@@ -153,22 +119,7 @@ pub enum Command {
         at: WallTime,
     },
     /// Imports the state that Redis Sentinel wrote to its file. See [`super::apply_import`].
-    Import {
-        /// The master's name.
-        master: MasterName,
-        /// Address in the rewritten `monitor` line.
-        address: HostPort,
-        /// All options. Used only if the master is new.
-        options: Box<GroupOptions>,
-        /// `config-epoch`: epoch of that address.
-        config_epoch: u64,
-        /// Highest epoch that the file names.
-        current_epoch: u64,
-        /// `known-replica` lines.
-        replicas: Vec<HostPort>,
-        /// Proposer's clock.
-        at: WallTime,
-    },
+    Import(payload::Import),
     /// Records the replication history, which distinguishes the group's servers from unrelated ones. See [`crate::model::history`].
     RecordLineage {
         /// The master's name.
@@ -206,8 +157,8 @@ pub enum Command {
     Suspend {
         /// The master's name.
         master: MasterName,
-        /// The other cluster's ID, or `BY_OPERATOR`.
-        other: u64,
+        /// The cause.
+        other: Suspension,
     },
     /// Ends a suspension or a pause.
     Resume {
@@ -261,18 +212,7 @@ pub enum Command {
     },
     /// The failover leader ends a phase of its plan. A leader of an earlier generation is rejected, because what it saw or did may
     /// have been undone since.
-    Conclude {
-        /// The master's name.
-        master: MasterName,
-        /// The epoch that identifies the plan.
-        failover_epoch: u64,
-        /// The failover leader's generation.
-        leader_generation: u32,
-        /// Whether to switch the address or close the plan.
-        conclusion: Conclusion,
-        /// Proposer's clock.
-        at: WallTime,
-    },
+    Conclude(payload::Conclude),
     /// An operator declares the master's data authoritative (`SENTINEL ACCEPT-LOSS`).
     AcceptLoss {
         /// The master's name.
@@ -329,16 +269,7 @@ pub enum Command {
         version: u32,
     },
     /// Starts, changes or ends planned maintenance of a server. See [`super::downtime`].
-    SetDowntime {
-        /// The name of the server's master.
-        master: MasterName,
-        /// The server.
-        server: HostPort,
-        /// The end time and the reason. A time in the past ends the downtime.
-        downtime: Downtime,
-        /// Proposer's clock.
-        at: WallTime,
-    },
+    SetDowntime(payload::SetDowntime),
     /// Records the replication offsets of many groups whose servers are otherwise unchanged. All members must support it
     /// ([`sentinel_proto::peer::POSITIONS_SINCE`]).
     RecordPositions {
@@ -381,7 +312,7 @@ impl Command {
     pub fn enables_sync(&self) -> bool {
         match self {
             Self::Monitor { options, .. } => options.is_sync,
-            Self::Import { options, .. } => options.is_sync,
+            Self::Import(import) => import.options.is_sync,
             Self::SetOptions { changes, .. } => changes.contains(&OptionChange::Durability(true)),
             Self::Attributed { command, .. } => command.enables_sync(),
             _ => false,

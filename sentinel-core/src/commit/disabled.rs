@@ -4,8 +4,7 @@ use std::fmt;
 
 use sentinel_proto::types::MasterName;
 
-pub use crate::commit::BY_OPERATOR;
-use crate::commit::{FOR_MERGE, State};
+use crate::commit::{State, Suspension};
 
 /// Why this node may not fail over, repair or reconfigure a master's servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,9 +34,9 @@ pub fn disabled_reason(state: &State, master: &MasterName) -> Option<DisabledRea
     Some(match (membership.dissolved, suspended) {
         _ if state.is_unjoined() => DisabledReason::Unjoined,
         (Some(into), _) => DisabledReason::Dissolved(into),
-        (None, Some(&BY_OPERATOR)) => DisabledReason::Paused,
-        (None, Some(&FOR_MERGE)) => DisabledReason::Merging,
-        (None, Some(other)) => DisabledReason::Suspended(*other),
+        (None, Some(&Suspension::Paused)) => DisabledReason::Paused,
+        (None, Some(&Suspension::Merging)) => DisabledReason::Merging,
+        (None, Some(Suspension::ForCluster(other))) => DisabledReason::Suspended(*other),
         (None, None) => DisabledReason::NotEnabled,
     })
 }
@@ -95,7 +94,7 @@ mod tests {
     #[test]
     fn a_pause_is_not_reported_as_another_cluster() {
         let mut membership = (*crate::fixture::enabled()).clone();
-        membership.suspended.insert(name(), BY_OPERATOR);
+        membership.suspended.insert(name(), Suspension::Paused);
         let state = State {
             membership: Arc::new(membership),
             ..State::default()

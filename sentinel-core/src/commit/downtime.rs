@@ -13,7 +13,8 @@ use sentinel_proto::types::{HostPort, WallTime};
 use serde::{Deserialize, Serialize};
 
 use super::change::Change;
-use super::command::{Command, Rejection};
+use super::command::Rejection;
+use super::payload::SetDowntime;
 use super::state::{Group, State};
 
 /// The maintenance window of one server.
@@ -56,16 +57,13 @@ impl Group {
 }
 
 /// Starts or changes a downtime, or ends it if its end time is not after `at`. Also deletes expired downtimes.
-pub(super) fn set_downtime(state: &mut State, command: &Command) -> Result<Vec<Change>, Rejection> {
-    let Command::SetDowntime {
+pub(super) fn set_downtime(state: &mut State, command: &SetDowntime) -> Result<Vec<Change>, Rejection> {
+    let SetDowntime {
         master,
         server,
         downtime,
         at,
-    } = command
-    else {
-        return Err(Rejection::WrongPhase);
-    };
+    } = command;
     let group = state.groups.get_mut(master).ok_or(Rejection::NoSuchMaster)?;
     if !group.has_server(server) {
         return Err(Rejection::NotAReplica(server.clone()));
@@ -81,9 +79,11 @@ pub(super) fn set_downtime(state: &mut State, command: &Command) -> Result<Vec<C
 
 #[cfg(test)]
 mod tests {
+    use crate::commit::payload::SetDowntime;
     use sentinel_proto::types::MasterName;
 
     use super::*;
+    use crate::commit::Command;
     use crate::commit::{GroupOptions, Outcome, apply};
 
     fn at(port: u16) -> HostPort {
@@ -100,12 +100,12 @@ mod tests {
             reason: "a new disk".to_owned(),
             by: "anna".to_owned(),
         };
-        let command = Command::SetDowntime {
+        let command = Command::SetDowntime(SetDowntime {
             master: name(),
             server: server.clone(),
             downtime,
             at: WallTime(now),
-        };
+        });
         apply(state, 3, &command).0
     }
 

@@ -11,6 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName};
 
 use super::command::{Command, Conclusion, Rejection};
 use super::options::{GroupOptions, OPTIONS, OptionChange};
+use super::payload::{Conclude, Import, SetDowntime};
 use super::positions::{MAX_POSITIONS, Positions};
 use super::state::{Group, HISTORY_LENGTH, State};
 use crate::model::history::{Branch, Record};
@@ -55,13 +56,13 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
         } => check_name(master)
             .and(check_host(address))
             .and(check_values(options)),
-        Command::Import {
+        Command::Import(Import {
             master,
             address,
             options,
             replicas,
             ..
-        } => {
+        }) => {
             check_name(master)
                 .and(check_host(address))
                 .and(check_values(options))?;
@@ -95,13 +96,15 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
                 .chain([&chosen.run_id, &chosen.id])
                 .try_for_each(|id| check_len("A replication id", id, MAX_VALUE_BYTES))
         }
-        Command::Conclude {
+        Command::Conclude(Conclude {
             conclusion: Conclusion::SwitchTo {
                 branches, process, ..
             },
             ..
-        } => check_ids(branches).and(check_record(process)),
-        Command::SetDowntime { downtime, .. } => check_len("A reason", &downtime.reason, MAX_REASON_BYTES),
+        }) => check_ids(branches).and(check_record(process)),
+        Command::SetDowntime(SetDowntime { downtime, .. }) => {
+            check_len("A reason", &downtime.reason, MAX_REASON_BYTES)
+        }
         Command::Drain(_, drain) => check_len("A run ID", &drain.run_id, MAX_VALUE_BYTES),
         Command::Attributed { command, .. } => check(command),
         _ => Ok(()),
@@ -127,13 +130,13 @@ pub(super) fn check_state_size(state: &State, command: &Command) -> Result<(), R
             options,
             ..
         } => group_bytes(state, master, address, options, &[])?,
-        Command::Import {
+        Command::Import(Import {
             master,
             address,
             options,
             replicas,
             ..
-        } => group_bytes(state, master, address, options, replicas)?,
+        }) => group_bytes(state, master, address, options, replicas)?,
         Command::SetOptions { changes, .. } => changes.iter().map(change_bytes).sum(),
         Command::AddReplicas { master, replicas, .. } => {
             let known = state.groups.get(master);

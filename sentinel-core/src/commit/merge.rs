@@ -15,9 +15,10 @@ use super::audit::{Attribution, Entry};
 use super::change::Change;
 use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
+use super::payload::Import;
 use super::plan::{Phase, PlanOutcome};
 use super::provenance::Stamps;
-use super::state::{BY_OPERATOR, FOR_MERGE, KnownReplica, State};
+use super::state::{KnownReplica, State, Suspension};
 use crate::model::history::{Lineage, Protection};
 
 /// One entry of a merge.
@@ -86,11 +87,11 @@ pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Re
             // This suspension lasts a second or two and needs no operator, so it publishes no event.
             masters
                 .iter()
-                .for_each(|master| drop(suspend(state, master, FOR_MERGE)));
+                .for_each(|master| drop(suspend(state, master, Suspension::Merging)));
         }
         MergeStep::Resume => Arc::make_mut(&mut state.membership)
             .suspended
-            .retain(|_, suspended_for| *suspended_for != FOR_MERGE),
+            .retain(|_, suspended_for| *suspended_for != Suspension::Merging),
         MergeStep::Master(merged) => {
             // The steps can be rejected one by one, and a rejected entry must change nothing.
             let mut next = state.clone();
@@ -142,7 +143,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
     match &merged.adopted {
         Some(adopted) if !state.groups.contains_key(master) => {
             let config_epoch = merged.above_epoch.unwrap_or(0);
-            let import = Command::Import {
+            let import = Command::Import(Import {
                 master: master.clone(),
                 address: adopted.address.clone(),
                 options: Box::new(adopted.options.clone()),
@@ -150,7 +151,7 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
                 current_epoch: config_epoch,
                 replicas: adopted.replicas.clone(),
                 at,
-            };
+            });
             changes = apply_command(state, index, &import)?;
         }
         _ => {
@@ -171,13 +172,13 @@ fn merge_master(state: &mut State, index: u64, merged: &MergedMaster) -> Result<
         changes: merged.options.clone(),
     };
     changes.extend(apply_command(state, index, &set_options)?);
-    let is_paused = state.membership.suspended.get(master) == Some(&BY_OPERATOR);
+    let is_paused = state.membership.suspended.get(master) == Some(&Suspension::Paused);
     match merged.is_paused {
         Some(true) => {
             Arc::make_mut(&mut state.membership)
                 .suspended
-                .insert(master.clone(), BY_OPERATOR);
-            changes.extend((!is_paused).then(|| Change::Suspended(master.clone(), BY_OPERATOR)));
+                .insert(master.clone(), Suspension::Paused);
+            changes.extend((!is_paused).then(|| Change::Suspended(master.clone(), Suspension::Paused)));
         }
         Some(false) if is_paused => changes.extend(resume(state, master)?),
         Some(false) | None => {}

@@ -39,6 +39,7 @@ pub mod limits;
 mod master_map;
 pub mod merge;
 pub mod options;
+pub mod payload;
 pub mod plan;
 mod positions;
 pub mod provenance;
@@ -60,6 +61,5 @@ pub use options::{GroupOptions, OptionChange};
 pub use plan::{ClosedPlan, EvidenceNote, Phase, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
 pub use state::{
-    BY_OPERATOR, Expected, FOR_MERGE, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery,
-    State, is_cluster,
+    Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State, Suspension,
 };

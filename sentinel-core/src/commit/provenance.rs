@@ -14,7 +14,7 @@ use smol_str::SmolStr;
 
 use super::change::Change;
 use super::options::OptionChange;
-use super::state::{BY_OPERATOR, State};
+use super::state::{State, Suspension};
 
 /// One entry of one cluster's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
             Change::Monitored(group) => (&group.name, Setting::Monitor),
             Change::OptionSet(master, option) => (master, Setting::of(option)),
             Change::Switched { master, .. } | Change::AddressSet { master, .. } => (master, Setting::Address),
-            Change::Suspended(master, BY_OPERATOR) => (master, Setting::Pause),
+            Change::Suspended(master, Suspension::Paused) => (master, Setting::Pause),
             // The same entry also ends a suspension, which must not count as a decision about a master that was never paused.
             Change::Resumed(master) if is_stamped(state, master, &Setting::Pause) => (master, Setting::Pause),
             _ => continue,

@@ -1,4 +1,4 @@
-//! A map for data that most groups do not have.
+//! A map for data that most groups do not have. Plain maps would push `Group` into the allocator's next size class.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};

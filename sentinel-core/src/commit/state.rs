@@ -70,8 +70,8 @@ pub struct Membership {
     pub expected: Arc<BTreeSet<Expected>>,
     /// The masters for which failover is enabled. Entries are never removed.
     pub enabled: MasterSet,
-    /// The suspended masters, each with the ID of the cluster that manages it, `BY_OPERATOR` or `FOR_MERGE`.
-    pub suspended: BTreeMap<MasterName, u64>,
+    /// The masters whose failover is suspended.
+    pub suspended: BTreeMap<MasterName, Suspension>,
     /// The cluster in whose favour this one was dissolved. Once it is set, no command is applied.
     pub dissolved: Option<u64>,
     /// The clusters from which this one was rebuilt, oldest first.
@@ -324,15 +324,49 @@ impl Group {
     }
 }
 
-/// A reserved cluster ID, which means that an operator paused the master (`SENTINEL PAUSE`). A pause is recorded as a suspension so
-/// that earlier releases honour it and can share the log.
-pub const BY_OPERATOR: u64 = u64::MAX;
+/// Why failover is suspended for a master. It is stored as a cluster ID, of which the two highest are reserved, so that earlier
+/// releases honour a pause and can share the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "u64", into = "u64")]
+pub enum Suspension {
+    /// The cluster with this ID manages the master.
+    ForCluster(u64),
+    /// The state of another cluster is about to be merged.
+    Merging,
+    /// An operator ran `SENTINEL PAUSE`.
+    Paused,
+}
 
-/// A reserved cluster ID, which suspends a master until the state of another cluster has been merged.
-pub const FOR_MERGE: u64 = u64::MAX - 1;
+impl Suspension {
+    const PAUSED: u64 = u64::MAX;
+    const MERGING: u64 = u64::MAX - 1;
 
-/// Whether a suspension is for the cluster with this ID, rather than a pause or a merge.
-#[must_use]
-pub fn is_cluster(suspended_for: u64) -> bool {
-    suspended_for < FOR_MERGE
+    /// The ID of the cluster that manages the master, if that is the cause.
+    #[must_use]
+    pub fn cluster_id(self) -> Option<u64> {
+        match self {
+            Self::ForCluster(cluster_id) => Some(cluster_id),
+            Self::Merging | Self::Paused => None,
+        }
+    }
+}
+
+impl From<u64> for Suspension {
+    fn from(stored: u64) -> Self {
+        match stored {
+            Self::PAUSED => Self::Paused,
+            Self::MERGING => Self::Merging,
+            cluster_id => Self::ForCluster(cluster_id),
+        }
+    }
+}
+
+impl From<Suspension> for u64 {
+    fn from(suspension: Suspension) -> Self {
+        match suspension {
+            Suspension::ForCluster(cluster_id) => cluster_id,
+            Suspension::Merging => Suspension::MERGING,
+            Suspension::Paused => Suspension::PAUSED,
+        }
+    }
 }

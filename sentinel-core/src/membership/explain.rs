@@ -47,8 +47,7 @@ pub(super) fn member(known: &Knowledge, out: &mut Output<'_>) {
         }
     }
     for (name, other) in &state.membership.suspended {
-        out.reasons
-            .insert(Some(name.clone()), Reason::Suspended { other: *other });
+        out.reasons.insert(Some(name.clone()), Reason::Suspended(*other));
     }
     for name in state.groups.keys().filter(|name| !known.is_enabled(name)) {
         let key = Some(name.clone());

@@ -9,6 +9,7 @@ use super::output::Output;
 use super::types::{Effect, Topic};
 use crate::commit::apply_import::is_change;
 use crate::commit::options::{GroupOptions, OPTIONS, OptionChange};
+use crate::commit::payload::Import;
 use crate::commit::{Command, Expected, Group};
 use crate::time::{MonoTime, WallTime};
 
@@ -148,7 +149,7 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
         {
             correct_address(known, group, own)
         }
-        _ => Some(Command::Import {
+        _ => Some(Command::Import(Import {
             master: own.name.clone(),
             address: own.address.clone(),
             options: Box::new(own.options.clone()),
@@ -156,7 +157,7 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
             current_epoch,
             replicas: own.replicas.keys().cloned().collect(),
             at: WallTime::default(),
-        }),
+        })),
     }
 }
 

@@ -9,6 +9,7 @@ use super::output::Output;
 use super::types::Topic;
 use crate::commit::Command;
 use crate::commit::apply_import::{ImportEffect, effect_of};
+use crate::commit::payload::Import;
 use crate::time::WallTime;
 
 /// The configured master `expected` replicates from `address`, which is monitored instead.
@@ -67,7 +68,7 @@ pub(super) fn redis_sentinel(known: &Knowledge, name: &MasterName, hello: &Hello
     };
     if moves && (!is_master(&group.address) || is_master(&hello.master)) {
         let servers = group.replicas.keys().chain([&group.address]);
-        let command = Command::Import {
+        let command = Command::Import(Import {
             master: name.clone(),
             address: hello.master.clone(),
             options: Box::new(group.options.clone()),
@@ -78,7 +79,7 @@ pub(super) fn redis_sentinel(known: &Knowledge, name: &MasterName, hello: &Hello
                 .cloned()
                 .collect(),
             at: WallTime::default(),
-        };
+        });
         out.propose(Topic::Follow(name.clone()), vec![command]);
     }
 }

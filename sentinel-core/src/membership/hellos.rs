@@ -41,7 +41,7 @@ struct Echo {
 #[derive(Debug, Default)]
 pub(super) struct Hellos {
     senders: BTreeMap<MasterName, LiteMap<KeyHash, Sender>>,
-    redis_sentinel: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
+    redis_sentinels: BTreeMap<MasterName, LiteMap<SentinelId, (Hello, MonoTime)>>,
     echoes: BTreeMap<MasterName, Echo>,
     /// When the group's servers last refused this node's `PUBLISH`, and their error.
     refused: BTreeMap<MasterName, (MonoTime, String)>,
@@ -56,7 +56,7 @@ impl Hellos {
     }
 
     pub(super) fn record_redis_sentinel(&mut self, name: MasterName, hello: Hello, now: MonoTime) {
-        let senders = self.redis_sentinel.entry(name).or_default();
+        let senders = self.redis_sentinels.entry(name).or_default();
         make_room(senders, &hello.id, |(_, at)| *at);
         senders.insert(hello.id.clone(), (hello, now));
     }
@@ -83,7 +83,7 @@ impl Hellos {
             senders.retain(|_, sender| is_fresh(sender.at));
             !senders.is_empty()
         });
-        self.redis_sentinel.retain(|_, senders| {
+        self.redis_sentinels.retain(|_, senders| {
             senders.retain(|_, (_, at)| is_fresh(*at));
             !senders.is_empty()
         });
@@ -107,7 +107,7 @@ impl Hellos {
 
     /// The Redis Sentinels that monitor a master.
     pub(super) fn redis_sentinels(&self, name: &MasterName) -> BTreeMap<SentinelId, HostPort> {
-        let senders = self.redis_sentinel.get(name).into_iter().flatten();
+        let senders = self.redis_sentinels.get(name).into_iter().flatten();
         senders
             .map(|(id, (hello, _))| (id.clone(), hello.address.clone()))
             .collect()
@@ -115,7 +115,7 @@ impl Hellos {
 
     /// For each master that Redis Sentinels monitor, the lowest config epoch that one of them has.
     pub(super) fn redis_sentinel_epochs(&self) -> impl Iterator<Item = (&MasterName, u64)> {
-        self.redis_sentinel.iter().filter_map(|(name, senders)| {
+        self.redis_sentinels.iter().filter_map(|(name, senders)| {
             Some((name, senders.values().map(|(hello, _)| hello.config_epoch).min()?))
         })
     }
@@ -146,8 +146,8 @@ impl Hellos {
 
     /// Whether any other sentinel, of either kind, has published about a master within this time.
     pub(super) fn hears_anybody(&self, name: &MasterName, within_ms: u64, now: MonoTime) -> bool {
-        let redis_sentinel = self
-            .redis_sentinel
+        let redis_sentinels = self
+            .redis_sentinels
             .get(name)
             .into_iter()
             .flatten()
@@ -155,7 +155,7 @@ impl Hellos {
         let mut all = self
             .senders_of(name)
             .map(|sender| sender.at)
-            .chain(redis_sentinel);
+            .chain(redis_sentinels);
         all.any(|at| now.ms_since(at) < within_ms)
     }
 

@@ -19,7 +19,7 @@ use super::recovery::{Processes, Roles, real_master};
 use crate::commit::merge::{Adopted, MergedMaster};
 use crate::commit::options::OPTIONS;
 use crate::commit::provenance::{Setting, Stamps};
-use crate::commit::{Attribution, BY_OPERATOR, Group, OptionChange, State};
+use crate::commit::{Attribution, Group, OptionChange, State, Suspension};
 use crate::model::history::{Lineage, Protection};
 
 /// A Redis Sentinel that returns, too, directs clients to its old master for up to one hello period.
@@ -136,7 +136,7 @@ impl MasterMerge<'_> {
                 .iter()
                 .filter_map(|change| stamp(Setting::of(change))),
         );
-        let is_paused_here = self.ours.membership.suspended.get(&own.name) == Some(&BY_OPERATOR);
+        let is_paused_here = self.ours.membership.suspended.get(&own.name) == Some(&Suspension::Paused);
         if self.only_they_changed(&Setting::Pause) && is_paused_here != self.is_paused_there() {
             merged.is_paused = Some(!is_paused_here);
             merged.stamps.extend(stamp(Setting::Pause));
@@ -280,7 +280,7 @@ impl MasterMerge<'_> {
         if own.address != other.address && is_lost(&Setting::Address) {
             lost.push(format!("the master {}", other.address));
         }
-        let is_paused_here = self.ours.membership.suspended.get(name) == Some(&BY_OPERATOR);
+        let is_paused_here = self.ours.membership.suspended.get(name) == Some(&Suspension::Paused);
         if is_paused_here != self.is_paused_there() && self.they_changed(&Setting::Pause) {
             lost.push(
                 if is_paused_here {

@@ -77,7 +77,7 @@ impl Mutants {
     }
 
     #[cfg(not(feature = "mutants"))]
-    #[allow(clippy::unused_self)]
+    #[allow(clippy::unused_self, reason = "the same signature as with the feature")]
     pub(super) fn has(self, _: Mutant) -> bool {
         false
     }

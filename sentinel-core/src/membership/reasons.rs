@@ -6,8 +6,8 @@ use sentinel_proto::peer::JoinRefusal;
 use sentinel_proto::types::HostPort;
 
 use super::recovery::NO_MAJORITY_REMEDY;
+use crate::commit::Suspension;
 use crate::commit::disabled::DisabledReason;
-use crate::commit::{BY_OPERATOR, FOR_MERGE};
 use crate::observe::infrastructure::Trouble;
 
 /// Why failover is not enabled for a master, or for the whole cluster. The text names the remedy.
@@ -91,7 +91,7 @@ pub enum Reason {
         /// The expected sentinels that have not joined.
         expected: Vec<HostPort>,
         /// The number of Redis Sentinels.
-        redis_sentinel: usize,
+        redis_sentinels: usize,
     },
     /// Another cluster monitors the master.
     OtherCluster {
@@ -112,10 +112,7 @@ pub enum Reason {
     /// Membership has not been stable for long enough.
     AwaitingStability,
     /// Another cluster manages the master, or an operator has paused it.
-    Suspended {
-        /// That cluster's ID.
-        other: u64,
-    },
+    Suspended(Suspension),
     /// There is no Raft leader, and these voters are not connected.
     NoRaftLeader(Vec<HostPort>),
     /// A majority is connected, but the network or a disk keeps it from committing.
@@ -153,7 +150,7 @@ impl Reason {
             connected,
             unreachable,
             expected,
-            redis_sentinel,
+            redis_sentinels,
         } = self
         else {
             return String::new();
@@ -172,8 +169,8 @@ impl Reason {
                 "; named in a file but not seen: {expected} (start them, or run SENTINEL RESET or SENTINEL RAFT REMOVE)"
             );
         }
-        if *redis_sentinel > 0 {
-            text += &format!("; {redis_sentinel} classic sentinel(s) watch it (replace them one by one)");
+        if *redis_sentinels > 0 {
+            text += &format!("; {redis_sentinels} classic sentinel(s) watch it (replace them one by one)");
         }
         text
     }
@@ -236,9 +233,9 @@ impl fmt::Display for Reason {
             Self::FilesNotImported(_) | Self::Rival { .. } => f.write_str(&self.describe_missing_files()),
             Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
             Self::AwaitingStability => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
-            Self::Suspended { other: BY_OPERATOR } => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
-            Self::Suspended { other: FOR_MERGE } => DisabledReason::Merging.fmt(f),
-            Self::Suspended { other } => write!(
+            Self::Suspended(Suspension::Paused) => f.write_str("paused by an operator: run SENTINEL RESUME <name> to end the pause"),
+            Self::Suspended(Suspension::Merging) => DisabledReason::Merging.fmt(f),
+            Self::Suspended(Suspension::ForCluster(other)) => write!(
                 f,
                 "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME <name>"
             ),

@@ -9,7 +9,7 @@ use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use super::knowledge::Knowledge;
 use crate::commit::audit::Entry;
-use crate::commit::{Attribution, Author, BY_OPERATOR, Group, KnownReplica, State};
+use crate::commit::{Attribution, Author, Group, KnownReplica, State, Suspension};
 use crate::model::history::{Branch, Lineage, Position};
 use crate::time::MonoTime;
 
@@ -138,7 +138,9 @@ pub fn prepare_manual(state: &mut State, roles: &BTreeMap<MasterName, Roles>, at
             .cloned()
         {
             None => {
-                membership.suspended.insert(group.name.clone(), BY_OPERATOR);
+                membership
+                    .suspended
+                    .insert(group.name.clone(), Suspension::Paused);
             }
             Some(master) if master != group.address => {
                 let mut protected = group.lineage.protected.clone();

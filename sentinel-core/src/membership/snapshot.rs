@@ -10,7 +10,7 @@ use super::HELLO_TTL_MS;
 use super::knowledge::Knowledge;
 use super::output::Reasons;
 use super::reasons::Reason;
-use crate::commit::State;
+use crate::commit::{State, Suspension};
 use crate::observe::infrastructure::Measured;
 use crate::time::MonoTime;
 
@@ -78,10 +78,10 @@ pub struct MasterSnapshot {
     pub name: MasterName,
     /// Failover is enabled, unless it is suspended.
     pub enabled: bool,
-    /// The cluster that has precedence for it.
-    pub suspended_for: Option<u64>,
+    /// Why failover is suspended, if it is.
+    pub suspended_for: Option<Suspension>,
     /// The number of Redis Sentinels that this node hears.
-    pub redis_sentinel: u32,
+    pub redis_sentinels: u32,
     /// Why failover is not enabled.
     pub reason: Option<String>,
 }
@@ -136,7 +136,7 @@ impl ClusterSnapshot {
             row.suspended_for = membership.suspended.get(&row.name).copied();
             row.reason = row
                 .suspended_for
-                .map(|other| Reason::Suspended { other }.to_string());
+                .map(|cause| Reason::Suspended(cause).to_string());
         }
         Some(current)
     }
@@ -355,7 +355,7 @@ fn masters(
             name: name.clone(),
             enabled,
             suspended_for: raft.state.membership.suspended.get(name).copied(),
-            redis_sentinel: u32::try_from(known.hellos.redis_sentinels(name).len()).unwrap_or(u32::MAX),
+            redis_sentinels: u32::try_from(known.hellos.redis_sentinels(name).len()).unwrap_or(u32::MAX),
             reason: reasons
                 .get(&Some(name.clone()))
                 .map(ToString::to_string)

@@ -20,7 +20,7 @@ use super::peers::Peer;
 use super::phase::Transition;
 use super::types::Effect;
 use super::{HELLO_MS, HELLO_WHEN_ENABLED_MS, RECENT_MS, admission};
-use crate::commit::{BY_OPERATOR, is_cluster};
+use crate::commit::Suspension;
 use crate::time::MonoTime;
 
 /// All conditions must hold for this long.
@@ -358,18 +358,18 @@ fn yields(known: &Knowledge, is_stranded: bool, now: MonoTime) -> bool {
     let prevails = |other: &Statement| {
         let membership = &raft.state.membership;
         // A master that an operator has paused is never suspended.
-        let is_paused = |name: &_| membership.suspended.get(name) == Some(&BY_OPERATOR);
+        let is_paused = |name: &_| membership.suspended.get(name) == Some(&Suspension::Paused);
         let is_all_paused = !membership.enabled.is_empty() && membership.enabled.iter().all(is_paused);
         // The cluster that caused the suspension may have a successor by now.
         let is_suspended = membership
             .suspended
             .values()
-            .any(|cluster_id| is_cluster(*cluster_id));
+            .any(|suspension| suspension.cluster_id().is_some());
         let has_suspended_us = raft.state.recovery.recovered_at.is_some()
             && (membership
                 .suspended
                 .values()
-                .any(|cluster_id| *cluster_id == other.cluster_id)
+                .any(|suspension| suspension.cluster_id() == Some(other.cluster_id))
                 || (is_all_paused || is_suspended)
                     && (other.rank, other.cluster_id) < (raft.rank, raft.cluster_id));
         // Of two branches without a Raft leader the later one remains, and can recover with the other's members.

@@ -11,6 +11,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId}
 
 use super::*;
 use crate::commit::bootstrap::bootstrapped;
+use crate::commit::payload::Import;
 use crate::commit::{Command, GroupOptions, KnownReplica, Member, State, apply};
 use crate::fixture::{at, name};
 use crate::time::{MonoTime, WallTime};
@@ -513,7 +514,7 @@ fn followed(node: &mut Node, hello: Input) -> Option<HostPort> {
     node.step(hello);
     node.effects.iter().find_map(|effect| match effect {
         Effect::Propose(Topic::Follow(_), commands) => match &commands[..] {
-            [Command::Import { address, .. }] => Some(address.clone()),
+            [Command::Import(Import { address, .. })] => Some(address.clone()),
             other => panic!("{other:?}"),
         },
         _ => None,

@@ -57,6 +57,12 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether this is the intermediate configuration of a change.
+    #[must_use]
+    pub fn is_joint(&self) -> bool {
+        self.old.is_some()
+    }
+
     /// The voters of both halves.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {

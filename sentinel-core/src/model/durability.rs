@@ -141,6 +141,13 @@ pub enum Blocker {
     BelowFloor(u64),
 }
 
+/// What the next master must have of a parked master's writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kept {
+    ConfirmedWrites,
+    AllWrites,
+}
+
 impl Ledger {
     /// Enables the guarantee for a master and the replicas that stream from it.
     #[must_use]
@@ -339,13 +346,17 @@ impl Ledger {
         Some(next)
     }
 
-    /// Releases every sync replica. `keeps_all` also requires the unconfirmed writes of a parked master.
-    pub(crate) fn released(&self, parked: &Receipts, keeps_all: bool) -> Result<Self, Blocker> {
+    /// Releases every sync replica. The new floor covers the confirmed writes.
+    pub(crate) fn released(&self, parked: &Receipts) -> Result<Self, Blocker> {
+        self.released_keeping(parked, Kept::ConfirmedWrites)
+    }
+
+    fn released_keeping(&self, parked: &Receipts, kept: Kept) -> Result<Self, Blocker> {
         let voucher = parked.iter().find(|(_, server)| server.run_id == self.master);
         let master = voucher.map(|(_, master)| master);
         let mut next = self.clone();
         master.into_iter().for_each(|master| next.observe(master));
-        let mut reached: Vec<&Receipt> = master.filter(|_| keeps_all).into_iter().collect();
+        let mut reached: Vec<&Receipt> = master.filter(|_| kept == Kept::AllWrites).into_iter().collect();
         for (server, replica) in &self.replicas {
             let by_master = |blocker: fn(HostPort) -> Blocker| master.ok_or_else(|| blocker(server.clone()));
             match (parked.get(server), &replica.run_id) {
@@ -385,7 +396,7 @@ impl Ledger {
                 position.offset = position.offset.min(last.offset);
             }
         }
-        self.released(&parked, true)
+        self.released_keeping(&parked, Kept::AllWrites)
     }
 
     /// For `ACCEPT-LOSS`: releases every sync replica unchecked, and resets the floor to `kept`. `address` is the master's.

@@ -44,14 +44,14 @@ fn a_write_between_a_promotion_and_its_info_raises_the_floor() {
     let ledger = enabled().switched(&promoted, &Receipts::new());
     // Server 2 stands for a stray that has confirmed that write. Server 3 never got it.
     let servers = parked(&[(2, "b", "y", 150), (3, "c", "x", 100)]);
-    let released = ledger.released(&servers, false).unwrap();
+    let released = ledger.released(&servers).unwrap();
     assert!(released.is_at_floor(&servers[&at(2)]) && !released.is_at_floor(&servers[&at(3)]));
 }
 
 #[test]
 fn the_floor_rises_to_the_furthest_sync_replica() {
     let servers = parked(&[(2, "b", "x", 200), (3, "c", "x", 201)]);
-    let ledger = enabled().released(&servers, false).unwrap();
+    let ledger = enabled().released(&servers).unwrap();
     assert!(ledger.replicas.is_empty());
     assert!(!ledger.is_at_floor(&servers[&at(2)]) && ledger.is_at_floor(&servers[&at(3)]));
 }
@@ -64,7 +64,7 @@ fn a_replica_with_unknown_acknowledgements_blocks_the_release() {
         ((3, "c", "other", 900), Blocker::Unexplained(at(3))),
     ] {
         assert_eq!(
-            enabled().released(&parked(&[(2, "b", "x", 200), third]), false),
+            enabled().released(&parked(&[(2, "b", "x", 200), third])),
             Err(blocker)
         );
     }
@@ -82,12 +82,12 @@ fn only_the_committed_master_process_vouches_for_a_restarted_replica() {
 fn a_diverged_server_counts_only_until_the_new_master_confirms_something() {
     let servers = parked(&[(1, "a", "x", 900), (2, "b", "x", 200), (3, "c", "x", 200)]);
     let ledger = enabled()
-        .released(&servers, false)
+        .released(&servers)
         .unwrap()
         .switched(&receipt("b", "y", 200), &servers);
     for (offset, counts) in [(200, true), (250, false)] {
         let ledger = ledger
-            .released(&parked(&[(1, "a", "x", 900), (3, "c", "y", offset)]), false)
+            .released(&parked(&[(1, "a", "x", 900), (3, "c", "y", offset)]))
             .unwrap();
         assert_eq!(
             (ledger.floor_offset(), ledger.is_at_floor(&servers[&at(1)])),
@@ -102,7 +102,7 @@ fn writes_made_without_a_backlog_are_not_mistaken_for_none() {
         .maintained(&receipt("a", "y", 100), &Receipts::new())
         .unwrap();
     let servers = parked(&[(2, "b", "x", 100), (3, "c", "y", 100)]);
-    let ledger = ledger.released(&servers, false).unwrap();
+    let ledger = ledger.released(&servers).unwrap();
     assert!(!ledger.is_at_floor(&servers[&at(2)]) && ledger.is_at_floor(&servers[&at(3)]));
 }
 
@@ -127,14 +127,14 @@ fn with_strays() -> Ledger {
 fn only_the_parked_master_process_vouches_for_an_unreachable_replica() {
     let servers = |master| parked(&[(1, master, "x", 300), (2, "b", "x", 200)]);
     assert_eq!(
-        enabled().released(&servers("a"), false),
+        enabled().released(&servers("a")),
         Err(Blocker::Unreachable(at(3)))
     );
     assert_eq!(
-        with_strays().released(&servers("a2"), false),
+        with_strays().released(&servers("a2")),
         Err(Blocker::Unreachable(at(3)))
     );
-    let ledger = with_strays().released(&servers("a"), false).unwrap();
+    let ledger = with_strays().released(&servers("a")).unwrap();
     assert!(ledger.replicas.is_empty() && ledger.floor_offset() == 300);
     assert!(ledger.strays_of(&at(1)).map(|(stray, _)| stray).eq([&at(3)]));
 }
@@ -150,7 +150,7 @@ fn a_stray_is_enrolled_before_its_master_is_promoted() {
         assert_eq!(ledger.is_enrolled(&at(3), "c"), is_enrolled);
         // If the promoted server dies before the switch, the stray may be the only one with a confirmed write.
         assert_eq!(
-            ledger.released(&parked(&[(2, "b", "x", 200)]), false).is_err(),
+            ledger.released(&parked(&[(2, "b", "x", 200)])).is_err(),
             is_enrolled
         );
     }

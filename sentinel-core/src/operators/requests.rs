@@ -6,7 +6,8 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::reply::members::cluster_id_text;
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
-use crate::commit::disabled::BY_OPERATOR;
+use crate::commit::Suspension;
+use crate::commit::payload::SetDowntime;
 use crate::commit::{Attribution, Command, Downtime, Group, LedgerChange, OptionChange, Rejection, State};
 use crate::model::history::ChosenData;
 use crate::model::hostnames::Hostnames;
@@ -43,9 +44,9 @@ pub fn unknown_server(server: &HostPort) -> Denial {
 /// It is suspended for another cluster, which `PAUSE` and `RESUME` must not change.
 pub fn is_paused(state: &State, master: &MasterName) -> Result<bool, Denial> {
     match state.membership.suspended.get(master) {
-        None | Some(&crate::commit::FOR_MERGE) => Ok(false),
-        Some(&BY_OPERATOR) => Ok(true),
-        Some(other) => refuse(format!(
+        None | Some(Suspension::Merging) => Ok(false),
+        Some(&Suspension::Paused) => Ok(true),
+        Some(Suspension::ForCluster(other)) => refuse(format!(
             "{master} is suspended because sentinel cluster {} manages it: run SENTINEL RAFT RESUME {master} \
              to continue",
             cluster_id_text(*other)
@@ -63,7 +64,7 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
         Some(group) if group.plan.is_some() => Err(Denial::Rejected(Rejection::PlanOpen)),
         Some(_) => Ok((!is_paused(state, master)?).then(|| Command::Suspend {
             master: master.clone(),
-            other: BY_OPERATOR,
+            other: Suspension::Paused,
         })),
     }
 }
@@ -92,7 +93,7 @@ pub fn downtime(
         0 => WallTime(0),
         _ => WallTime(by.at.0.saturating_add(seconds.saturating_mul(1_000))),
     };
-    Ok(Command::SetDowntime {
+    Ok(Command::SetDowntime(SetDowntime {
         master: group.name.clone(),
         server,
         downtime: Downtime {
@@ -101,7 +102,7 @@ pub fn downtime(
             by: by.author.name.clone(),
         },
         at: by.at,
-    })
+    }))
 }
 
 /// The replicas that `SENTINEL RESET` may forget: those that a master's `INFO`, requested afterwards, omits. No master lists a

@@ -10,7 +10,7 @@ use sentinel_proto::types::NodeId;
 
 use super::context::{Context, Flow, REEVALUATE_MS, Reply, Stop};
 use super::procedure::Strategy;
-use super::steps::promote::{Comparison, Promotion};
+use super::steps::promote::{Comparison, MasterRole, Promotion};
 use super::steps::{rollback, select, switch};
 use super::work::Origin;
 use crate::commit::{Plan, PlanOutcome};
@@ -70,8 +70,7 @@ impl Strategy for Automatic {
             promotion.restart(cx);
         }
         let flow = keep_master(cx, plan, promotion, has_recovered).and_then(|()| {
-            // `true`: a report of the master role counts as the promotion.
-            promotion.observe(cx, plan, true);
+            promotion.observe(cx, plan, MasterRole::IsPromotion);
             match &rollback {
                 // A promotion that succeeds late is kept, unless the same master process is back.
                 Some(outcome)

@@ -1,6 +1,7 @@
 //! Tests that replica selection uses current reports, and checks the replies to clients that request a failover.
 
 use super::*;
+use crate::commit::payload::OpenFailover;
 
 impl World {
     fn ask(&mut self, target: Option<HostPort>, accept_loss: bool) -> Result<HostPort, NoChoice> {
@@ -214,7 +215,7 @@ fn an_unfit_replica_without_another_ends_the_plan() {
 #[test]
 fn the_role_is_read_before_a_possible_promotion_is_repeated() {
     let mut world = World::new();
-    let command = Command::OpenFailover {
+    let command = Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
@@ -224,7 +225,7 @@ fn the_role_is_read_before_a_possible_promotion_is_repeated() {
         earlier_steps: vec![],
         choice: Some((at(6380), vec![])),
         at: WallTime(1),
-    };
+    });
     assert_eq!(apply(&mut world.state, 6, &command).0, Outcome::Done);
     world.server(6379).up = false;
     let begun = MonoTime(world.now.0 - crate::observe::repair_delay::REPAIR_DELAY_MS);

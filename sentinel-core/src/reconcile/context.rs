@@ -6,6 +6,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::work::{InFlight, Work};
+use crate::commit::payload::Conclude;
 use crate::commit::{Command, Conclusion, Group, Plan, PlanOutcome};
 use crate::decide::data::GroupView;
 use crate::decide::data::gate::{self, RoleChange};
@@ -277,13 +278,13 @@ impl<'a> Context<'a> {
     }
 
     pub(super) fn conclude(&mut self, plan: &Plan, conclusion: Conclusion) -> bool {
-        self.propose(Command::Conclude {
+        self.propose(Command::Conclude(Conclude {
             master: self.group.name.clone(),
             failover_epoch: plan.failover_epoch,
             leader_generation: plan.leader_generation,
             conclusion,
             at: self.wall,
-        })
+        }))
     }
 
     /// Proposes to close the plan before its switch. That may be committed at any time, so nothing new is started afterwards.

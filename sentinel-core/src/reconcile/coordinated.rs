@@ -29,7 +29,7 @@ use smol_str::SmolStr;
 use super::context::{Context, Flow, Reply, Stop, WAIT, aborted};
 use super::procedure::Strategy;
 use super::steps::pause::{LONGEST_PAUSE_MS, OFFSET_POLL_MS, offset_of, unsigned};
-use super::steps::promote::{Promotion, announce};
+use super::steps::promote::{MasterRole, Promotion, announce};
 use super::steps::reconfigure::Releases;
 use super::steps::revoke::Revocation;
 use super::steps::{hold, rollback, select, switch};
@@ -124,10 +124,13 @@ impl Strategy for Coordinated {
         plan: &Plan,
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome> {
-        // While the old master is still a master, a replica that reports that role was promoted manually.
-        let expects_promotion = matches!(self.stage, Stage::Demoted { .. } | Stage::Fallback);
+        let master_role = match self.stage {
+            Stage::Demoted { .. } | Stage::Fallback => MasterRole::IsPromotion,
+            // The old master is still a master.
+            _ => MasterRole::IsManual,
+        };
         self.revocation.observe(cx, plan, &self.promotion.replica);
-        self.promotion.observe(cx, plan, expects_promotion);
+        self.promotion.observe(cx, plan, master_role);
         let outcome = rollback.or_else(|| aborted(self.promote(cx, plan)))?;
         rollback::step(cx, plan, &mut self.promotion, Some(&mut self.revocation), outcome)
     }
@@ -221,9 +224,10 @@ impl Coordinated {
             Next::Send(operation) => operation,
             Next::Close(outcome) => {
                 if matches!(self.stage, Stage::Demoted { .. }) {
-                    (self.stage, self.revocation.may_be_demoted) = (Stage::Fallback, true);
+                    self.stage = Stage::Fallback;
+                    self.revocation.note_hand_over();
                 }
-                if self.revocation.may_be_demoted || cx.work.term.unanswered.contains(replica) {
+                if self.revocation.may_be_demoted() || cx.work.term.unanswered.contains(replica) {
                     return Err(Stop::Abort(outcome));
                 }
                 cx.close(plan, outcome);
@@ -408,7 +412,7 @@ impl Coordinated {
         ) {
             (Stage::Waiting(waiting), true) if self.replid.is_some() => {
                 waiting.claim = RoleClaim::Unchecked;
-                self.promotion.backoff.not_before = None;
+                self.promotion.backoff.end_delay();
             }
             (_, true) => self.confirm(cx),
             (Stage::Waiting(waiting), false) => {

@@ -8,6 +8,7 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::{HostPort, NodeId, WallTime};
 
+use crate::commit::payload::OpenFailover;
 use crate::commit::{Command, PlanCause, State, apply};
 use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
@@ -507,7 +508,7 @@ impl World {
     }
 
     fn open(&mut self, cause: PlanCause, choice: Option<HostPort>) {
-        let command = Command::OpenFailover {
+        let command = Command::OpenFailover(OpenFailover {
             master: name(),
             config_epoch: self.state.groups[&name()].config_epoch,
             failover_epoch: self.state.current_epoch + 1,
@@ -517,7 +518,7 @@ impl World {
             earlier_steps: vec![],
             choice: choice.map(|c| (c, vec![])),
             at: WallTime(1),
-        };
+        });
         self.schedule(0, Due::Commit(FAILOVER_LEADER, Proposer::Decide, command, true));
     }
 

@@ -5,6 +5,7 @@ use sentinel_proto::peer::Opinion;
 
 use super::*;
 use crate::commit::EvidenceNote;
+use crate::commit::payload::OpenFailover;
 
 fn opened_with(class: EvidenceClass) -> World {
     opened_by(World::new(), ME, class)
@@ -19,7 +20,7 @@ fn opened_by(mut world: World, observer: NodeId, class: EvidenceClass) -> World 
 
 fn commit_plan(world: &mut World, failover_leader: NodeId, observer: NodeId, class: EvidenceClass) {
     let observer = world.state.members[&observer].myid.clone();
-    let command = Command::OpenFailover {
+    let command = Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: world.group().config_epoch,
         failover_epoch: world.state.current_epoch + 1,
@@ -36,7 +37,7 @@ fn commit_plan(world: &mut World, failover_leader: NodeId, observer: NodeId, cla
         earlier_steps: vec![],
         choice: Some((at(6380), vec![])),
         at: WallTime(1),
-    };
+    });
     assert!(world.commit(&command));
 }
 

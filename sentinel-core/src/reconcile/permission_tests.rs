@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::commit::Membership;
+use crate::commit::payload::{Conclude, OpenFailover};
 use crate::decide::groups::proposal::Proposing;
 use crate::fixture::{every_membership, monitored_by};
 use crate::model::history::{Position, Record};
@@ -14,7 +15,7 @@ fn busy(phase: usize, failover_leader: NodeId) -> World {
     world.servers.get_mut(&at(6381)).unwrap().follows = Some(at(6380));
     let mut commands = Vec::new();
     if phase > 0 {
-        commands.push(Command::OpenFailover {
+        commands.push(Command::OpenFailover(OpenFailover {
             master: name(),
             config_epoch: 0,
             failover_epoch: 1,
@@ -24,10 +25,10 @@ fn busy(phase: usize, failover_leader: NodeId) -> World {
             earlier_steps: vec![],
             choice: (phase > 1).then(|| (at(6380), vec![])),
             at: WallTime(1),
-        });
+        }));
     }
     if phase > 2 {
-        commands.push(Command::Conclude {
+        commands.push(Command::Conclude(Conclude {
             master: name(),
             failover_epoch: 1,
             leader_generation: 1,
@@ -36,7 +37,7 @@ fn busy(phase: usize, failover_leader: NodeId) -> World {
                 steps: vec![],
             },
             at: WallTime(1),
-        });
+        }));
     }
     for command in &commands {
         let index = world.state.last_applied + 1;
@@ -206,7 +207,7 @@ fn a_suspended_plan_continues_after_resume() {
     world.open(ME, false, Some(at(6380)));
     let suspend = Command::Suspend {
         master: name(),
-        other: 9,
+        other: 9.into(),
     };
     assert!(world.commit(&suspend));
     world.before = None;

@@ -1,6 +1,7 @@
 //! Tests that repairs wait after a group is imported from configuration files, one of which may name a former master.
 
 use super::*;
+use crate::commit::payload::Import;
 use crate::observe::repair_delay::{ABSENT_MS, REPAIR_DELAY_MS};
 
 /// The stale file was imported first. It names 6379, a master without replicas, while 6381 replicates from the true master 6380.
@@ -35,7 +36,7 @@ fn a_newer_file_imported_in_time_keeps_the_true_master() {
     world.input(GroupsInput::State(Arc::new(world.state.clone())));
     world.run(2 * REPAIR_DELAY_MS);
     assert_eq!(world.lines(), Vec::<&str>::new());
-    let import = Command::Import {
+    let import = Command::Import(Import {
         master: name(),
         address: at(6380),
         options: Box::new(options()),
@@ -43,7 +44,7 @@ fn a_newer_file_imported_in_time_keeps_the_true_master() {
         current_epoch: 7,
         replicas: vec![at(6379), at(6381)],
         at: WallTime(3),
-    };
+    });
     assert!(world.commit(&import));
     assert!(world.commit(&Command::EnableFailover { master: name() }));
     world.transcript.clear();

@@ -9,6 +9,7 @@ use sentinel_proto::types::{HostPort, MasterName, NodeId, WallTime};
 use super::context::Context;
 use super::steps::select;
 use crate::commit::disabled::disabled_reason;
+use crate::commit::payload::OpenFailover;
 use crate::commit::{Command, PlanCause, State};
 use crate::decide::data::selection::{is_link_down_too_long, needs_accept_loss};
 use crate::decide::data::unrelated::is_unrelated;
@@ -181,7 +182,7 @@ pub fn open(
     }
     let named = |replica: &HostPort| (replica.clone(), Vec::new());
     let accept_loss = requested.accept_loss;
-    Ok(Command::OpenFailover {
+    Ok(Command::OpenFailover(OpenFailover {
         master: requested.master.clone(),
         config_epoch: group.config_epoch,
         failover_epoch: state.current_epoch.saturating_add(1),
@@ -200,7 +201,7 @@ pub fn open(
             .filter(|target| group.ledger.is_none() || **target != group.address)
             .map(named),
         at,
-    })
+    }))
 }
 
 #[cfg(test)]

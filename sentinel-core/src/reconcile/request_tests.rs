@@ -135,7 +135,7 @@ fn the_reply_explains_why_failover_is_disabled() {
         (|m| m.enabled = Default::default(), "not enabled"),
         (
             |m| {
-                m.suspended.insert(name(), 0xabc);
+                m.suspended.insert(name(), 0xabc.into());
             },
             "cluster 0000000000000abc",
         ),

@@ -1,6 +1,7 @@
 //! Tests delayed replica choices, and the replication history that a switch commits.
 
 use super::*;
+use crate::commit::payload::OpenFailover;
 use crate::fixture::{lineage, snapshot};
 use crate::model::history::Position;
 
@@ -86,7 +87,7 @@ fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
         world.servers.get_mut(&at(port)).unwrap().up = false;
     }
     world.probe();
-    let command = Command::OpenFailover {
+    let command = Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
@@ -99,7 +100,7 @@ fn a_choice_that_comes_late_is_changed_if_that_replica_is_gone() {
         earlier_steps: vec![],
         choice: Some((at(6381), vec![])),
         at: WallTime(world.now.0 - 900),
-    };
+    });
     assert!(world.commit(&command));
     let commits: Vec<&str> = world
         .lines()

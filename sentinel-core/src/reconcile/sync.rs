@@ -299,8 +299,8 @@ impl SyncFailover {
                 ledger.overridden(receipt, fenced, &cx.group.address)
             }
             None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
-            // `false`: an automatic failover need not keep the old master's unconfirmed writes.
-            None => ledger.released(fenced, false).ok()?,
+            // An automatic failover need not keep the old master's unconfirmed writes.
+            None => ledger.released(fenced).ok()?,
         };
         let allowed = |server: &HostPort| {
             !self.failed.contains(server)

@@ -14,6 +14,7 @@ use operate::is_promotion;
 #[path = "coordinated_tests.rs"]
 mod coordinated;
 
+use crate::commit::payload::{Choose, Conclude, OpenFailover};
 use crate::commit::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
 use crate::decide::groups::{Executing, GroupObservations, GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
@@ -154,7 +155,7 @@ impl World {
     }
 
     fn open_for(&mut self, cause: PlanCause, failover_leader: NodeId, choice: Option<HostPort>) {
-        let command = Command::OpenFailover {
+        let command = Command::OpenFailover(OpenFailover {
             master: name(),
             config_epoch: self.group().config_epoch,
             failover_epoch: self.state.current_epoch + 1,
@@ -164,7 +165,7 @@ impl World {
             earlier_steps: vec![],
             choice: choice.map(|c| (c, vec![])),
             at: WallTime(self.now.0),
-        };
+        });
         assert!(self.commit(&command));
     }
 
@@ -325,9 +326,9 @@ impl World {
 
 fn summary(command: &Command, outcome: &Outcome) -> String {
     let text = match command {
-        Command::OpenFailover { .. } => "open".to_owned(),
-        Command::Choose { replica, .. } => format!("choose {replica}"),
-        Command::Conclude { conclusion, .. } => match conclusion {
+        Command::OpenFailover(_) => "open".to_owned(),
+        Command::Choose(Choose { replica, .. }) => format!("choose {replica}"),
+        Command::Conclude(Conclude { conclusion, .. }) => match conclusion {
             Conclusion::Switch { address, .. } | Conclusion::SwitchTo { address, .. } => {
                 format!("switch to {address}")
             }

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use sentinel_core::commit::payload::OpenFailover;
 use sentinel_core::commit::{Command, GroupOptions, Membership, Outcome, PlanCause, apply};
 use sentinel_proto::{HostPort, MasterName, SentinelId, WallTime};
 
@@ -65,7 +66,7 @@ fn name() -> MasterName {
 }
 
 fn open_failover() -> Command {
-    Command::OpenFailover {
+    Command::OpenFailover(OpenFailover {
         master: name(),
         config_epoch: 0,
         failover_epoch: 1,
@@ -75,7 +76,7 @@ fn open_failover() -> Command {
         earlier_steps: Vec::new(),
         choice: Some((at(6380), Vec::new())),
         at: WallTime(2),
-    }
+    })
 }
 
 /// A log of entries as raft-store hands them out.

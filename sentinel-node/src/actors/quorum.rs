@@ -192,7 +192,7 @@ impl Quorum {
                 }
             }
             // The config file may name another master, so no failover begins until it is applied.
-            GroupsEffect::Propose(master, proposer, Command::OpenFailover { .. })
+            GroupsEffect::Propose(master, proposer, Command::OpenFailover(_))
                 if self.view.is_config_pending.load(Ordering::Acquire) =>
             {
                 spawn_input(ctx, async move { GroupsInput::Proposed(master, proposer, None) });

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::commit::disabled::{BY_OPERATOR, DisabledReason};
+use sentinel_core::commit::Suspension;
+use sentinel_core::commit::disabled::DisabledReason;
 use sentinel_core::decide::groups::Delay;
 use sentinel_core::membership::{ClusterSnapshot, MasterSnapshot, MemberSnapshot};
 use sentinel_core::operators::Obstacle;
@@ -31,7 +32,7 @@ fn master_entry(snapshot: &MasterSnapshot) -> model::MemberName {
         enabled: snapshot.enabled,
         suspended_for: other_cluster(snapshot),
         paused: is_paused(snapshot),
-        redis_sentinels: snapshot.redis_sentinel,
+        redis_sentinels: snapshot.redis_sentinels,
         reason: why_disabled(Some(snapshot)),
     }
 }
@@ -55,17 +56,16 @@ fn member(snapshot: &MemberSnapshot) -> model::Member {
     }
 }
 
-/// The ID of the other sentinel cluster that manages this master, if there is one. `suspended_for` may instead hold a
-/// reserved value, for an operator's pause or a merge of clusters.
+/// The ID of the other sentinel cluster that manages this master, if there is one.
 pub(super) fn other_cluster(snapshot: &MasterSnapshot) -> Option<String> {
     snapshot
         .suspended_for
-        .filter(|cluster_id| sentinel_core::commit::is_cluster(*cluster_id))
+        .and_then(Suspension::cluster_id)
         .map(cluster_id_text)
 }
 
 pub(super) fn is_paused(snapshot: &MasterSnapshot) -> bool {
-    snapshot.suspended_for == Some(BY_OPERATOR)
+    snapshot.suspended_for == Some(Suspension::Paused)
 }
 
 /// Indexes the masters by name, for callers that look up many.
@@ -100,10 +100,12 @@ pub(super) fn why_disabled(name: Option<&MasterSnapshot>) -> Option<String> {
     match (&name.reason, name.enabled, name.suspended_for) {
         (Some(reason), _, _) => Some(reason.clone()),
         (None, true, None) => None,
-        (None, true, Some(cluster_id)) => Some(format!(
+        (None, true, Some(Suspension::ForCluster(cluster_id))) => Some(format!(
             "suspended: cluster {} manages it",
             cluster_id_text(cluster_id)
         )),
+        (None, true, Some(Suspension::Paused)) => Some(DisabledReason::Paused.to_string()),
+        (None, true, Some(Suspension::Merging)) => Some(DisabledReason::Merging.to_string()),
         (None, false, _) => Some("failover is not enabled yet".to_owned()),
     }
 }

@@ -16,7 +16,7 @@ fn master_snapshot(name: &str) -> MasterSnapshot {
         name: master(name),
         enabled: true,
         suspended_for: None,
-        redis_sentinel: 0,
+        redis_sentinels: 0,
         reason: None,
     }
 }
@@ -71,8 +71,8 @@ fn members_json_round_trips() {
         stable_ms: None,
         version: None,
     });
-    snapshot.masters[1].suspended_for = Some(0xaa);
-    snapshot.masters[1].redis_sentinel = 2;
+    snapshot.masters[1].suspended_for = Some(0xaa.into());
+    snapshot.masters[1].redis_sentinels = 2;
     let written = members(&snapshot);
     let value = serde_json::to_value(&written).unwrap();
     let read: model::Members = serde_json::from_value(value.clone()).unwrap();
@@ -128,7 +128,7 @@ fn node_is_ready_if_failover_is_enabled_for_any_master() {
     assert_eq!(why_all_disabled(&enabled_cluster(), true), none);
 
     let mut one_suspended = enabled_cluster();
-    one_suspended.masters[1].suspended_for = Some(1);
+    one_suspended.masters[1].suspended_for = Some(1.into());
     one_suspended.reason = Some("the sentinel at a:1 does not let this one in".to_owned());
     assert_eq!(
         why_all_disabled(&one_suspended, true),

@@ -243,7 +243,7 @@ fn members(page: &mut Page, snapshot: &ClusterSnapshot) {
     family(
         "classic_sentinels",
         "Redis Sentinels seen on the master's servers.",
-        |name| u64::from(name.redis_sentinel),
+        |name| u64::from(name.redis_sentinels),
     );
 }
 

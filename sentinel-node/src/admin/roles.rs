@@ -37,7 +37,10 @@ enum HealthCheck {
 
 /// What this sentinel knows of the server.
 #[derive(Debug, Clone, Copy, Default)]
-#[allow(clippy::struct_excessive_bools)] // Independent inputs of the decision table in `judge`.
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "independent inputs of the decision table in `judge`"
+)]
 struct ServerState {
     /// The server is the committed master.
     is_master: bool,

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use sentinel_core::membership::ClusterSnapshot;
-use sentinel_core::operators::{Explanation, refusal_text};
+use sentinel_core::operators::{Explanation, Stage, refusal_text};
 use sentinel_proto::MasterName;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -45,6 +45,13 @@ pub struct Why {
     /// Null for an `async` master. The remarks say why it is not healthy.
     #[serde(default)]
     pub durability: Option<Durability>,
+}
+
+impl Why {
+    /// Whether no sentinel reports the master down, and it takes writes.
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.state == Stage::Healthy.name()
+    }
 }
 
 /// The state of `durability sync`.
@@ -204,7 +211,7 @@ async fn ask(admin: &Admin, name: Option<MasterName>) -> Result<Vec<Why>, Failur
             why.summary.push_str(OVERLOADED);
         }
         let name = explained.master.as_str();
-        if members.masters.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinel > 0) {
+        if members.masters.iter().any(|snapshot| snapshot.name.as_str() == name && !snapshot.enabled && snapshot.redis_sentinels > 0) {
             why.summary = format!("{name} is at {}. Redis Sentinel handles its failovers until more than half of the sentinels are migrated.", why.address);
         }
         why.remarks.extend(members.warnings.iter().filter(|warning| warning.about == name).map(|warning| Remark {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
+use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
@@ -220,7 +221,7 @@ async fn wait_for_majority(raft: &RaftHandle) {
 async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Attribution) -> bool {
     for command in commands {
         let description = describe(&command);
-        let is_import = matches!(command, Command::Import { .. });
+        let is_import = matches!(command, Command::Import(_));
         // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
         // an operator's change.
         let state = raft.state();
@@ -248,13 +249,13 @@ async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() ->
 fn describe(command: &Command) -> String {
     match command {
         Command::Monitor { master, .. } => format!("'sentinel monitor {master}'"),
-        Command::Import {
+        Command::Import(Import {
             master,
             address,
             config_epoch,
             replicas,
             ..
-        } => format!(
+        }) => format!(
             "Sentinel's saved state for '{master}' (master {address} of config epoch {config_epoch}, {} replicas)",
             replicas.len()
         ),

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use sentinel_core::commit::PlanOutcome;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
@@ -75,7 +76,7 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
         Some(closed) => last_plan(closed),
         None => "The failover is still in progress: run 'sentinel-node why' for the reason.\n".to_owned(),
     });
-    let is_done = closed.is_some_and(|closed| closed.outcome == "done");
+    let is_done = closed.is_some_and(|closed| closed.outcome == PlanOutcome::Done.name());
     ExitCode::from(if is_done { 0 } else { 2 })
 }
 

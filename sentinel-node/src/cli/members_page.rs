@@ -3,6 +3,7 @@
 use crate::admin::model::{Member, MemberName, Members};
 
 use super::render::{ago, duration, row, table};
+use sentinel_core::membership::Role;
 
 /// The most masters to list in one table cell. Further ones are only counted.
 const MASTERS_PER_CELL: usize = 3;
@@ -37,7 +38,7 @@ fn head(members: &Members) -> String {
     let voters = members
         .members
         .iter()
-        .filter(|member| member.role == "voter")
+        .filter(|member| member.role == Role::Voter.name())
         .count();
     let tolerated = match members.failures_tolerated {
         0 => "NO FAILURE is tolerated".to_owned(),

@@ -3,6 +3,7 @@
 use crate::admin::model::{ClosedPlan, Instance, Master, MasterSummary, Plan, Status};
 
 use super::descriptions;
+use sentinel_proto::EvidenceClass;
 
 pub(super) fn page(status: &Status, masters: &[Master]) -> String {
     let mut out = head(status);
@@ -144,7 +145,7 @@ fn link(instance: &Instance) -> &'static str {
     // The last report of a server that does not answer is outdated.
     match instance
         .link_up
-        .filter(|_| instance.evidence == "alive" && instance.s_down_ms.is_none())
+        .filter(|_| instance.evidence == EvidenceClass::Alive.name() && instance.s_down_ms.is_none())
     {
         None => "-",
         Some(true) => "up",

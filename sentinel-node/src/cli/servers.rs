@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use sentinel_core::operators::drain::Drained;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::admin::servers::{Boot, Drain};
@@ -70,7 +71,11 @@ pub(super) fn drain(client: &Client, args: &DrainArgs) -> ExitCode {
             progress.suspend(|| print(&format!("{}: {}\n", args.server, drain.text)));
         }
         // Waiting does not help if the group has no other server.
-        if drain.may_stop || drain.state == "only-server" || args.dry_run || remaining() <= PERIOD {
+        if drain.may_stop
+            || drain.state == Drained::OnlyServer.name()
+            || args.dry_run
+            || remaining() <= PERIOD
+        {
             break drain;
         }
         last = Some(drain);

@@ -9,6 +9,7 @@ use crate::clock::pause;
 use super::http::{Client, url_encode};
 use super::output::print;
 use super::render;
+use sentinel_proto::reply::info::MasterStatus;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct StatusArgs {
@@ -64,7 +65,9 @@ fn page(client: &Client) -> Result<(String, bool), String> {
     // Masters with problems come first, because only some are shown in detail.
     let mut detailed: Vec<_> = status.masters.iter().collect();
     detailed.sort_by_key(|master| {
-        master.status == "ok" && master.plan_phase.is_none() && master.not_acting.is_none()
+        master.status == MasterStatus::Ok.to_string()
+            && master.plan_phase.is_none()
+            && master.not_acting.is_none()
     });
     for summary in detailed.into_iter().take(DETAILED_MASTERS) {
         let path = format!("/v1/masters/{}", url_encode(&summary.name));

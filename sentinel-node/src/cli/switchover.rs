@@ -7,6 +7,7 @@
 use std::io::BufRead as _;
 use std::process::ExitCode;
 
+use sentinel_core::commit::PlanOutcome;
 use sentinel_core::operators::loss_text;
 use sentinel_proto::{HostPort, MasterName};
 
@@ -116,7 +117,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     let all_healthy = after.is_some();
     let after = after.map_or_else(|| client.get(&path(&master)), Ok)?;
     print(&format!("\n{}", tree(&after)));
-    if closed.outcome != "done" {
+    if closed.outcome != PlanOutcome::Done.name() {
         print(&format!(
             "\nThe switchover failed: {}. Run 'sentinel-node timeline {master}'.\n",
             super::descriptions::outcome(&closed.outcome)

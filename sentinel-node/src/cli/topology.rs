@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::MasterName;
+use sentinel_proto::reply::info::MasterStatus;
 
 use crate::admin::model::{Downtime, Instance, Master};
 
@@ -43,7 +45,7 @@ pub(super) fn is_healthy(master: &Master) -> bool {
         .all(|server| state(server).0 || in_downtime(server));
     // The first instance is the master, which may be down during its downtime.
     let is_expected = master.instances.first().is_some_and(in_downtime);
-    up && (master.summary.status == "ok" || is_expected)
+    up && (master.summary.status == MasterStatus::Ok.to_string() || is_expected)
 }
 
 /// Renders the replication tree of one master.
@@ -119,7 +121,7 @@ fn state(server: &Instance) -> (bool, String) {
             ),
         );
     }
-    if server.evidence != "alive" {
+    if server.evidence != EvidenceClass::Alive.name() {
         return (false, super::descriptions::condition(&server.evidence).to_owned());
     }
     let behind = server.lag_bytes.map(|lag| format!("{} behind", bytes(lag)));

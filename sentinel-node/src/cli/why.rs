@@ -1,5 +1,6 @@
 //! `sentinel-node why` explains whether each master can fail over, and what blocks it.
 
+use sentinel_core::decide::quorum::sync::Level;
 use sentinel_proto::MasterName;
 use std::fmt::Write as _;
 use std::process::ExitCode;
@@ -77,7 +78,7 @@ pub(super) fn obstacle(why: &Why) -> Option<String> {
 fn weak_durability(why: &Why) -> Option<&str> {
     why.durability
         .as_ref()
-        .filter(|durability| durability.state != "healthy")?;
+        .filter(|durability| durability.state != Level::Healthy.name())?;
     Some(
         why.remarks
             .first()
@@ -91,7 +92,7 @@ fn page(all: &[Why]) -> String {
         return "No master is monitored: SENTINEL MONITOR adds one.\n".to_owned();
     }
     let mut sorted: Vec<&Why> = all.iter().collect();
-    sorted.sort_by_key(|why| (why.can_fail_over, why.state == "healthy", why.remarks.is_empty()));
+    sorted.sort_by_key(|why| (why.can_fail_over, why.is_healthy(), why.remarks.is_empty()));
     sorted.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
@@ -104,7 +105,7 @@ fn paragraph(why: &Why) -> String {
     for remark in &why.remarks {
         let _ = writeln!(text, "  {}\n    what to do: {}", remark.text, remark.remedy);
     }
-    if why.state == "healthy" && why.can_fail_over {
+    if why.is_healthy() && why.can_fail_over {
         let last = why
             .forecast
             .switch_ms
@@ -121,7 +122,7 @@ fn paragraph(why: &Why) -> String {
             last.unwrap_or_default()
         );
     }
-    if why.state != "healthy" {
+    if !why.is_healthy() {
         for opinion in &why.opinions {
             let sentinel = opinion.sentinel.get(..8).unwrap_or(&opinion.sentinel);
             let verdict = if opinion.down { "down" } else { "up" };

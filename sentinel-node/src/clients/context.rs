@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use arc_swap::ArcSwap;
-use bytes::{Bytes, BytesMut};
 use sentinel_core::commit::{Attribution, Author};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::HostPort;
 use sentinel_proto::command::Renames;
 use sentinel_proto::reply::info::ListenerInfo;
-use tokio::io::AsyncWriteExt as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::acl::{Acl, AclSettings};
@@ -21,7 +19,6 @@ use crate::changes::credentials::CredentialStore;
 use crate::changes::rewriter::Rewriter;
 use crate::clock::SharedClock;
 use crate::config::{BindAddress, BufferLimits, Config, StaleReads};
-use crate::net::stream::Stream;
 use crate::operations::Operations;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
@@ -31,23 +28,6 @@ use super::pause::Pause;
 use super::rates::Rates;
 use crate::client_table::Clients;
 use crate::config::Parameters;
-
-/// Refuses all peers: for tests and a node without peers.
-#[derive(Debug, Clone, Copy)]
-pub struct NoPeers;
-
-impl PeerAcceptor for NoPeers {
-    fn accept(&self, stream: Stream, _: BytesMut, _: u32, _: String, _: Vec<Bytes>) {
-        let mut stream = stream;
-        tokio::spawn(async move {
-            // Best effort: the connection is closed in any case.
-            let _ = stream
-                .write_all(b"-ERR this node takes no peer connections\r\n")
-                .await;
-            let _ = stream.flush().await;
-        });
-    }
-}
 
 /// The part of the configuration that connections need.
 #[derive(Clone)]

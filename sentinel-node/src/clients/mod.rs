@@ -39,7 +39,7 @@ mod sockets;
 mod tests;
 mod thread;
 
-pub use context::{Context, Counters, NoPeers, Settings};
+pub use context::{Context, Counters, Settings};
 pub(crate) use listen::check_listeners;
 pub use listen::{ClientListeners, serve};
 pub use open_files::{OpenFiles, raise_open_files};

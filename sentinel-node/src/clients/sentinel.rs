@@ -107,7 +107,7 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
         R::Downtimes => downtime::all(&context.view.state.load(), context.clock.wall()),
         R::RaftStatus => replies::text_map(context.control.raft_status()),
         R::RaftAudit(count) => audit::latest(&context.view.state.load(), count),
-        R::RaftMembers => Frame::from(&members::description(&context.view)),
+        R::RaftMembers => members::reply(&context.view.cluster(), |at| context.view.resolver.announced(at)),
         R::Monitor(_)
         | R::Remove(_)
         | R::Failover { .. }

@@ -15,12 +15,21 @@ use tokio_util::sync::CancellationToken;
 
 use super::dispatch::{Action, dispatch};
 use super::session::Session;
-use super::{Context, NoPeers, Settings};
+use super::{Context, Settings};
 use crate::changes::control::{Answer, Control, ControlError, Write};
 use crate::clock::{Moment, SystemClock};
 use crate::config::Config;
+use crate::net::stream::Stream;
+use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
 use crate::views::view::NodeView;
+
+#[derive(Debug)]
+struct NoPeers;
+
+impl PeerAcceptor for NoPeers {
+    fn accept(&self, _: Stream, _: BytesMut, _: u32, _: String, _: Vec<Bytes>) {}
+}
 
 /// A stub that refuses every write. Dispatch defers writes, so it should never reach one.
 struct NoWrites;

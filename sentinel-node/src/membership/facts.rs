@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use raft_store::{Generation, RaftRole, RaftStatus};
 use sentinel_core::commit::State;
-use sentinel_core::membership::{Config, RaftFacts};
+use sentinel_core::membership::RaftFacts;
 use sentinel_proto::{HostPort, MasterName};
 
 use crate::views::view::NodeView;
@@ -39,13 +39,7 @@ pub(super) fn raft_facts(
         term: status.raft_term,
         last_entry: status.last_log_id(),
         committed: status.committed,
-        config: Config {
-            old: status.config.old.clone(),
-            new: status.config.new.clone(),
-            learners: status.config.learners.clone(),
-            index: status.config.index,
-            committed: status.config.committed,
-        },
+        config: status.config.clone(),
         unapplied_voters: status.unapplied_voters.clone(),
         enable_in_log: status.enable_in_log,
         dissolve_in_log: status.dissolve_in_log,

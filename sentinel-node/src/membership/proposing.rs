@@ -6,6 +6,7 @@ use futures::{StreamExt, stream};
 use raft_store::{Authority, Proposal, RaftHandle};
 use sentinel_core::commit::Command;
 use sentinel_core::commit::merge::MergeStep;
+use sentinel_core::commit::payload::Import;
 use sentinel_core::time::WallTime;
 
 use crate::deadlines::NO_MAJORITY;
@@ -52,7 +53,7 @@ async fn propose_one(raft: &RaftHandle, command: Command) -> bool {
 /// Fills in the timestamps, because the core has no wall clock.
 fn stamped(mut command: Command, now: WallTime) -> Command {
     match &mut command {
-        Command::Import { at, .. } | Command::AddReplicas { at, .. } => *at = now,
+        Command::Import(Import { at, .. }) | Command::AddReplicas { at, .. } => *at = now,
         Command::Merge(step) => match &mut **step {
             MergeStep::Master(merged) => merged.by.at = now,
             MergeStep::Lost(by, ..) | MergeStep::Done { by, .. } => by.at = now,

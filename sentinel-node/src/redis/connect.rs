@@ -4,12 +4,11 @@ use std::io;
 use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, ErrorKind, RedisConnectionInfo, RedisError};
+use redis::{AsyncConnectionConfig, RedisConnectionInfo};
 use sentinel_core::observe::monitor::{HandshakeStep, LinkFailure};
 use sentinel_proto::resp::Frame;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::error::Elapsed;
 
 use super::channel::{Channel, Relay, send};
 use super::link::LinkSettings;
@@ -80,27 +79,32 @@ impl Drop for Connection {
     }
 }
 
-/// Connects within `limit`, then authenticates and names the connection within `reply_timeout`. `purpose` ends the name.
+/// Like [`connect_pipelined`], for use with the `redis` crate.
 pub(super) async fn connect(
     settings: &LinkSettings,
     purpose: &str,
     limit: Duration,
 ) -> Result<Connection, Failure> {
-    let stream = dial(settings, limit).await?;
-    let prepare = async {
-        let stream = secure(settings, stream).await?;
-        let connection = handshake(settings, purpose, stream).await;
-        connection.map_err(|error| (classify(&error), without_arguments(error.to_string())))
-    };
-    tokio::time::timeout(settings.reply_timeout, prepare)
+    let (connection, _) = connect_pipelined(settings, purpose, limit).await?;
+    let peer_ip = connection.peer_ip();
+    // With these settings, the `redis` crate sends nothing of its own.
+    let info = RedisConnectionInfo::default().set_skip_set_lib_name();
+    let config = AsyncConnectionConfig::new().set_response_timeout(None);
+    let (commands, driver) = MultiplexedConnection::new_with_config(&info, connection.into_stream(), config)
         .await
-        .map_err(handshake_timed_out)?
+        .map_err(|error| (LinkFailure::Closed, error.to_string()))?;
+    Ok(Connection {
+        commands: Channel::Own(commands),
+        owner: Owner::Driver(tokio::spawn(driver)),
+        peer_ip,
+        prefetched: None,
+    })
 }
 
 /// A connection that bypasses the `redis` crate, with the `AUTH` error if the server is usable despite one.
 pub(super) type Connected = (PipelinedConnection, Option<String>);
 
-/// Like [`connect`], without the `redis` crate.
+/// Connects within `limit`, then authenticates and names the connection within `reply_timeout`. `purpose` ends the name.
 pub(super) async fn connect_pipelined(
     settings: &LinkSettings,
     purpose: &str,
@@ -109,11 +113,11 @@ pub(super) async fn connect_pipelined(
     let stream = dial(settings, limit).await?;
     let prepare = async {
         let stream = secure(settings, stream).await?;
-        handshake_pipelined(settings, purpose, PipelinedConnection::new(stream)).await
+        handshake(settings, purpose, PipelinedConnection::new(stream)).await
     };
     tokio::time::timeout(settings.reply_timeout, prepare)
         .await
-        .map_err(handshake_timed_out)?
+        .map_err(|_| (LinkFailure::HandshakeTimeout, "handshake timed out".to_owned()))?
 }
 
 async fn dial(settings: &LinkSettings, limit: Duration) -> Result<TcpStream, Failure> {
@@ -131,12 +135,8 @@ async fn secure(settings: &LinkSettings, stream: TcpStream) -> Result<Stream, Fa
     secured.map_err(|error| (LinkFailure::Protocol, error.to_string()))
 }
 
-fn handshake_timed_out(_: Elapsed) -> Failure {
-    (LinkFailure::HandshakeTimeout, "handshake timed out".to_owned())
-}
-
 /// Authenticates and names the connection. [`HandshakeStep`] decides which errors are fatal.
-async fn handshake_pipelined(
+async fn handshake(
     settings: &LinkSettings,
     purpose: &str,
     mut connection: PipelinedConnection,
@@ -191,75 +191,6 @@ fn has_no_users(error: &str) -> bool {
     error.contains("wrong number of arguments for 'auth' command")
 }
 
-/// Authenticates as in `handshake_pipelined`. Returns the server's error, which is harmless if the server needs no password.
-async fn log_in(
-    settings: &LinkSettings,
-    commands: &mut MultiplexedConnection,
-) -> Result<Option<RedisError>, RedisError> {
-    let Some(password) = &settings.password else {
-        return Ok(None);
-    };
-    let auth = || redis::cmd(settings.name("AUTH"));
-    let mut answer: Result<redis::Value, RedisError> = match &settings.user {
-        Some(user) => auth().arg(user).arg(password).query_async(commands).await,
-        None => auth().arg(password).query_async(commands).await,
-    };
-    if settings.user.is_some() && answer.as_ref().is_err_and(|e| has_no_users(&e.to_string())) {
-        answer = auth().arg(password).query_async(commands).await;
-    }
-    match answer {
-        Ok(redis::Value::Okay) => Ok(None),
-        Ok(_) => Err((ErrorKind::UnexpectedReturnType, "AUTH was not answered with OK").into()),
-        Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
-        // The peer is not a Redis server, or is not accepting clients.
-        Err(error)
-            if HandshakeStep::Auth
-                .failure(error.code(), &error.to_string())
-                .is_some() =>
-        {
-            Err(error)
-        }
-        Err(error) => Ok(Some(error)),
-    }
-}
-
-async fn handshake(settings: &LinkSettings, purpose: &str, stream: Stream) -> Result<Connection, RedisError> {
-    let peer_ip = stream.peer_addr().map(|end| end.ip());
-    let info = RedisConnectionInfo::default().set_skip_set_lib_name();
-    let config = AsyncConnectionConfig::new().set_response_timeout(None);
-    let (mut commands, driver) = MultiplexedConnection::new_with_config(&info, stream, config).await?;
-    let driver = tokio::spawn(driver);
-    let connection = Connection {
-        commands: Channel::Own(commands.clone()),
-        owner: Owner::Driver(driver),
-        peer_ip,
-        prefetched: None,
-    };
-    let refused = log_in(settings, &mut commands).await?;
-    // As in Redis Sentinel, a user that may not name its connection can still use it.
-    let name = format!("sentinel-{}-{purpose}", settings.short_id);
-    let named = redis::cmd(settings.name("CLIENT"))
-        .arg("SETNAME")
-        .arg(name)
-        .to_owned();
-    let answer: Result<redis::Value, RedisError> = named.query_async(&mut commands).await;
-    match answer {
-        Err(error) if error.is_io_error() || error.is_connection_dropped() => Err(error),
-        Err(error) if classify(&error) == LinkFailure::Auth && error.code() != Some("NOPERM") => {
-            Err(refused.unwrap_or(error))
-        }
-        // The peer is not a Redis server, or is not accepting clients.
-        Err(error)
-            if HandshakeStep::Name
-                .failure(error.code(), &error.to_string())
-                .is_some() =>
-        {
-            Err(error)
-        }
-        _ => Ok(connection),
-    }
-}
-
 fn not_connected(error: &io::Error) -> Failure {
     if let Some(remedy) = local_errors::remedy(error) {
         return (LinkFailure::OurFault, format!("{error}: {remedy}"));
@@ -270,19 +201,6 @@ fn not_connected(error: &io::Error) -> Failure {
         _ => LinkFailure::Unreachable,
     };
     (failure, error.to_string())
-}
-
-/// Why an established connection failed.
-pub(super) fn classify(error: &RedisError) -> LinkFailure {
-    if matches!(error.kind(), ErrorKind::AuthenticationFailed)
-        || matches!(error.code(), Some("NOAUTH" | "WRONGPASS" | "NOPERM"))
-    {
-        LinkFailure::Auth
-    } else if error.is_io_error() || error.is_connection_dropped() {
-        LinkFailure::Closed
-    } else {
-        LinkFailure::Protocol
-    }
 }
 
 #[test]

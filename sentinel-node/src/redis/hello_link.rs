@@ -2,35 +2,25 @@
 //!
 //! After subscribing it sends only an occasional PING, to detect a connection that died silently.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use sentinel_proto::hello::HELLO_CHANNEL;
-use sentinel_proto::resp::{Frame, FrameDecoder, Limits, Protocol};
 use sentinel_proto::{HostPort, MasterName};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Handle;
 use tokio::task::AbortHandle;
 
+use super::connect::connect_pipelined;
 use super::hello::{HelloEvent, HelloSink, ReceivedHello, payload};
 use super::link::LinkSettings;
+use super::pipeline::Incoming;
+use super::reply::frame_error;
 use crate::deadlines::HELLO_SILENCE;
-use crate::net::stream::Stream;
 
 /// Pause between two attempts.
 const RETRY: Duration = Duration::from_secs(2);
 /// The pause after a permission error, which is unlikely to clear soon. Each attempt adds to the server's ACL LOG.
 const RETRY_REFUSED: Duration = Duration::from_secs(60);
-/// A hello has some two hundred bytes.
-const LIMITS: Limits = Limits {
-    max_args: 16,
-    max_bulk_bytes: 64 * 1024,
-    max_inline_bytes: 64 * 1024,
-    max_depth: 2,
-    max_total: 128 * 1024,
-};
 
 /// A running listener; ends when dropped.
 #[derive(Debug)]
@@ -60,10 +50,10 @@ impl HelloLink {
             };
             loop {
                 let error = listen(&own_settings, on_hello, &mut failing).await;
-                let is_refused = error.to_string().starts_with("NOPERM");
+                let is_refused = error.starts_with("NOPERM");
                 // Report only the first of consecutive failures.
                 if !std::mem::replace(&mut failing, true) {
-                    failed(&error.to_string());
+                    failed(&error);
                 }
                 tokio::time::sleep(if is_refused { RETRY_REFUSED } else { RETRY }).await;
             }
@@ -97,87 +87,39 @@ impl Drop for HelloLink {
 pub type OnFailure = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Runs until the connection ends, and returns the reason.
-async fn listen(settings: &LinkSettings, on_hello: impl Fn(String), failing: &mut bool) -> io::Error {
-    let connected = tokio::time::timeout(settings.reply_timeout, subscribe(settings)).await;
-    let mut stream = match connected {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return error,
-        Err(_) => return io::ErrorKind::TimedOut.into(),
+async fn listen(settings: &LinkSettings, on_hello: impl Fn(String), failing: &mut bool) -> String {
+    let mut connection = match connect_pipelined(settings, "pubsub", settings.reply_timeout).await {
+        Ok((connection, _)) => connection,
+        Err((_, why)) => return why,
     };
-    let (mut decoder, mut buffer, mut ping_sent) =
-        (FrameDecoder::new(LIMITS), BytesMut::with_capacity(1024), false);
+    connection.queue(&[settings.name("SUBSCRIBE"), HELLO_CHANNEL]);
+    let mut ping_sent = false;
     loop {
-        match decoder.decode(&mut buffer) {
-            Ok(Some(Frame::Error(text))) => {
-                return io::Error::other(String::from_utf8_lossy(&text).into_owned());
-            }
-            Ok(Some(frame)) => {
-                *failing = false;
-                if let Some(payload) = payload(&frame) {
-                    on_hello(payload);
-                }
-                continue;
-            }
-            Ok(None) => {}
-            Err(error) => return io::Error::other(error.to_string()),
-        }
-        match tokio::time::timeout(HELLO_SILENCE, stream.read_buf(&mut buffer)).await {
-            Ok(Ok(0)) => return io::ErrorKind::UnexpectedEof.into(),
-            Ok(Ok(_)) => ping_sent = false,
-            Ok(Err(error)) => return error,
-            Err(_) if ping_sent => return io::ErrorKind::TimedOut.into(),
+        let hello = match tokio::time::timeout(HELLO_SILENCE, connection.next()).await {
+            Ok(Ok(Incoming::Hello(hello))) => Some(hello),
+            Ok(Ok(Incoming::Reply(frame) | Incoming::Push(frame))) => match frame_error(&frame) {
+                Some(error) => return error,
+                None => payload(&frame),
+            },
+            Ok(Err((_, why))) => return why,
+            Err(_) if ping_sent => return "timed out".to_owned(),
             Err(_) => {
                 ping_sent = true;
-                if let Err(error) = stream.write_all(&encoded(&[settings.name("PING")])).await {
-                    return error;
-                }
+                connection.queue(&[settings.name("PING")]);
+                continue;
             }
-        }
+        };
+        (*failing, ping_sent) = (false, false);
+        hello.into_iter().for_each(&on_hello);
     }
-}
-
-async fn subscribe(settings: &LinkSettings) -> io::Result<Stream> {
-    let LinkSettings {
-        address, outgoing, ..
-    } = settings;
-    let stream = outgoing.tcp(&address.host, address.port).await?;
-    let mut stream = outgoing.secure(stream).await?;
-    let name = format!("sentinel-{}-pubsub", settings.short_id);
-    if let Some(password) = &settings.password {
-        let mut words = vec![settings.name("AUTH")];
-        words.extend(settings.user.as_deref());
-        words.push(password);
-        stream.write_all(&encoded(&words)).await?;
-        expect_reply(&mut stream).await?;
-    }
-    stream
-        .write_all(&encoded(&[settings.name("CLIENT"), "SETNAME", &name]))
-        .await?;
-    // A user that may not name its connection can still subscribe.
-    let _ = expect_reply(&mut stream).await?;
-    stream
-        .write_all(&encoded(&[settings.name("SUBSCRIBE"), HELLO_CHANNEL]))
-        .await?;
-    Ok(stream)
-}
-
-/// Reads one line byte by byte, so that it consumes nothing of the next reply.
-async fn expect_reply(stream: &mut Stream) -> io::Result<String> {
-    let mut line = Vec::new();
-    while !line.ends_with(b"\n") && line.len() < LIMITS.max_inline_bytes {
-        line.push(stream.read_u8().await?);
-    }
-    Ok(String::from_utf8_lossy(&line).into_owned())
-}
-
-fn encoded(words: &[&str]) -> bytes::Bytes {
-    Frame::command(words).to_bytes(Protocol::Resp2)
 }
 
 #[cfg(test)]
 mod tests {
     use sentinel_core::commit::GroupOptions;
     use sentinel_proto::SentinelId;
+    use sentinel_proto::resp::{Frame, Protocol};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
     use tokio::sync::mpsc;
 

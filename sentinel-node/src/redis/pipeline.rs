@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Buf as _, BytesMut};
 use sentinel_core::observe::monitor::LinkFailure;
 use sentinel_proto::resp::{Frame, FrameDecoder, Limits, ProtocolError, encode_command};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
@@ -36,7 +36,6 @@ thread_local! {
     static READ: RefCell<[u8; READ_BYTES]> = const { RefCell::new([0; READ_BYTES]) };
 }
 
-const PONG: &[u8] = b"+PONG\r\n";
 /// The prefix of a push message on the hello channel.
 const HELLO_PREFIX: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 /// The maximum size of a length field, including its CRLF.
@@ -83,6 +82,11 @@ impl PipelinedConnection {
             output: BytesMut::new(),
             unflushed: false,
         }
+    }
+
+    /// Hands the connection to another reader. No command may be outstanding.
+    pub(super) fn into_stream(self) -> Stream {
+        self.stream
     }
 
     /// The server's end of the connection.
@@ -143,18 +147,11 @@ impl PipelinedConnection {
             if self.incoming.bytes.is_empty() {
                 self.incoming.bytes = BytesMut::new();
             }
-            match ready!(self.poll_read(cx)) {
-                Ok(true) => {
-                    return Poll::Ready(Ok(Incoming::Reply(Frame::Simple(Bytes::from_static(b"PONG")))));
-                }
-                Ok(false) => {}
-                Err(error) => return Poll::Ready(Err(closed(error))),
-            }
+            ready!(self.poll_read(cx)).map_err(closed)?;
         }
     }
 
-    /// Returns whether it consumed a leading PONG. That is the most common reply, so it is not copied.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         READ.with_borrow_mut(|buffer| {
             let mut buffer = ReadBuf::new(buffer);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
@@ -162,11 +159,8 @@ impl PipelinedConnection {
             if read.is_empty() {
                 return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
             }
-            let after_pong = read
-                .strip_prefix(PONG)
-                .filter(|_| self.incoming.is_between_values());
-            self.incoming.bytes.extend_from_slice(after_pong.unwrap_or(read));
-            Poll::Ready(Ok(after_pong.is_some()))
+            self.incoming.bytes.extend_from_slice(read);
+            Poll::Ready(Ok(()))
         })
     }
 
@@ -189,10 +183,6 @@ impl PipelinedConnection {
 }
 
 impl Inbox {
-    fn is_between_values(&self) -> bool {
-        self.bytes.is_empty() && self.partial.is_none() && self.skip == 0
-    }
-
     fn take(&mut self) -> Result<Option<Incoming>, ProtocolError> {
         loop {
             let dropped = self.skip.min(self.bytes.len());

@@ -76,8 +76,6 @@ enum Sent {
 struct Session {
     generation: u64,
     settings: Arc<LinkSettings>,
-    /// Whether any command is renamed. Copied here, because reading the settings would cost each probe a cache miss.
-    has_renamed: bool,
     connection: PipelinedConnection,
     unanswered: VecDeque<Sent>,
     /// The reply to PING, kept until the reply to ROLE arrives.
@@ -454,7 +452,6 @@ impl Session {
                 .peer_ip()
                 .filter(|_| settings.address.ip().is_none())
                 .map(|ip| Box::new((ip, 0))),
-            has_renamed: !settings.renamed.is_empty(),
             settings,
             connection,
             unanswered: VecDeque::new(),
@@ -506,18 +503,14 @@ impl Session {
                 .resolver()
                 .keep_fresh(&self.settings.address.host, *probes < NEW_FOR_PROBES);
         }
-        self.queue_simple(Sent::Ping { with_role }, "PING", b"*1\r\n$4\r\nPING\r\n");
+        self.queue_simple(Sent::Ping { with_role }, "PING");
         if with_role {
-            self.queue_simple(Sent::Role, "ROLE", b"*1\r\n$4\r\nROLE\r\n");
+            self.queue_simple(Sent::Role, "ROLE");
         }
     }
 
-    /// `usual` is the encoded command, for use when no command is renamed.
-    fn queue_simple(&mut self, kind: Sent, command: &str, usual: &[u8]) {
-        match self.has_renamed {
-            true => self.connection.queue(&[self.settings.name(command)]),
-            false => self.connection.queue_encoded(usual),
-        }
+    fn queue_simple(&mut self, kind: Sent, command: &str) {
+        self.connection.queue(&[self.settings.name(command)]);
         self.unanswered.push_back(kind);
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sentinel_core::commit::payload::{Choose, OpenFailover};
 use sentinel_core::commit::{Command, GroupOptions, PlanCause, State, apply};
 use sentinel_proto::event::{EventName, InstanceRef};
 use sentinel_proto::{HostPort, MasterName, NodeId, SentinelId, WallTime};
@@ -97,7 +98,7 @@ fn deployed() -> State {
 
 /// The commands of a failover to 6380 by this node.
 fn failover() -> [Command; 3] {
-    let open = Command::OpenFailover {
+    let open = Command::OpenFailover(OpenFailover {
         master: m(),
         config_epoch: 0,
         failover_epoch: 1,
@@ -107,8 +108,8 @@ fn failover() -> [Command; 3] {
         choice: None,
         earlier_steps: Vec::new(),
         at: WallTime(2),
-    };
-    let choose = Command::Choose {
+    });
+    let choose = Command::Choose(Choose {
         master: m(),
         failover_epoch: 1,
         leader_generation: 1,
@@ -116,7 +117,7 @@ fn failover() -> [Command; 3] {
         failed: None,
         refused: Vec::new(),
         at: WallTime(2),
-    };
+    });
     let switch = Command::Switch {
         master: m(),
         failover_epoch: 1,

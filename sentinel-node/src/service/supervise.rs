@@ -9,7 +9,7 @@
 
 use std::ffi::{OsStr, OsString};
 use std::os::fd::BorrowedFd;
-#[cfg(target_os = "linux")]
+
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -147,7 +147,6 @@ fn notify(socket: &OsStr, text: &[u8]) -> std::io::Result<()> {
 /// Sends one datagram. A leading `@` denotes an abstract socket name, which the `sd-notify` crate does not support.
 fn notify_with(socket: &OsStr, text: &[u8], descriptors: &[BorrowedFd<'_>]) -> std::io::Result<()> {
     let address = match socket.as_bytes() {
-        #[cfg(target_os = "linux")]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
         _ => SocketAddr::from_pathname(socket)?,
     };

@@ -6,6 +6,7 @@
 //!
 //! References: server.c `expandProcTitleTemplate`, `redisSetProcTitle`.
 
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
@@ -31,15 +32,11 @@ pub fn reexec_with_title(config: &Config) {
 /// The path that this process was started with. The kernel names a process after it, and `pgrep` and monitors look for that name.
 pub(crate) fn program() -> std::io::Result<std::path::PathBuf> {
     let resolved = std::env::current_exe()?;
-    #[cfg(target_os = "linux")]
-    {
-        use std::os::unix::ffi::OsStrExt as _;
-        let started = std::path::Path::new(std::ffi::OsStr::from_bytes(
-            rustix::param::linux_execfn().to_bytes(),
-        ));
-        if started.canonicalize().is_ok_and(|path| path == resolved) {
-            return std::path::absolute(started);
-        }
+    let started = std::path::Path::new(std::ffi::OsStr::from_bytes(
+        rustix::param::linux_execfn().to_bytes(),
+    ));
+    if started.canonicalize().is_ok_and(|path| path == resolved) {
+        return std::path::absolute(started);
     }
     Ok(resolved)
 }

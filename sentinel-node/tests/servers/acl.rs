@@ -1,10 +1,10 @@
 //! Tests ACLs over TCP: the effect of rule changes on open connections, the ACL file, and the documented discovery user.
 #![allow(
-    missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     unreachable_pub,
-    dead_code
+    dead_code,
+    reason = "a test fails by panicking"
 )]
 
 use crate::server_support::{Client, Server, at, eventually, start};

@@ -1,11 +1,11 @@
 //! Tests the admin API over HTTP, and the subcommands that call it, against a node with fixed snapshots.
 //! `server.writes` records requested changes as text, and `freshness.end()` simulates the loss of the Raft majority.
 #![allow(
-    missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     unreachable_pub,
-    dead_code
+    dead_code,
+    reason = "a test fails by panicking"
 )]
 
 mod changes;
@@ -410,9 +410,9 @@ async fn cluster_state_appears_in_members_metrics_and_readiness() {
     assert_eq!(cluster["names"][0]["settled"], true);
 
     let mut snapshot = members();
-    snapshot.masters[0].suspended_for = Some(0xaa);
+    snapshot.masters[0].suspended_for = Some(0xaa.into());
     snapshot.masters[0].reason = Some("another group acts on it: SENTINEL RAFT RESUME m".to_owned());
-    snapshot.masters[0].redis_sentinel = 2;
+    snapshot.masters[0].redis_sentinels = 2;
     snapshot.members[2].role = Role::Expected;
     server.view.members.store(Arc::new(snapshot));
     let (status, body) = http(address, "GET /readyz", "").await;

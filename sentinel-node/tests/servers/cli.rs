@@ -1,5 +1,4 @@
 //! Tests the binary's arguments, its startup errors and `check-config`.
-#![allow(missing_docs, clippy::unwrap_used, clippy::expect_used)]
 
 use std::process::{Command, Output};
 

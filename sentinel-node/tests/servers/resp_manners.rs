@@ -1,10 +1,10 @@
 //! Tests connection handling on the client port: pauses, buffer limits, idle timeouts, renamed commands and counters.
 #![allow(
-    missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     unreachable_pub,
-    dead_code
+    dead_code,
+    reason = "a test fails by panicking"
 )]
 
 use std::sync::atomic::Ordering;

@@ -1,11 +1,11 @@
 //! Tests the RESP server over TCP: reply formats, reply order, and isolation from hostile or slow clients.
 //! `server.writes` records requested changes as text, and `freshness.end()` simulates the loss of the Raft majority.
 #![allow(
-    missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     unreachable_pub,
-    dead_code
+    dead_code,
+    reason = "a test fails by panicking"
 )]
 
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use std::sync::atomic::Ordering;
 use crate::server_support::{Client, Server, at, eventually, healthy, name, start, state};
 use bytes::Bytes;
 use rand::{Rng as _, SeedableRng as _};
+use sentinel_core::commit::payload::OpenFailover;
 use sentinel_core::commit::{Command, Outcome, PlanCause, State, apply};
 use sentinel_core::decide::groups::Executing;
 use sentinel_core::time::{MonoTime, WallTime};
@@ -700,7 +701,7 @@ async fn only_the_failover_leader_flags_the_promoted_replica() {
     let mut client = Client::connect(&server).await;
     for (failover_leader, expected) in [(1, "slave,promoted"), (2, "slave")] {
         let mut next = State::clone(&state(2, 6379));
-        let open = Command::OpenFailover {
+        let open = Command::OpenFailover(OpenFailover {
             master: name("m"),
             config_epoch: 0,
             failover_epoch: 1,
@@ -710,7 +711,7 @@ async fn only_the_failover_leader_flags_the_promoted_replica() {
             earlier_steps: Vec::new(),
             choice: Some((at(6381), Vec::new())),
             at: WallTime(1),
-        };
+        });
         assert_eq!(apply(&mut next, 3, &open).0, Outcome::Done);
         server.view.state.store(Arc::new(next));
         let Frame::Array(replicas) = client.ask("SENTINEL REPLICAS m").await else {

@@ -118,7 +118,7 @@ pub fn members() -> ClusterSnapshot {
             name: name("m"),
             enabled: true,
             suspended_for: None,
-            redis_sentinel: 0,
+            redis_sentinels: 0,
             reason: None,
         }],
         failures_tolerated: 1,

@@ -31,6 +31,4 @@ pub use instance::{
 };
 
 #[cfg(test)]
-mod members_tests;
-#[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use sentinel_core::commit::payload::Conclude;
 use sentinel_core::commit::{Command, Conclusion, PlanOutcome};
 use sentinel_core::decide::groups::GroupsEffect;
 use sentinel_core::observe::monitor::MonitorEffect;
@@ -128,12 +129,12 @@ impl DataCoverage {
             return self.note("entry: rejected");
         }
         self.note(match &entry.command {
-            Command::OpenFailover { .. } => "entry: open",
-            Command::Choose { .. } => "entry: choose",
+            Command::OpenFailover(_) => "entry: open",
+            Command::Choose(_) => "entry: choose",
             Command::Switch { .. } => "entry: switch",
             Command::Reassign { .. } => "entry: reassign",
             Command::Close { outcome, .. } => closed(outcome),
-            Command::Conclude { conclusion, .. } => match conclusion {
+            Command::Conclude(Conclude { conclusion, .. }) => match conclusion {
                 Conclusion::Switch { .. } | Conclusion::SwitchTo { .. } => "entry: switch",
                 Conclusion::Close { outcome, .. } => closed(outcome),
             },

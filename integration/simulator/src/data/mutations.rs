@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sentinel_core::commit::payload::{Conclude, OpenFailover};
 use sentinel_core::commit::{Command, GroupOptions};
 use sentinel_core::model::instance::InstanceFacts;
 use sentinel_core::operation::{Guard, Operation, OperationResult};
@@ -146,23 +147,23 @@ impl World {
         match (self.mutant, command, plan) {
             (
                 Some(DataMutant::GenerationUnread),
-                Command::Conclude {
+                Command::Conclude(Conclude {
                     master,
                     failover_epoch,
                     conclusion,
                     at,
                     ..
-                },
+                }),
                 Some(plan),
-            ) if plan.failover_epoch == failover_epoch => Some(Command::Conclude {
+            ) if plan.failover_epoch == failover_epoch => Some(Command::Conclude(Conclude {
                 master,
                 failover_epoch,
                 leader_generation: plan.leader_generation,
                 conclusion,
                 at,
-            }),
+            })),
             (Some(DataMutant::NoReasons), mut command, _) => {
-                if let Command::OpenFailover { evidence, .. } = &mut command {
+                if let Command::OpenFailover(OpenFailover { evidence, .. }) = &mut command {
                     evidence.clear();
                 }
                 Some(command)
@@ -184,7 +185,7 @@ impl World {
                         .for_each(|change| change.apply_to(&mut Arc::make_mut(group).options));
                 }
             }
-            (Some(DataMutant::FailoversForgotten), Command::Conclude { .. }) => {
+            (Some(DataMutant::FailoversForgotten), Command::Conclude(_)) => {
                 if let Some(group) = Arc::make_mut(state).groups.get_mut(&self.master) {
                     Arc::make_mut(group).history.clear();
                 }

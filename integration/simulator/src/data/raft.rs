@@ -46,7 +46,7 @@ fn variant_name(command: &Command) -> String {
 impl World {
     pub(crate) fn propose(&mut self, node: usize, by: Option<Proposer>, command: Command) {
         self.trace_line(|| {
-            let opens = matches!(command, Command::OpenFailover { .. } | Command::Choose { .. });
+            let opens = matches!(command, Command::OpenFailover(_) | Command::Choose(_));
             let why = if opens { self.explain(node) } else { String::new() };
             format!("n{node} proposes {} {why}", variant_name(&command))
         });

@@ -3,12 +3,13 @@
 //! Source: docs/dev/MEMBERSHIP.md, R12.
 
 use sentinel_core::commit::Command;
+use sentinel_core::commit::payload::Import;
 
 use crate::raft_log::Payload;
 use crate::raft_model::Applied;
 
 pub(super) fn applied(applied: &Applied) -> Result<(), String> {
-    let Payload::Command(Command::Import { master, .. } | Command::CorrectAddress { master, .. }) =
+    let Payload::Command(Command::Import(Import { master, .. }) | Command::CorrectAddress { master, .. }) =
         &applied.entry.payload
     else {
         return Ok(());

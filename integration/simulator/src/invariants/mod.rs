@@ -17,6 +17,7 @@ pub(crate) mod succession;
 use std::collections::BTreeMap;
 
 use sentinel_core::commit::merge::MergeStep;
+use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Command, Outcome, Rejection};
 use sentinel_proto::types::{MasterName, NodeId};
 
@@ -183,7 +184,7 @@ fn count(applied: &Applied, coverage: &mut Coverage) {
         (Command::Suspend { .. }, None) => coverage.note("suspend applied"),
         (Command::Merge(step), None) => merge_notes(step).for_each(|note| coverage.note(note)),
         (Command::CorrectAddress { .. }, None) => coverage.note("claim applied"),
-        (Command::Import { master, .. }, None) => {
+        (Command::Import(Import { master, .. }), None) => {
             let address = |state: &sentinel_core::commit::State| {
                 state.groups.get(master).map(|group| group.address.clone())
             };

@@ -29,7 +29,7 @@ impl Precedence {
             return Ok(());
         };
         let (other, enabled_there) = match command {
-            Command::Suspend { other, .. } => (*other, false),
+            Command::Suspend { other, .. } => (u64::from(*other), false),
             // A forming cluster may dissolve into one that has enabled failover, whatever their ranks.
             Command::Dissolve { into } => (*into, enabled.contains_key(into)),
             _ => return Ok(()),

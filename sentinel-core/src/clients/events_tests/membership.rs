@@ -106,7 +106,7 @@ fn enabling_and_suspending_failover_publishes_events() {
     t.apply(&Command::EnableFailover { master: second() })
         .apply(&Command::Suspend {
             master: second(),
-            other: 0xdef,
+            other: 0xdef.into(),
         })
         .apply(&Command::Resume { master: second() });
     let golden = "* +settled second 0000000000000abc

@@ -6,6 +6,7 @@ use super::GroupView;
 use super::restart::{Verdict, may_have_lost_data, verdict};
 use super::unrelated::{MAX_CLOCK_SKEW_MS, has_foreign_data, is_unrelated};
 use crate::model::history::{Branch, Record};
+use crate::model::instance::ReportedRole;
 use crate::model::instance::{ServerSnapshot, Start};
 
 /// How often offsets are recorded while clients write.
@@ -46,7 +47,12 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
         .servers()
         .filter(|server| *server == master || view.is_streaming(server));
     let records = in_sync.filter_map(|server| {
-        let record = record(view, view.snapshot(server)?, server == master);
+        let role = if server == master {
+            ReportedRole::Master
+        } else {
+            ReportedRole::Replica
+        };
+        let record = record(view, view.snapshot(server)?, role);
         let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
         is_new.then(|| (server.clone(), record))
     });
@@ -92,8 +98,8 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
     chain.beyond(&view.group.lineage.chain)
 }
 
-/// The record of the master, or of a replica that is in sync.
-pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, was_master: bool) -> Record {
+/// The record of the master, or of a replica that is in sync. `role` is its role in the log, which the snapshot may not show yet.
+pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, role: ReportedRole) -> Record {
     // Another sentinel may have seen this process save.
     let saved = |record: &Record| record.run_id == snapshot.run_id && record.persists && !record.has_aof;
     Record {
@@ -105,7 +111,7 @@ pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, was_master
             || snapshot.memory.has_saved
             || view.group.lineage.servers.values().any(saved),
         has_aof: snapshot.has_aof,
-        was_master,
+        was_master: role == ReportedRole::Master,
         config_file: snapshot.config_file.clone(),
         executable: snapshot.executable.clone(),
         seen: timestamp(view),

@@ -4,7 +4,7 @@
 //! A failover chooses by the receipts of parked servers. The same choice made from the monitors' reports is a forecast: it
 //! decides whether a failover is worth opening, and is what `why` shows.
 //!
-//! `ledger.released(&servers, false)` is the ledger without its sync replicas, with the floor raised to cover what they may have
+//! `ledger.released(&servers)` is the ledger without its sync replicas, with the floor raised to cover what they may have
 //! confirmed. The `false` means that the master's unconfirmed writes need not be kept.
 
 use std::cmp::Reverse;
@@ -73,7 +73,7 @@ pub(crate) fn can_restore_master(view: &GroupView<'_>, ledger: &Ledger) -> bool 
     let (servers, master) = (reported(view), &view.group.address);
     is_deposed(view, ledger)
         && ledger
-            .released(&servers, false)
+            .released(&servers)
             .is_ok_and(|released| best(view, &released, &servers, false, |server| server == master).is_ok())
 }
 
@@ -195,13 +195,9 @@ pub(crate) fn forecast(view: &GroupView<'_>, ledger: &Ledger) -> Result<HostPort
     let servers = reported(view);
     // Promoting a failing master again would not help.
     let is_pointless = |server: &HostPort| *server == view.group.address && is_serving(view, ledger);
-    best(
-        view,
-        &ledger.released(&servers, false)?,
-        &servers,
-        false,
-        |server| exclusion(view, &servers, server).is_none() && !is_pointless(server),
-    )
+    best(view, &ledger.released(&servers)?, &servers, false, |server| {
+        exclusion(view, &servers, server).is_none() && !is_pointless(server)
+    })
 }
 
 pub(super) fn selection(view: &GroupView<'_>, ledger: &Ledger) -> Selection {
@@ -243,7 +239,7 @@ pub(crate) fn requested(
         }
         _ => {}
     }
-    let released = ledger.released(&servers, false).map_err(NoChoice::Unproven)?;
+    let released = ledger.released(&servers).map_err(NoChoice::Unproven)?;
     let allowed = |server: &HostPort| match &requested.target {
         Some(target) => server == target,
         None => exclusion(view, &servers, server).is_none() && !(is_planned && server == master),

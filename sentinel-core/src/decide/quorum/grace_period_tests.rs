@@ -90,7 +90,7 @@ impl World {
     fn is_opened(&self) -> bool {
         self.proposals()
             .iter()
-            .any(|c| matches!(c, Command::OpenFailover { .. }))
+            .any(|c| matches!(c, Command::OpenFailover(_)))
     }
 }
 

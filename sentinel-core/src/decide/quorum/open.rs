@@ -13,6 +13,7 @@ use super::connecting_replicas::{is_attaching, is_connecting, is_resuming};
 use super::evaluate::set_delay;
 use super::reporting::{announce, evidence};
 use crate::commit::disabled::disabled_reason;
+use crate::commit::payload::OpenFailover;
 use crate::commit::{Command, Group, Phase, PlanCause, RefusalReason, State};
 use crate::decide::data::GroupView;
 use crate::decide::data::protection::promoted_by_redis_sentinel;
@@ -57,8 +58,10 @@ pub(crate) fn consider(
     let Some(odown_since) = observations.odown.since() else {
         return;
     };
-    if let Some(delay) = blocker {
-        return set_delay(observations, delay, name, effects);
+    match blocker {
+        Some(Blocker::OpenPlan) => return set_delay(observations, None, name, effects),
+        Some(Blocker::Delay(delay)) => return set_delay(observations, Some(delay), name, effects),
+        None => {}
     }
     if !leads && observations.delay.as_ref().is_some_and(is_blocker) {
         set_delay(observations, None, name, effects);
@@ -87,7 +90,7 @@ pub(crate) fn consider(
         observations.own_plan.opened_with =
             Some((failover_epoch, Candidate::of(replica, &observations.instances)));
     }
-    let command = Command::OpenFailover {
+    let command = Command::OpenFailover(OpenFailover {
         master: name.clone(),
         config_epoch: group.config_epoch,
         failover_epoch,
@@ -100,7 +103,7 @@ pub(crate) fn consider(
         earlier_steps: observations.odown.steps(),
         choice: selection.and_then(|selection| observations.plan_choice(group, selection)),
         at: wall,
-    };
+    });
     core.proposed_epoch = failover_epoch;
     observations.own_plan.proposed = Some(failover_epoch);
     observations.propose(name, command, now, effects);
@@ -113,8 +116,13 @@ fn is_blocker(delay: &Delay) -> bool {
     )
 }
 
-/// What rules out a new failover regardless of the replicas. `Some(None)` means that one is already open, which is not a delay.
-fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Option<Delay>> {
+/// What rules out a new failover regardless of the replicas.
+enum Blocker {
+    OpenPlan,
+    Delay(Delay),
+}
+
+fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) -> Option<Blocker> {
     // Under `durability sync`, only a plan can make a restarted master serve again.
     let restores = || {
         group
@@ -126,13 +134,13 @@ fn blocker(core: &GroupsCore, group: &Group, (now, wall): (MonoTime, WallTime)) 
             })
     };
     match disabled_reason(&core.state, &group.name) {
-        Some(why) => Some(Some(Delay::NotEnabled(why))),
-        None if group.plan.is_some() => Some(None),
-        None if !group.options.auto_failover && !restores() => Some(Some(Delay::Manual)),
+        Some(why) => Some(Blocker::Delay(Delay::NotEnabled(why))),
+        None if group.plan.is_some() => Some(Blocker::OpenPlan),
+        None if !group.options.auto_failover && !restores() => Some(Blocker::Delay(Delay::Manual)),
         None if group.downtime(&group.address, wall).is_some() && !restores() => {
-            Some(Some(Delay::MasterInDowntime))
+            Some(Blocker::Delay(Delay::MasterInDowntime))
         }
-        None => (!core.has_majority).then_some(Some(Delay::NoMajority)),
+        None => (!core.has_majority).then_some(Blocker::Delay(Delay::NoMajority)),
     }
 }
 

@@ -26,8 +26,10 @@ pub(super) fn decide(
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    let Some(run_id) = wanted(group, observations, now, wall) else {
-        return;
+    let run_id = match wanted(group, observations, now, wall) {
+        Wanted::Parked(run_id) => Some(run_id),
+        Wanted::Released => None,
+        Wanted::Unchanged => return,
     };
     if run_id == group.lineage.parked || observations.proposing.busy_until(now).is_some() {
         return;
@@ -41,22 +43,26 @@ pub(super) fn decide(
     observations.propose(name, command, now, effects);
 }
 
-/// `Some(Some(run_id))` parks that process, `Some(None)` releases the master, and `None` changes nothing.
-fn wanted(
-    group: &Group,
-    observations: &GroupObservations,
-    now: MonoTime,
-    wall: WallTime,
-) -> Option<Option<SmolStr>> {
+/// What should become of the master.
+enum Wanted {
+    /// The process with this `run_id` is parked.
+    Parked(SmolStr),
+    Released,
+    Unchanged,
+}
+
+fn wanted(group: &Group, observations: &GroupObservations, now: MonoTime, wall: WallTime) -> Wanted {
     let view = observations.view(group, now, wall);
-    let run_id = &view.snapshot(&group.address)?.run_id;
+    let Some(master) = view.snapshot(&group.address) else {
+        return Wanted::Unchanged;
+    };
     match verdict(&view) {
-        Some(Verdict::Park) => Some(Some(run_id.clone())),
+        Some(Verdict::Park) => Wanted::Parked(master.run_id.clone()),
         // Writes that the master accepts while the failover waits for unreachable servers would be lost.
         Some(Verdict::Stale) if group.options.data_park && observations.awaits_others(group, now, wall) => {
-            Some(Some(run_id.clone()))
+            Wanted::Parked(master.run_id.clone())
         }
-        Some(Verdict::Stale | Verdict::Wait | Verdict::Usurper | Verdict::Unrelated) => None,
-        Some(Verdict::Keep | Verdict::WrongRole) | None => Some(None),
+        Some(Verdict::Stale | Verdict::Wait | Verdict::Usurper | Verdict::Unrelated) => Wanted::Unchanged,
+        Some(Verdict::Keep | Verdict::WrongRole) | None => Wanted::Released,
     }
 }

@@ -3,6 +3,7 @@
 use super::*;
 use crate::commit::Group;
 use crate::commit::disabled::DisabledReason;
+use crate::commit::payload::OpenFailover;
 use crate::commit::{Membership, Outcome, PlanCause, Rejection};
 use crate::fixture::{every_membership, monitored_by};
 
@@ -32,7 +33,7 @@ impl World {
 
     fn opened(&self) -> Vec<&Command> {
         let mut all = self.proposals();
-        all.retain(|c| matches!(c, Command::OpenFailover { .. }));
+        all.retain(|c| matches!(c, Command::OpenFailover(_)));
         all
     }
 }
@@ -58,12 +59,12 @@ fn exhaustive_a_failover_opens_only_if_enabled_and_its_leader_monitors_the_maste
             );
             for command in world.opened() {
                 opened += 1;
-                let Command::OpenFailover {
+                let Command::OpenFailover(OpenFailover {
                     failover_leader,
                     evidence,
                     cause: PlanCause::ObjectivelyDown { agreeing, .. },
                     ..
-                } = command
+                }) = command
                 else {
                     panic!("{command:?}");
                 };
@@ -121,11 +122,11 @@ fn a_non_monitoring_raft_leader_delegates_to_the_sentinel_with_most_candidates()
     assert!(
         matches!(
             world.opened()[..],
-            [Command::OpenFailover {
+            [Command::OpenFailover(OpenFailover {
                 failover_leader: NodeId(3),
                 choice: None,
                 ..
-            }]
+            })]
         ),
         "{:?}",
         world.opened()
@@ -211,7 +212,7 @@ fn enabling_failover_clears_the_delay_and_fails_over_a_down_master() {
     apply(&mut world.state, 7, &open);
     let suspend = Command::Suspend {
         master: name(),
-        other: 9,
+        other: 9.into(),
     };
     apply(&mut world.state, 8, &suspend);
     world.adopt();

@@ -3,7 +3,7 @@
 use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
-use crate::commit::{Command, FOR_MERGE, Group, Positions};
+use crate::commit::{Command, Group, Positions, Suspension};
 use crate::decide::data::recording::{Unrecorded, differs, forks, timestamp, unrecorded};
 use crate::decide::groups::{GroupObservations, GroupsCore, GroupsEffect};
 use crate::model::history::Record;
@@ -90,7 +90,7 @@ pub(super) fn record(
 
 fn may_record(core: &GroupsCore, name: &MasterName, group: &Group) -> bool {
     // In a merge, a new record would make a restarted old master look as if it had served.
-    let is_merging = core.state.membership.suspended.get(name) == Some(&FOR_MERGE);
+    let is_merging = core.state.membership.suspended.get(name) == Some(&Suspension::Merging);
     core.is_recorder(name) && !group.is_replacing_master() && !is_merging
 }
 

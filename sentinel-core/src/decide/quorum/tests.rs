@@ -6,6 +6,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::{MasterName, NodeId, WallTime};
 
+use crate::commit::payload::OpenFailover;
 use crate::commit::{Command, PlanOutcome, State, apply};
 use crate::decide::groups::Delay;
 use crate::decide::groups::{GroupsEffect, GroupsInput, Proposer};
@@ -164,13 +165,13 @@ fn two_of_three_opinions_open_a_failover_with_the_replica_already_chosen() {
     assert_eq!(world.events(), ["+odown master m 127.0.0.1 6379 #quorum 2/2"]);
     match world.proposals()[..] {
         [
-            Command::OpenFailover {
+            Command::OpenFailover(OpenFailover {
                 failover_epoch: 1,
                 failover_leader: NodeId(1),
                 choice,
                 evidence,
                 ..
-            },
+            }),
         ] => {
             assert_eq!(choice.as_ref().map(|(c, _)| c.clone()), Some(at(6380)));
             assert_eq!(evidence.len(), 2);
@@ -363,11 +364,11 @@ fn a_raft_leader_that_reaches_no_replica_delegates_the_failover() {
     world.hear(2, |o| o.promotable_replicas = 1);
     match world.proposals()[..] {
         [
-            Command::OpenFailover {
+            Command::OpenFailover(OpenFailover {
                 failover_leader: NodeId(2),
                 choice: None,
                 ..
-            },
+            }),
         ] => {}
         ref other => panic!("{other:?}"),
     }
@@ -736,7 +737,7 @@ fn a_recovered_master_is_not_replaced_before_peers_can_notice() {
     world.pass(1_200);
     see_it_back(&mut world, since);
     world.pass(200);
-    let opened = |c: &&Command| matches!(c, Command::OpenFailover { .. });
+    let opened = |c: &&Command| matches!(c, Command::OpenFailover(_));
     assert!(
         world.proposals().iter().any(opened),
         "a majority does not hear it"

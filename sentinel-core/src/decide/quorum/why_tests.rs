@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::commit::RefusalReason;
 use crate::commit::disabled::DisabledReason;
+use crate::commit::payload::OpenFailover;
 use crate::operators::{Explanation, Obstacle, Stage};
 
 impl World {
@@ -56,7 +57,7 @@ fn the_forecast_replica_is_the_one_chosen() {
     );
     world.hear(2, |_| {});
     let chosen = world.proposals().into_iter().find_map(|command| match command {
-        Command::OpenFailover { choice, .. } => choice.clone(),
+        Command::OpenFailover(OpenFailover { choice, .. }) => choice.clone(),
         _ => None,
     });
     assert_eq!(chosen.map(|(replica, _)| replica), before.forecast.target);
@@ -135,7 +136,11 @@ fn each_obstacle_is_named_before_the_master_dies() {
             w.amend(|s| Arc::make_mut(&mut s.membership).enabled = Default::default())
         }),
         ("suspended", |w| {
-            w.amend(|s| Arc::make_mut(&mut s.membership).suspended.extend([(name(), 9)]))
+            w.amend(|s| {
+                Arc::make_mut(&mut s.membership)
+                    .suspended
+                    .extend([(name(), 9.into())])
+            })
         }),
         ("no-majority", |w| {
             w.input(GroupsInput::Peers([].into()));

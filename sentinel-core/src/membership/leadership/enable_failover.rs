@@ -100,10 +100,10 @@ impl EnableWaits {
             .collect();
         let connected = &members & &reports.connected;
         check_odown_quorum(known, group.options.odown_quorum, &connected, report)?;
-        let (expected, redis_sentinel) = (still_expected(known, name, report), report.redis_sentinel.len());
+        let (expected, redis_sentinels) = (still_expected(known, name, report), report.redis_sentinels.len());
         let unreachable = known.addresses(members.difference(&connected));
         let outsiders = outsiders(known, name, unreachable.iter().chain(&expected), now);
-        let all = members.len() + expected.len() + redis_sentinel + outsiders.len();
+        let all = members.len() + expected.len() + redis_sentinels + outsiders.len();
         if connected.len().saturating_mul(2) <= all {
             if !outsiders.is_empty() {
                 return Err(quiet
@@ -115,7 +115,7 @@ impl EnableWaits {
                 connected: connected.len(),
                 unreachable,
                 expected,
-                redis_sentinel,
+                redis_sentinels,
             });
         }
         let is_importing = |node: &&NodeId| {
@@ -287,7 +287,7 @@ fn check_odown_quorum(
 fn still_expected(known: &Knowledge, name: &MasterName, report: &MasterReport) -> Vec<HostPort> {
     let is_redis_sentinel = |expected: &Expected| {
         report
-            .redis_sentinel
+            .redis_sentinels
             .iter()
             .any(|(id, address)| expected.matches(id, address))
     };

@@ -10,7 +10,7 @@ use sentinel_proto::peer::{LeaveReason, MERGE_SINCE, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use crate::commit::merge::MergeStep;
-use crate::commit::{Attribution, Author, Command, FOR_MERGE, State};
+use crate::commit::{Attribution, Author, Command, State, Suspension};
 use crate::membership::MERGE_MS;
 use crate::membership::knowledge::Knowledge;
 use crate::membership::merge::{MasterMerge, removed_there};
@@ -88,7 +88,7 @@ impl Merging {
             .membership
             .suspended
             .values()
-            .any(|suspended_for| *suspended_for == FOR_MERGE)
+            .any(|suspended_for| *suspended_for == Suspension::Merging)
         {
             if disputed.is_empty() && !out.is_proposing(&Topic::SuspendForMerge) {
                 self.awaited.clear();

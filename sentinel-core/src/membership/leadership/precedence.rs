@@ -6,7 +6,7 @@ use sentinel_proto::peer::KnownCluster;
 use sentinel_proto::types::MasterName;
 
 use super::reports::Reports;
-use crate::commit::{Command, FOR_MERGE, is_cluster};
+use crate::commit::{Command, Suspension};
 use crate::membership::knowledge::Knowledge;
 use crate::membership::mutants::Mutant;
 use crate::membership::output::Output;
@@ -46,13 +46,13 @@ pub(super) fn suspend(known: &Knowledge, reports: &Reports, out: &mut Output<'_>
         membership
             .suspended
             .get(*name)
-            .is_none_or(|suspended_for| *suspended_for == FOR_MERGE)
+            .is_none_or(|suspended_for| *suspended_for == Suspension::Merging)
     };
     for master in membership.enabled.iter().filter(is_active) {
         if let Some(other) = manager(known, reports, master) {
             let command = Command::Suspend {
                 master: master.clone(),
-                other: other.cluster_id,
+                other: other.cluster_id.into(),
             };
             out.propose(Topic::Suspend(master.clone()), vec![command]);
         }
@@ -72,11 +72,11 @@ pub(super) struct Resumption(ConditionTimer);
 impl Resumption {
     pub(super) fn step(&mut self, known: &Knowledge, reports: &Reports, out: &mut Output<'_>) {
         let suspended = known.raft.state.membership.suspended.iter();
-        let orphaned = suspended.filter(|(master, cluster_id)| {
+        let orphaned = suspended.filter(|(master, suspension)| {
             // Members that cannot be reached count only if they are enough to fail over.
             let heard = known.hellos.senders().filter(|(name, key, sender)| {
                 name == master
-                    && sender.cluster_id == **cluster_id
+                    && Some(sender.cluster_id) == suspension.cluster_id()
                     && sender.is_shared
                     && known.peers.find(**key).is_none()
             });
@@ -86,7 +86,7 @@ impl Resumption {
                 .groups
                 .get(*master)
                 .map_or(1, |group| group.options.odown_quorum);
-            is_cluster(**cluster_id)
+            suspension.cluster_id().is_some()
                 && manager(known, reports, master).is_none()
                 && heard.count() < odown_quorum as usize
         });

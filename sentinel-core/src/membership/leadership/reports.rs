@@ -37,7 +37,7 @@ pub(super) struct MasterReport {
     /// This node receives any other sentinel's hellos.
     pub(super) hears_anybody: bool,
     /// The Redis Sentinels that any member hears.
-    pub(super) redis_sentinel: BTreeMap<SentinelId, HostPort>,
+    pub(super) redis_sentinels: BTreeMap<SentinelId, HostPort>,
     /// The members that receive their own hellos.
     pub(super) hear_themselves: BTreeSet<NodeId>,
 }
@@ -106,7 +106,7 @@ impl Reports {
             if counts {
                 report.has_outsider |= about.knows_unjoined;
                 report.hears_other_cluster |= about.hears_other_cluster;
-                report.redis_sentinel.extend(about.redis_sentinels.clone());
+                report.redis_sentinels.extend(about.redis_sentinels.clone());
             }
             report.hears_anybody |= is_own && about.hears_other_sentinels;
             if about.hears_own_hellos {

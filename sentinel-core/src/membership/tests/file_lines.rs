@@ -1,6 +1,7 @@
 //! Tests that a member imports its configuration file only if it adds something to the cluster's state.
 
 use super::*;
+use crate::commit::payload::Import;
 
 /// The import commands of a member that discovered these replicas before joining, in a cluster that knows only 6380.
 fn proposed(replicas: &[u16]) -> Vec<Command> {
@@ -40,7 +41,7 @@ fn a_file_with_nothing_new_is_not_proposed() {
 fn a_replica_that_only_this_file_names_is_added() {
     let commands = proposed(&[6380, 6381]);
     assert!(
-        matches!(&commands[..], [Command::Import { replicas, .. }] if replicas.contains(&at(6381))),
+        matches!(&commands[..], [Command::Import(Import { replicas, .. })] if replicas.contains(&at(6381))),
         "{commands:?}"
     );
 }

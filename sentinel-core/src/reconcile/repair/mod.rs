@@ -34,8 +34,8 @@ pub(super) struct Repairs {
     pub(super) neglected_since: Option<MonoTime>,
     /// Replicas that show a `reconf` flag.
     flagged: BTreeSet<HostPort>,
-    /// Servers that are left alone because of their data, and when to publish that; `None` once it is published.
-    data_held: BTreeMap<HostPort, Option<MonoTime>>,
+    /// Servers that are left alone because of their data.
+    data_held: BTreeMap<HostPort, replicas::HeldEvent>,
     /// The failover epoch and the bytes of a loss that the log does not have yet.
     unrecorded_loss: Option<(u64, u64)>,
 }

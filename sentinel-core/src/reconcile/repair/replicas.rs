@@ -15,6 +15,7 @@ use crate::decide::groups::{GroupsEffect, Reconf};
 use crate::observe::repair_delay::{enabled_at, has_linked_replica};
 use crate::operation::OperationResult;
 use crate::reconcile::context::{Context, Flow, Reply};
+use crate::time::MonoTime;
 
 /// `REPLICAOF` is repeated after this long, doubling up to the maximum.
 const RETRY_MS: u64 = 1_000;
@@ -25,6 +26,21 @@ const REFUSED_RETRY_MAX_MS: u64 = 60_000;
 const WRONG_MASTER_GRACE_MS: u64 = 200;
 /// Right after a switch or a start, the next report may show that a server would lose nothing, so `+data-held` waits this long.
 const HELD_GRACE_MS: u64 = 1_000;
+
+/// What a failover has done to a server's writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writes {
+    Untouched,
+    /// `CLIENT UNPAUSE` goes with its `REPLICAOF`.
+    Paused,
+}
+
+/// The state of `+data-held` for a server that is left alone because of its data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HeldEvent {
+    DueAt(MonoTime),
+    Published,
+}
 
 /// Corrects every reachable replica, as long as the master is healthy.
 pub(super) fn step(cx: &mut Context<'_>) {
@@ -46,7 +62,7 @@ pub(super) fn step(cx: &mut Context<'_>) {
             cx.work.repairs.attempts.remove(replica);
         } else if matches!(need, Need::Demotion | Need::Correction) && await_grace(cx, replica, *need).is_ok()
         {
-            send_replicaof(cx, replica, *need, false);
+            send_replicaof(cx, replica, *need, Writes::Untouched);
         }
     }
 }
@@ -90,8 +106,9 @@ fn await_grace(cx: &mut Context<'_>, replica: &HostPort, need: Need) -> Flow {
     }
 }
 
-/// Sends `REPLICAOF <master>`, with `CLIENT UNPAUSE` if `resume_writes`.
-pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Need, resume_writes: bool) {
+/// Sends `REPLICAOF <master>`.
+pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Need, writes: Writes) {
+    let resume_writes = writes == Writes::Paused;
     let not_before = cx
         .work
         .repairs
@@ -195,21 +212,25 @@ pub(crate) fn announce_held(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
         let held = &mut cx.work.repairs.data_held;
         match need {
             Need::DataHeld(why) => {
-                let due = held
+                let event = held
                     .entry(replica.clone())
-                    .or_insert(Some(cx.now.plus(HELD_GRACE_MS)));
-                if due.take_if(|at| *at <= cx.now).is_some() {
-                    let instance = InstanceRef::replica(replica, &cx.group.name, &cx.group.address);
-                    cx.effects
-                        .push(GroupsEffect::Event(Event::data_held(&instance, why)));
-                } else if let Some(at) = *due {
-                    cx.wake_at(at);
+                    .or_insert(HeldEvent::DueAt(cx.now.plus(HELD_GRACE_MS)));
+                match *event {
+                    HeldEvent::DueAt(at) if at <= cx.now => {
+                        *event = HeldEvent::Published;
+                        let instance = InstanceRef::replica(replica, &cx.group.name, &cx.group.address);
+                        cx.effects
+                            .push(GroupsEffect::Event(Event::data_held(&instance, why)));
+                    }
+                    HeldEvent::DueAt(at) => cx.wake_at(at),
+                    HeldEvent::Published => {}
                 }
             }
             // Whether it would still lose data is not known.
             Need::Unknown | Need::Loading => {}
-            // `Some(None)` means that `+data-held` was published for it.
-            _ if held.remove(replica) == Some(None) => cx.publish(EventName::DataHeldEnd, replica),
+            _ if held.remove(replica) == Some(HeldEvent::Published) => {
+                cx.publish(EventName::DataHeldEnd, replica)
+            }
             _ => {}
         }
     }

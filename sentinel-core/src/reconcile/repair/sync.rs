@@ -13,7 +13,7 @@ use sentinel_proto::peer::STRAYS_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::Need;
-use super::replicas;
+use super::replicas::{self, Writes};
 use crate::commit::{Group, LedgerChange};
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::sync;
@@ -106,7 +106,7 @@ pub(crate) fn is_due(cx: &mut Context<'_>, server: &HostPort) -> bool {
     cx.not_before(at).is_ok()
 }
 
-/// Fences a server, unless its receipt is here already.
+/// Fences a server by parking it, unless its receipt is here already.
 pub(crate) fn fence(cx: &mut Context<'_>, server: &HostPort) {
     if !receipts(cx).contains_key(server) && is_due(cx, server) {
         cx.change_role(server, RoleChange::Park, None);
@@ -121,8 +121,7 @@ pub(crate) fn propose(cx: &mut Context<'_>, change: LedgerChange) {
 pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     for (replica, need) in needs {
         if matches!(need, Need::Demotion | Need::Correction) {
-            // `false`: without `CLIENT UNPAUSE`.
-            replicas::send_replicaof(cx, replica, *need, false);
+            replicas::send_replicaof(cx, replica, *need, Writes::Untouched);
         } else if matches!(need, Need::Nothing | Need::Foreign) && cx.group.plan.is_none() {
             cx.work.repairs.attempts.remove(replica);
         }
@@ -139,56 +138,75 @@ pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
     ledger
 }
 
+/// Proposes at most one change of the ledger, or sends the commands that the next change needs.
 pub(crate) fn maintain(cx: &mut Context<'_>) {
     let Some(ledger) = cx.group.ledger.as_deref() else {
         return;
     };
-    let (view, master) = (cx.view(), &cx.group.address);
-    let mut next = upgraded(cx, ledger);
-    // The alarm names a server that ran without being enrolled or fenced. An alias of an enrolled process is harmless.
-    next.alarm.take_if(|server| sync::is_alias(&view, server));
-    next.alarm = next.alarm.or_else(|| sync::unparked(&view).cloned());
+    let next = with_alarm(cx, upgraded(cx, ledger));
     if next != *ledger {
         return propose(cx, LedgerChange::Maintain(next));
     }
-    if !sync::is_serving(&view, ledger) {
+    if !sync::is_serving(&cx.view(), ledger) {
         return;
     }
-    let mut servers = sync::reported(&view);
-    // A replica's first synchronisation can change the master's ID.
-    let has_new_id = ledger
-        .floor
-        .last()
-        .zip(servers.remove(master))
-        .is_some_and(|(floor, master)| floor.id != master.position.id);
-    servers.retain(|server, receipt| !sync::is_attached(&view, ledger, server, receipt));
-    for (server, receipt) in &servers {
+    let detached = detached(cx, ledger);
+    for (server, receipt) in &detached {
         if !ledger.is_enrolled(server, &receipt.run_id) {
             fence(cx, server);
         }
     }
-    let Some(work) = &mut cx.work.ledger else { return };
-    let next = work
-        .master
-        .as_ref()
-        .and_then(|master| ledger.maintained(master, &work.fenced));
-    if let Some(next) = next.filter(|next| next != ledger) {
-        return propose(cx, LedgerChange::Maintain(next));
+    match with_enrolments(cx, ledger) {
+        Some(next) => propose(cx, LedgerChange::Maintain(next)),
+        None => refresh_master(cx, ledger, &detached),
     }
+}
+
+/// The alarm names a server that ran without being enrolled or fenced. An alias of an enrolled process is harmless.
+fn with_alarm(cx: &Context<'_>, mut ledger: Ledger) -> Ledger {
+    let view = cx.view();
+    ledger.alarm.take_if(|server| sync::is_alias(&view, server));
+    ledger.alarm = ledger.alarm.or_else(|| sync::unparked(&view).cloned());
+    ledger
+}
+
+/// The reachable replicas that do not stream from the master as sync replicas.
+fn detached(cx: &Context<'_>, ledger: &Ledger) -> Receipts {
+    let view = cx.view();
+    let mut servers = sync::reported(&view);
+    servers.retain(|server, receipt| {
+        *server != cx.group.address && !sync::is_attached(&view, ledger, server, receipt)
+    });
+    servers
+}
+
+/// The ledger with the fenced servers enrolled, once the master's position has been read. `None` if nothing changes.
+fn with_enrolments(cx: &Context<'_>, ledger: &Ledger) -> Option<Ledger> {
+    let work = cx.work.ledger.as_ref()?;
+    let next = ledger.maintained(work.master.as_ref()?, &work.fenced)?;
+    (next != *ledger).then_some(next)
+}
+
+/// Discards the master's position, which has led to no change, and reads it again while the ledger is out of date.
+fn refresh_master(cx: &mut Context<'_>, ledger: &Ledger, detached: &Receipts) {
+    let master = &cx.group.address;
+    // A replica's first synchronisation can change the master's ID.
+    let has_new_id = (ledger.floor.last())
+        .zip(sync::reported(&cx.view()).get(master))
+        .is_some_and(|(floor, master)| floor.id != master.position.id);
+    let has_unknown_process = ledger.replicas.iter().any(|(server, replica)| {
+        replica
+            .run_id
+            .as_ref()
+            .and_then(|run_id| ledger.address_of(run_id))
+            != Some(server)
+    });
+    let Some(work) = &mut cx.work.ledger else { return };
     if work.master.take().is_some() {
         work.not_before.insert(master.clone(), cx.now.plus(RETRY_MS));
     }
-    let needs_refresh = has_new_id
-        || !servers.is_empty()
-        || !work.fenced.is_empty()
-        || ledger.replicas.iter().any(|(server, replica)| {
-            replica
-                .run_id
-                .as_ref()
-                .and_then(|run_id| ledger.address_of(run_id))
-                != Some(server)
-        });
-    if needs_refresh && is_due(cx, master) {
+    let is_outdated = has_new_id || has_unknown_process || !detached.is_empty() || !work.fenced.is_empty();
+    if is_outdated && is_due(cx, master) {
         cx.send(master, Operation::ReadAll);
     }
 }

@@ -39,10 +39,6 @@ pub(crate) struct Promotion {
     since: MonoTime,
     pub(crate) backoff: Backoff,
     pub(super) objection: Option<Objection>,
-    /// It has written its configuration file just before the pause.
-    pub(super) is_disk_tested: bool,
-    /// It is a master, and lacks writes of the old one.
-    pub(super) has_diverged: bool,
     pub(super) demotion: super::rollback::Demotion,
     /// Its INFO right after the promotion.
     pub(crate) report: Option<Box<InstanceReport>>,
@@ -69,10 +65,20 @@ pub(super) enum Objection {
     Unfit,
 }
 
+/// What it means if the monitor finds the chosen replica in the master role.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum MasterRole {
+    IsPromotion,
+    /// Somebody else has promoted it.
+    IsManual,
+}
+
 /// What a pause has established about the replica. The default is nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Comparison {
     pub(super) has_caught_up: bool,
+    /// It has caught up, and wrote its configuration file just before the pause.
+    pub(super) is_disk_tested: bool,
     /// Until when a command may rely on the pause.
     pub(super) valid_until: Option<MonoTime>,
 }
@@ -92,6 +98,17 @@ impl Backoff {
         self.tries = self.tries.saturating_add(1);
     }
 
+    /// Complete if a command may be sent now. The next one then waits for `interval_ms`.
+    pub(super) fn take_turn(&mut self, cx: &mut Context<'_>, interval_ms: u64) -> Flow {
+        cx.not_before(self.not_before)?;
+        self.not_before = Some(cx.now.plus(interval_ms));
+        Ok(())
+    }
+
+    pub(crate) fn end_delay(&mut self) {
+        self.not_before = None;
+    }
+
     /// Like `retry`, but also starts the timer after which the replica is given up.
     fn fail(&mut self, now: MonoTime) {
         self.failing_since.get_or_insert(now);
@@ -108,8 +125,6 @@ impl Promotion {
             since: cx.now,
             backoff: Backoff::default(),
             objection: None,
-            is_disk_tested: false,
-            has_diverged: false,
             demotion: super::rollback::Demotion::NotStarted,
             report: None,
             loss: LossBound::default(),
@@ -176,7 +191,7 @@ impl Promotion {
 
     /// Continues after a rollback was given up.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        (self.has_diverged, self.demotion) = Default::default();
+        self.demotion = super::rollback::Demotion::NotStarted;
         self.restart_clock(cx);
     }
 
@@ -185,8 +200,8 @@ impl Promotion {
         self.status == Status::Replica || cx.work.term.origin == Origin::Own && !cx.work.term.has_sent()
     }
 
-    /// Reads the monitor's report. If a promotion is expected, this is how a successor detects that it has already happened.
-    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, expects_promotion: bool) {
+    /// Reads the monitor's report. This is how a successor detects that the promotion has already happened.
+    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, master_role: MasterRole) {
         if !self.is_switch_proposed && self.was_overwritten(cx) {
             (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
             return;
@@ -201,7 +216,7 @@ impl Promotion {
             .facts(&self.replica)
             .filter(|facts| facts.connected && !cx.work.candidates.may_be_other(plan, facts));
         let report = facts.and_then(|facts| facts.report.as_ref());
-        if expects_promotion
+        if master_role == MasterRole::IsPromotion
             && report.is_some_and(|report| report.role == ReportedRole::Master && report.at > self.since)
         {
             self.note_promoted(cx);
@@ -303,7 +318,7 @@ impl Promotion {
         let chosen = cx.work.candidates.snapshot(&self.replica).cloned();
         let change = RoleChange::Promote {
             chosen: chosen.as_deref(),
-            is_disk_tested: self.is_disk_tested && comparison.has_caught_up,
+            is_disk_tested: comparison.is_disk_tested,
         };
         let not_after = comparison
             .valid_until

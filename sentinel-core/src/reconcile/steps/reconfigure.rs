@@ -108,7 +108,12 @@ impl Reconfiguration {
             };
             let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
             if is_due && cx.cancel_late_commands(plan, replica).is_ok() {
-                replicas::send_replicaof(cx, replica, need, is_paused);
+                let writes = if is_paused {
+                    replicas::Writes::Paused
+                } else {
+                    replicas::Writes::Untouched
+                };
+                replicas::send_replicaof(cx, replica, need, writes);
             }
         }
     }

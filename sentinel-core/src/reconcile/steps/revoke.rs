@@ -18,7 +18,7 @@ use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::pause::{CatchUp, LONGEST_PAUSE_MS, OFFSET_POLL_MS, Pause, Progress};
-use super::promote::{Comparison, Promotion};
+use super::promote::{Backoff, Comparison, Promotion};
 use super::select::reply_within_ms;
 use crate::commit::{Plan, PlanCause, PlanOutcome};
 use crate::decide::data::gate::RoleChange;
@@ -47,14 +47,39 @@ pub(crate) struct Revocation {
     pause: Pause,
     /// When writes were paused, for the plan's timeline.
     pub(crate) revoked_at: Option<WallTime>,
-    /// It was sent a command to become a replica.
-    pub(crate) may_be_demoted: bool,
-    /// It has confirmed that it is a replica.
-    is_demoted: bool,
+    demotion: Demotion,
     /// It refused to become the master again, and is not asked before this time.
     restore_after: Option<MonoTime>,
-    /// How far its offset moved after the comparison, if known.
-    late_bytes: Option<u64>,
+    /// The replica that wrote its configuration file just before the last pause.
+    disk_tested: Option<HostPort>,
+    /// The replica that was found to be a master without all writes of the old one.
+    diverged: Option<HostPort>,
+}
+
+/// Whether the old master has stepped down.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Demotion {
+    #[default]
+    NotSent,
+    /// A command to step down may take effect, or may have already.
+    Sent,
+    /// It reported the replica role. `late_bytes` is how far its offset moved after the comparison, if known.
+    Confirmed { late_bytes: Option<u64> },
+}
+
+impl Demotion {
+    fn is_confirmed(self) -> bool {
+        matches!(self, Self::Confirmed { .. })
+    }
+
+    fn sent(self) -> Self {
+        if self.is_confirmed() { self } else { Self::Sent }
+    }
+
+    /// The command did not take effect.
+    fn failed(self) -> Self {
+        if self.is_confirmed() { self } else { Self::NotSent }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -89,6 +114,16 @@ impl Revocation {
 
     pub(crate) fn has_begun(&self) -> bool {
         !matches!(self.stage, Stage::Idle)
+    }
+
+    /// Whether a rollback must make it a master again.
+    pub(crate) fn may_be_demoted(&self) -> bool {
+        self.demotion != Demotion::NotSent
+    }
+
+    /// Notes that it has stepped down by its own `FAILOVER` command.
+    pub(crate) fn note_hand_over(&mut self) {
+        self.demotion = self.demotion.sent();
     }
 
     /// Skips the revocation where it makes no sense.
@@ -151,13 +186,13 @@ impl Revocation {
                 CATCH_UP_PERCENT
             },
         );
-        if promotion.has_diverged && !has_caught_up {
+        if self.diverged.as_ref() == Some(&promotion.replica) && !has_caught_up {
             return self.give_up(cx, plan);
         }
-        if has_caught_up && self.is_demoted {
+        if has_caught_up && self.demotion.is_confirmed() {
             return Ok(());
         }
-        if cx.now >= until && !self.is_demoted && !is_reachable {
+        if cx.now >= until && !self.demotion.is_confirmed() && !is_reachable {
             self.reset();
             return Ok(());
         }
@@ -171,7 +206,7 @@ impl Revocation {
             (true, false) => Ok(()),
             (false, _) => {
                 cx.wake_at(until);
-                self.poll(cx, promotion)
+                poll(cx, &promotion.replica, &mut promotion.backoff)
             }
         }
     }
@@ -196,14 +231,6 @@ impl Revocation {
             .begin(cx, longest_ms, (!is_promoted).then(|| replica.clone()))
     }
 
-    fn poll(&self, cx: &mut Context<'_>, promotion: &mut Promotion) -> Flow {
-        cx.not_before(promotion.backoff.not_before)?;
-        promotion.backoff.not_before = Some(cx.now.plus(OFFSET_POLL_MS));
-        // ROLE does not say which stream an offset belongs to.
-        cx.send(&promotion.replica, Operation::ReadReplication);
-        cx.wait(OFFSET_POLL_MS)
-    }
-
     /// `again_at` is the end of this pause, if some replica has caught up and another pause is worthwhile.
     fn time_out(
         &mut self,
@@ -218,7 +245,7 @@ impl Revocation {
             .get(replica)
             .is_some_and(|command| cx.now.ms_since(command.sent) > reply_within_ms(cx));
         let has_stalled = is_overdue && cx.is_slow(replica);
-        if accepts_loss(plan) || self.is_demoted || again_at.is_none() && !has_stalled {
+        if accepts_loss(plan) || self.demotion.is_confirmed() || again_at.is_none() && !has_stalled {
             return self.give_up(cx, plan);
         }
         cx.not_before(again_at)?;
@@ -244,14 +271,16 @@ impl Revocation {
     fn step_down(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
         if cx.cancel_late_commands(plan, &plan.old_address).is_ok() {
             let not_after = self.valid_until(cx);
-            self.may_be_demoted |= cx.change_role(&plan.old_address, RoleChange::StepDown, not_after);
+            if cx.change_role(&plan.old_address, RoleChange::StepDown, not_after) {
+                self.demotion = self.demotion.sent();
+            }
         }
         cx.wait(ASK_AGAIN_MS)
     }
 
     /// Complete once a reachable master takes writes again.
     pub(super) fn restore(&self, cx: &mut Context<'_>, master: &HostPort) -> Flow {
-        if (self.is_demoted || self.may_be_demoted) && cx.may_answer(master) {
+        if self.may_be_demoted() && cx.may_answer(master) {
             if self.restore_after <= Some(cx.now) {
                 cx.change_role(master, RoleChange::StepUp, None);
             }
@@ -264,8 +293,14 @@ impl Revocation {
         Ok(())
     }
 
+    /// Forgets what it knew of the replica, when a rollback is given up.
+    pub(super) fn restart(&mut self) {
+        self.diverged = None;
+        self.reset();
+    }
+
     /// Discards the comparison.
-    pub(super) fn reset(&mut self) {
+    fn reset(&mut self) {
         if let Stage::Comparing(catch_up) = std::mem::take(&mut self.stage) {
             self.pause.abandon(&catch_up);
         }
@@ -273,7 +308,9 @@ impl Revocation {
 
     fn valid_until(&self, cx: &Context<'_>) -> Option<MonoTime> {
         match &self.stage {
-            Stage::Comparing(catch_up) if !self.is_demoted => Some(deadline(cx, catch_up, TRUSTED_PERCENT)),
+            Stage::Comparing(catch_up) if !self.demotion.is_confirmed() => {
+                Some(deadline(cx, catch_up, TRUSTED_PERCENT))
+            }
             _ => None,
         }
     }
@@ -283,16 +320,20 @@ impl Revocation {
     }
 
     pub(crate) fn comparison(&self, cx: &Context<'_>, replica: &HostPort) -> Comparison {
+        let has_caught_up = self.has_caught_up(replica);
         Comparison {
-            has_caught_up: self.has_caught_up(replica),
+            has_caught_up,
+            is_disk_tested: has_caught_up && self.disk_tested.as_ref() == Some(replica),
             valid_until: self.valid_until(cx),
         }
     }
 
     /// The bytes that the old master had beyond this replica, if the two were compared.
     pub(crate) fn loss(&self, replica: &HostPort) -> Option<u64> {
-        self.late_bytes
-            .filter(|_| self.is_demoted && self.has_caught_up(replica))
+        match self.demotion {
+            Demotion::Confirmed { late_bytes } if self.has_caught_up(replica) => late_bytes,
+            _ => None,
+        }
     }
 
     /// Handles a reply, and passes it to the promotion. `rollback` is the outcome of a rollback in progress; returns its new value.
@@ -311,8 +352,7 @@ impl Revocation {
         );
         let paused = self.pause.on_reply(cx, reply);
         if let (Operation::PauseWrites { disk_test, .. }, result) = reply.parts() {
-            promotion.is_disk_tested =
-                matches!(result, Done { .. }) && disk_test.as_ref() == Some(&promotion.replica);
+            self.disk_tested = disk_test.clone().filter(|_| matches!(result, Done { .. }));
         }
         match reply.parts() {
             // A predecessor has demoted it already.
@@ -334,15 +374,17 @@ impl Revocation {
                     ..
                 },
             ) => self.note_demotion(cx, reply),
-            (Operation::StepDown { .. }, Denied(_) | Unreachable(_)) => self.may_be_demoted = false,
+            (Operation::StepDown { .. }, Denied(_) | Unreachable(_)) => {
+                self.demotion = self.demotion.failed()
+            }
             // A master that cannot be demoted must not get a second master beside it.
             (Operation::StepDown { .. }, Refused(_)) => {
-                self.may_be_demoted = false;
+                self.demotion = self.demotion.failed();
                 return Some(PlanOutcome::RevokeTimeout);
             }
             // The master has restarted, which ended the pause.
             (Operation::StepDown { .. }, Unfit(_)) => {
-                self.may_be_demoted = false;
+                self.demotion = self.demotion.failed();
                 self.reset();
             }
             (
@@ -351,44 +393,65 @@ impl Revocation {
                     role: Some(RoleReport::Master { .. }),
                     ..
                 },
-            ) => (self.stage, self.is_demoted, self.may_be_demoted) = (Stage::Idle, false, false),
+            ) => (self.stage, self.demotion) = (Stage::Idle, Demotion::NotSent),
             (Operation::StepUp { .. }, Refused(_) | Unfit(_)) => {
                 self.restore_after = Some(cx.now.plus(ASK_AGAIN_MS))
             }
-            (Operation::ReadReplication, Done { .. }) => self.compare(promotion, reply),
+            // Once the replica's position is final, the promotion need not wait.
+            (Operation::ReadReplication, Done { .. }) => {
+                if let Some(Progress::Reached | Progress::Diverged) = self.compare(&promotion.replica, reply)
+                {
+                    promotion.backoff.end_delay();
+                }
+            }
             _ => {}
         }
         rollback
     }
 
-    /// Records the replica's position. Once it is final, the promotion need not wait.
-    fn compare(&mut self, promotion: &mut Promotion, reply: &Reply<'_>) {
-        if let Stage::Comparing(catch_up) = &mut self.stage
-            && let progress @ (Progress::Reached | Progress::Diverged) = catch_up.on_reply(reply)
-        {
-            promotion.has_diverged |= progress == Progress::Diverged;
-            promotion.backoff.not_before = None;
+    /// Records the replica's position. Returns `None` if no comparison is running.
+    fn compare(&mut self, replica: &HostPort, reply: &Reply<'_>) -> Option<Progress> {
+        let Stage::Comparing(catch_up) = &mut self.stage else {
+            return None;
+        };
+        let progress = catch_up.on_reply(reply);
+        if progress == Progress::Diverged {
+            self.diverged = Some(replica.clone());
         }
+        Some(progress)
     }
 
     /// Records the master's final offset. If it may have accepted a write since the pause, the replica is compared again.
     fn note_demotion(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
-        self.is_demoted = true;
         // The `PING`s to its replicas move the offset too, but not the write counter.
         let may_have_written = |paused: &CatchUp, last: &CatchUp| {
             last.offset > paused.offset
                 && cx.now > paused.sent.plus(percent(paused, CERTAIN_PERCENT))
                 && (paused.mark.is_none() || paused.mark != last.mark)
         };
-        match (&self.stage, CatchUp::new(cx, reply, LONGEST_PAUSE_MS)) {
+        let late_bytes = match (&self.stage, CatchUp::new(cx, reply, LONGEST_PAUSE_MS)) {
             (Stage::Comparing(paused), Some(last)) if !may_have_written(paused, &last) => {
-                self.late_bytes = Some(last.offset.saturating_sub(paused.offset))
+                Some(last.offset.saturating_sub(paused.offset))
             }
-            (Stage::Comparing(_), None) => self.late_bytes = None,
-            (_, Some(last)) => (self.stage, self.late_bytes) = (Stage::Comparing(last), Some(0)),
-            (_, None) => self.stage = Stage::Skipped,
-        }
+            (Stage::Comparing(_), None) => None,
+            (_, Some(last)) => {
+                self.stage = Stage::Comparing(last);
+                Some(0)
+            }
+            (_, None) => {
+                self.stage = Stage::Skipped;
+                None
+            }
+        };
+        self.demotion = Demotion::Confirmed { late_bytes };
     }
+}
+
+fn poll(cx: &mut Context<'_>, replica: &HostPort, backoff: &mut Backoff) -> Flow {
+    backoff.take_turn(cx, OFFSET_POLL_MS)?;
+    // ROLE does not say which stream an offset belongs to.
+    cx.send(replica, Operation::ReadReplication);
+    cx.wait(OFFSET_POLL_MS)
 }
 
 fn is_stale_master(cx: &Context<'_>, master: &HostPort) -> bool {

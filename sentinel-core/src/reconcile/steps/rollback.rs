@@ -53,7 +53,7 @@ pub(crate) fn step(
     }
     let is_down = !cx.may_answer(master) && cx.facts(master).is_none_or(|facts| facts.sdown_since.is_some());
     if (is_down || has_lost_data(cx, plan, &promotion.replica)) && promotion.status != Status::Replica {
-        revocation.into_iter().for_each(Revocation::reset);
+        revocation.into_iter().for_each(Revocation::restart);
         promotion.restart(cx);
         return None;
     }
@@ -85,13 +85,12 @@ fn restore_master(
 }
 
 fn demote_replica(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow {
-    cx.not_before(promotion.backoff.not_before)?;
-    promotion.backoff.not_before = Some(cx.now.plus(ASK_AGAIN_MS));
+    promotion.backoff.take_turn(cx, ASK_AGAIN_MS)?;
     let replica = &promotion.replica;
     cx.cancel_late_commands(plan, replica)?;
     let since = match (promotion.status, promotion.demotion) {
         (Status::Replica, _) | (_, Demotion::Declined) => {
-            promotion.backoff.not_before = None;
+            promotion.backoff.end_delay();
             return Ok(());
         }
         (Status::Unknown, _) => {
@@ -108,7 +107,8 @@ fn demote_replica(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) 
             cx.send(replica, Operation::ReadAll)
         }
         _ => {
-            (promotion.demotion, promotion.backoff.not_before) = (Demotion::Declined, None);
+            promotion.demotion = Demotion::Declined;
+            promotion.backoff.end_delay();
             return cx.wait(0);
         }
     };

@@ -10,6 +10,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::HostPort;
 
 use super::promote::{Objection, Promotion};
+use crate::commit::payload::Choose;
 use crate::commit::{Command, Plan, PlanCause, PlanOutcome, Refusal, RefusalReason, Step};
 use crate::deadlines::{ROUND_TRIPS_TO_ASK, silence_ms};
 use crate::decide::data::Loss;
@@ -166,7 +167,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
         plan.failover_epoch,
         Candidate::of(&replica, &cx.observations.instances),
     ));
-    cx.propose(Command::Choose {
+    cx.propose(Command::Choose(Choose {
         master: cx.group.name.clone(),
         failover_epoch: plan.failover_epoch,
         leader_generation: plan.leader_generation,
@@ -174,7 +175,7 @@ fn propose(cx: &mut Context<'_>, plan: &Plan, failed: Option<&Promotion>) -> boo
         failed: replaced.cloned(),
         refused,
         at: cx.wall,
-    })
+    }))
 }
 
 /// Whether the choice is recent enough to need no recheck. An inherited one never is, because the old master may have accepted

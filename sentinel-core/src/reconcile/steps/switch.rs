@@ -62,12 +62,11 @@ pub(crate) fn conclusion(
         snapshot.update(report, None, cx.now);
     }
     let view = cx.view();
-    // `true` records the process as having been a master.
     Conclusion::SwitchTo {
         address,
         steps,
         branches: adopt(&view, replica, &snapshot),
-        process: Box::new(record(&view, &snapshot, true)),
+        process: Box::new(record(&view, &snapshot, ReportedRole::Master)),
     }
 }
 

@@ -61,7 +61,7 @@ impl Screen {
             Ok(mut snapshot) => {
                 snapshot
                     .masters
-                    .sort_by_key(|why| (why.can_fail_over, why.state == "healthy"));
+                    .sort_by_key(|why| (why.can_fail_over, why.is_healthy()));
                 let is_there = |name: &String| snapshot.masters.iter().any(|why| why.master == *name);
                 if !self.selected.as_ref().is_some_and(is_there) {
                     self.selected = snapshot.masters.first().map(|why| why.master.clone());
@@ -179,7 +179,7 @@ fn head_line(snapshot: &Snapshot) -> Line<'_> {
 
 fn lacks_replica(why: &Why) -> bool {
     let unreachable = [RefusalReason::Down.name(), RefusalReason::Disconnected.name()];
-    why.state == "healthy"
+    why.is_healthy()
         && why
             .forecast
             .refused

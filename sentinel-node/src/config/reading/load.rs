@@ -7,7 +7,7 @@ use sentinel_proto::conf::tokenize;
 use super::journal;
 use super::mistakes;
 use super::parse::parse;
-use super::text::{MAX_FILE_BYTES, decode, read_file, read_text};
+use super::text::{MAX_FILE_BYTES, decode, read_limited};
 use crate::config::values::learned::UNRESOLVED;
 use crate::config::values::lines::{ConfigError, Includes};
 use crate::config::values::tls::TlsConfig;
@@ -40,7 +40,7 @@ impl Includes for FileIncludes {
             .into_iter()
             .map(|path| {
                 let name = path.display().to_string();
-                let text = read_text(&path, MAX_FILE_BYTES).map_err(|why| cannot_open(&path, &why))?;
+                let text = decode(read_bytes(&path)?).map_err(|why| cannot_open(&path, &why))?;
                 self.bytes += text.len().max(1024);
                 if self.bytes > MAX_FILE_BYTES {
                     return Err("the included files exceed the limit of 16 MiB; include fewer".to_owned());
@@ -104,19 +104,23 @@ fn entries(folder: &Path, pattern: &str) -> Vec<PathBuf> {
 }
 
 fn read_bytes(path: &Path) -> Result<Vec<u8>, String> {
-    read_file(path, MAX_FILE_BYTES).map_err(|why| cannot_open(path, &why))
+    let file = std::fs::File::open(path).map_err(|error| cannot_open(path, &with_remedy(&error)))?;
+    read_limited(file, MAX_FILE_BYTES).map_err(|why| cannot_open(path, &why))
+}
+
+fn with_remedy(error: &std::io::Error) -> String {
+    let (reason, user) = (os_text(error), rustix::process::geteuid().as_raw());
+    match error.kind() {
+        std::io::ErrorKind::PermissionDenied => format!(
+            "{reason}. This process runs as user {user}: 'chown {user}' the file and its directory, or run as their owner"
+        ),
+        _ => reason,
+    }
 }
 
 fn cannot_open(path: &Path, reason: &str) -> String {
-    let user = rustix::process::geteuid().as_raw();
-    let remedy = match reason.starts_with("Permission denied") {
-        true => format!(
-            ". This process runs as user {user}: 'chown {user}' the file and its directory, or run as their owner"
-        ),
-        false => String::new(),
-    };
     format!(
-        "Fatal error, can't open config file '{}': {reason}{remedy}",
+        "Fatal error, can't open config file '{}': {reason}",
         path.display()
     )
 }

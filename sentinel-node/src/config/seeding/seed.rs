@@ -17,6 +17,7 @@
 
 use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_change};
 use sentinel_core::commit::options::{OPTIONS, QUORUM, ValueKind};
+use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
 use sentinel_proto::WallTime;
 
@@ -93,7 +94,7 @@ pub fn plan_seeding(
 }
 
 fn import(master: &MasterConfig, now: WallTime) -> Command {
-    Command::Import {
+    Command::Import(Import {
         master: master.name.clone(),
         address: master.address.clone(),
         options: Box::new(master.options.clone()),
@@ -101,7 +102,7 @@ fn import(master: &MasterConfig, now: WallTime) -> Command {
         current_epoch: master.learned.current_epoch,
         replicas: master.learned.replicas.clone(),
         at: now,
-    }
+    })
 }
 
 fn import_effect(master: &MasterConfig, group: &Group, state: &State) -> ImportEffect {

@@ -156,7 +156,7 @@ fn runtime_state_is_imported_once() {
     let config = ok(REDIS);
     let mut state = State::default();
     let seeding = start_node(&config, None, &mut state);
-    assert!(matches!(&seeding.commands[..], [Command::Import { .. }]));
+    assert!(matches!(&seeding.commands[..], [Command::Import(_)]));
     assert_eq!(summary(&state), ("10.1.0.12:6379".into(), 1, 1, 2));
     // Neither another node with the same file nor a restart of this one imports it again.
     assert_eq!(start_node(&config, None, &mut state), seed::Seeding::default());

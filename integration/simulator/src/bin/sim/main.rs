@@ -11,7 +11,7 @@ usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories
        sim [--data] --seed N [--trace] [--without 1,2]            one; without --trace, the events it fails without
        sim --script FILE [--trace] [--mutant NAME]                a scenario of integration/scripts, as it goes now
        sim --members-script FILE [--trace] [--mutant NAME]        the same for integration/scripts/members
-       sim [--data] --known-mutants                               each rule out of force, where it was noticed before
+       sim [--data] --known-mutants                               each mutation, in a history that detects it
        sim [--data] --mutants LIMIT [--mutant NAME]               the same, looked for from the beginning
        sim [--data] --mutants LIMIT --stale                       ... only those that are not noticed there any more
 
@@ -20,7 +20,7 @@ usage: sim [--data] [--from SEED] [--histories N] [--threads N]   many histories
   --variations N          with --data --seed or --script: the same faults at other times, N times
   --variation K           ... one of those
   --data-grace MS         with --data: this data-grace instead of the default
-  --mutant NAME           a rule out of force, in one history or in many";
+  --mutant NAME           disables one rule, in one history or in many";
 
 #[derive(Default)]
 struct Arguments {

@@ -37,10 +37,8 @@ impl World {
     /// Checks the entry that was just committed.
     pub(super) fn check_reasons(&mut self) {
         let command = self.log.entries.last().filter(|e| e.accepted).map(|e| &e.command);
-        if matches!(
-            command,
-            Some(Command::OpenFailover { .. } | Command::Choose { .. })
-        ) && let Some(group) = self.log.last().groups.get(&self.master)
+        if matches!(command, Some(Command::OpenFailover(_) | Command::Choose(_)))
+            && let Some(group) = self.log.last().groups.get(&self.master)
         {
             self.invariants.check(Kind::Audit, has_reasons(group));
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use sentinel_core::commit::Command;
+use sentinel_core::commit::payload::Conclude;
 use sentinel_core::operation::Guard;
 
 use super::super::log::node_id;
@@ -36,11 +37,11 @@ impl FailoverLeaders {
 impl World {
     /// Checks a node's proposal that has just been committed and accepted.
     pub(crate) fn check_conclusion(&mut self, node: usize, proposed: &Command) {
-        let Command::Conclude {
+        let Command::Conclude(Conclude {
             failover_epoch,
             leader_generation,
             ..
-        } = proposed
+        }) = proposed
         else {
             return;
         };

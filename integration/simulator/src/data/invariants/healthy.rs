@@ -4,6 +4,7 @@
 //!
 //! Source: integration/scripts/28-cut-from-the-majority.txt. The rule does not apply if `replica-witness` is off.
 
+use sentinel_core::commit::payload::OpenFailover;
 use sentinel_core::commit::{Command, PlanCause};
 use sentinel_proto::evidence::EvidenceClass;
 
@@ -84,12 +85,12 @@ impl World {
         let Some(entry) = self.log.entries.last().filter(|e| e.accepted) else {
             return;
         };
-        let Command::OpenFailover {
+        let Command::OpenFailover(OpenFailover {
             cause: PlanCause::ObjectivelyDown { agreeing, .. },
             failover_leader,
             failover_epoch,
             ..
-        } = &entry.command
+        }) = &entry.command
         else {
             return;
         };

@@ -9,6 +9,7 @@ use crate::data::history::Point;
 use crate::data::redis::SetBy;
 use crate::data::replication::Replaced;
 use sentinel_core::commit::PlanCause;
+use sentinel_core::commit::payload::Conclude;
 
 /// A master process that a planned failover replaced, until it replicates from the new master.
 #[derive(Debug)]
@@ -127,11 +128,11 @@ impl World {
         {
             self.invariants.proposed_loss.insert(*failover_epoch, *bytes);
         }
-        let Command::Conclude {
+        let Command::Conclude(Conclude {
             failover_epoch,
             conclusion: Conclusion::Switch { address, .. } | Conclusion::SwitchTo { address, .. },
             ..
-        } = command
+        }) = command
         else {
             return;
         };

@@ -1,7 +1,11 @@
-use super::members::*;
+use std::sync::Arc;
+
+use sentinel_core::membership::Role;
+use sentinel_core::observe::infrastructure::Measured;
+use sentinel_proto::peer::DiskReport;
+use sentinel_proto::resp::Protocol;
+
 use super::*;
-use crate::resp::{Frame, Protocol};
-use crate::types::{HostPort, MasterName, SentinelId};
 
 fn bytes(frame: &Frame, protocol: Protocol) -> String {
     String::from_utf8(frame.to_bytes(protocol).to_vec()).unwrap()
@@ -11,8 +15,8 @@ fn name(name: &str) -> MasterName {
     MasterName::new(name).unwrap()
 }
 
-fn enabled() -> MemberMasterDescription {
-    MemberMasterDescription {
+fn enabled() -> MasterSnapshot {
+    MasterSnapshot {
         name: name("m"),
         enabled: true,
         suspended_for: None,
@@ -21,19 +25,22 @@ fn enabled() -> MemberMasterDescription {
     }
 }
 
-fn leading() -> MemberDescription {
-    MemberDescription {
-        disk: Some(crate::peer::DiskReport {
-            fsync_us: 4_000_000,
-            is_stalled: true,
-        }),
-        round_trip_us: Some(70_000),
+fn leading() -> MemberSnapshot {
+    MemberSnapshot {
+        node: None,
+        measured: Measured {
+            disk: Some(DiskReport {
+                fsync_us: 4_000_000,
+                is_stalled: true,
+            }),
+            round_trip_us: Some(70_000),
+        },
         myid: Some(SentinelId::from_bytes([0xab; 20])),
         address: HostPort::new("10.0.0.1", 26379),
-        role: "voter",
+        role: Role::Voter,
         is_self: true,
-        is_leader: true,
-        monitors: vec![name("m"), name("n")],
+        leads: true,
+        monitors: Arc::new([name("m"), name("n")].into()),
         healthy: true,
         last_contact_ms: Some(0),
         last_index: Some(17),
@@ -43,16 +50,16 @@ fn leading() -> MemberDescription {
 }
 
 /// A sentinel with every optional field missing.
-fn expected() -> MemberDescription {
-    MemberDescription {
-        disk: None,
-        round_trip_us: None,
+fn expected() -> MemberSnapshot {
+    MemberSnapshot {
+        node: None,
+        measured: Measured::default(),
         myid: None,
         address: HostPort::new("10.0.0.2", 26380),
-        role: "expected",
+        role: Role::Expected,
         is_self: false,
-        is_leader: false,
-        monitors: Vec::new(),
+        leads: false,
+        monitors: Arc::default(),
         healthy: false,
         last_contact_ms: None,
         last_index: None,
@@ -98,14 +105,15 @@ fn encoded_members(map: impl Fn(usize) -> String) -> String {
 
 #[test]
 fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
-    let members = MembersDescription {
-        cluster_id: Some(255),
+    let members = ClusterSnapshot {
+        cluster_id: 255,
         masters: vec![enabled()],
         failures_tolerated: 1,
         reason: None,
         members: vec![leading(), expected()],
+        ..ClusterSnapshot::default()
     };
-    let frame = Frame::from(&members);
+    let frame = reply(&members, HostPort::clone);
     let resp3 = encoded_members(|fields| format!("%{fields}"));
     assert_eq!(bytes(&frame, Protocol::Resp3), resp3);
     let resp2 = encoded_members(|fields| format!("*{}", fields * 2));
@@ -114,20 +122,20 @@ fn members_are_maps_in_resp3_and_flat_arrays_in_resp2() {
 
 #[test]
 fn an_unjoined_sentinel_and_a_suspended_master_report_their_reasons() {
-    let suspended = MemberMasterDescription {
-        suspended_for: Some(0xdead_beef),
+    let suspended = MasterSnapshot {
+        suspended_for: Some(0xdead_beef.into()),
         redis_sentinels: 3,
         reason: Some("another group acts on it".to_owned()),
         ..enabled()
     };
-    let members = MembersDescription {
-        cluster_id: None,
+    let members = ClusterSnapshot {
+        cluster_id: 0,
         masters: vec![suspended],
         failures_tolerated: 0,
         reason: Some("nobody was met".to_owned()),
-        members: Vec::new(),
+        ..ClusterSnapshot::default()
     };
-    let text = bytes(&Frame::from(&members), Protocol::Resp3);
+    let text = bytes(&reply(&members, HostPort::clone), Protocol::Resp3);
     let expected = [
         "%5",
         "gid",
@@ -153,15 +161,4 @@ fn an_unjoined_sentinel_and_a_suspended_master_report_their_reasons() {
         "*0",
     ];
     assert_eq!(text, wire(&expected));
-}
-
-#[test]
-fn a_removal_answers_with_its_prediction_or_the_refusal() {
-    let done = removal(Ok("after this, 1 failure is tolerated".to_owned()));
-    assert_eq!(
-        bytes(&done, Protocol::Resp2),
-        "+OK after this, 1 failure is tolerated\r\n"
-    );
-    let refused = removal(Err(ErrorReply::err("it is connected")));
-    assert_eq!(bytes(&refused, Protocol::Resp3), "-ERR it is connected\r\n");
 }
