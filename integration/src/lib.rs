@@ -13,8 +13,16 @@
 //! | `SENTINEL_TEST_SEED` | The only seed that a randomized test runs |
 //! | `SENTINEL_TEST_ONLY` | The only case to run, in a test that has several concurrent cases |
 //! | `SENTINEL_TEST_EARLIER` | A `sentinel-node` of release 1247ca4, for testing upgrades of its data directories |
+//! | `SENTINEL_TEST_BUILT` | If set, a test does not ask Cargo to bring `sentinel-node` up to date |
 //! | `SENTINEL_TEST_KEEP` | If set, keep the directories of a run and print their paths |
-#![cfg_attr(test, allow(clippy::unwrap_used, clippy::expect_used))]
+#![cfg_attr(
+    test,
+    allow(
+        clippy::unwrap_used,
+        clippy::expect_used,
+        reason = "a test fails by panicking"
+    )
+)]
 
 pub mod bench;
 pub mod harness;

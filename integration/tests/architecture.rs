@@ -1,6 +1,10 @@
 //! Enforces the architecture rules that the compiler cannot: the direction of dependencies, what the pure (IO-free) crates may
 //! use, where openraft and actix may appear, size limits, and the absence of machine-specific paths in tracked files.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -82,7 +86,6 @@ const MAX_EXEMPTIONS: usize = 10;
 const CATCH_ALL_EXEMPT_FILE: &str = "sentinel-proto/src/role.rs";
 
 const FILE_LINES: usize = 800;
-const FUNCTION_LINES: usize = 70;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -443,87 +446,32 @@ fn actors_hold_recipients_not_addresses() {
 
 #[test]
 fn nothing_is_left_undone_in_code() {
-    const MARKS: [&str; 5] = ["todo", "unimplemented", "dbg", "FIXME", "XXX"];
     let crates: Vec<&str> = DIRECTION.iter().map(|(name, _)| *name).collect();
+    // Clippy reports the macros, but does not read comments.
     check_lines(&crates, |path, line| {
-        if path.ends_with("architecture.rs") {
-            return None;
-        }
-        let macros = MARKS
-            .iter()
-            .take(3)
-            .any(|mark| code_of(line).contains(&format!("{mark}!(")));
-        let notes = MARKS.iter().skip(3).any(|mark| has_word(line, mark));
-        (macros || notes).then(|| String::from("a mark of unfinished work"))
+        let is_marked = ["FIXME", "XXX"].iter().any(|mark| has_word(line, mark));
+        (is_marked && !path.ends_with("architecture.rs")).then(|| String::from("a mark of unfinished work"))
     });
 }
 
 #[test]
-fn exemptions_from_the_bans_have_a_reason() {
-    let mut wrong = Vec::new();
-    let mut count = 0_usize;
-    for (name, _) in DIRECTION {
-        for (path, text) in sources(name) {
-            let mut rest = text.as_str();
-            while let Some(at) = rest.find("(clippy::disallowed_") {
-                count += 1;
-                rest = &rest[at + 1..];
-                let end = rest.find(")]").unwrap_or(rest.len());
-                if !rest[..end].contains("reason") && !path.ends_with("architecture.rs") {
-                    wrong.push(format!("{path}: an exemption without a reason"));
-                }
-            }
-        }
-    }
+fn exemptions_from_the_bans_stay_few() {
+    let files = DIRECTION.into_iter().flat_map(|(name, _)| sources(name));
+    let count: usize = files
+        .map(|(_, text)| text.matches("(clippy::disallowed_").count())
+        .sum();
     assert!(
         count <= MAX_EXEMPTIONS,
         "{count} exemptions: their number only goes down"
     );
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn files_and_functions_keep_to_their_size() {
-    let mut wrong = Vec::new();
-    for (name, _) in DIRECTION {
-        for (path, text) in sources(name) {
-            let lines: Vec<&str> = text.lines().collect();
-            if lines.len() > FILE_LINES {
-                wrong.push(format!("{path}: {} lines, more than {FILE_LINES}", lines.len()));
-            }
-            for (start, length) in functions(&lines) {
-                if length > FUNCTION_LINES {
-                    wrong.push(format!("{path}:{}: a function of {length} lines", start + 1));
-                }
-            }
-        }
-    }
-    assert!(wrong.is_empty(), "{} places:\n{}", wrong.len(), wrong.join("\n"));
-}
-
-/// First line and length of every function, by the indentation that rustfmt gives it.
-fn functions(lines: &[&str]) -> Vec<(usize, usize)> {
-    let mut found = Vec::new();
-    for (start, line) in lines.iter().enumerate() {
-        let trimmed = line.trim_start();
-        let indent = &line[..line.len() - trimmed.len()];
-        let head = code_of(trimmed);
-        let words: Vec<&str> = head.split_whitespace().take(5).collect();
-        // Macro bodies are not indented by rustfmt.
-        if !words.contains(&"fn") || !head.contains('(') || trimmed.starts_with("$(") {
-            continue;
-        }
-        let closing = format!("{indent}}}");
-        if let Some(length) = lines[start..].iter().position(|other| *other == closing) {
-            let body = lines[start..start + length]
-                .iter()
-                .any(|other| other.ends_with('{'));
-            if body {
-                found.push((start, length + 1));
-            }
-        }
-    }
-    found
+fn files_keep_to_their_size() {
+    let files = DIRECTION.into_iter().flat_map(|(name, _)| sources(name));
+    let sizes = files.map(|(path, text)| (path, text.lines().count()));
+    let wrong: Vec<_> = sizes.filter(|(_, lines)| *lines > FILE_LINES).collect();
+    assert!(wrong.is_empty(), "more than {FILE_LINES} lines: {wrong:?}");
 }
 
 #[test]

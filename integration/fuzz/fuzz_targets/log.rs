@@ -8,6 +8,7 @@ use sentinel_core::commit::{
     Command, EvidenceNote, GroupOptions, OptionChange, Outcome, PlanCause, PlanOutcome, Refusal,
     RefusalReason, State, Step, apply,
 };
+use sentinel_core::commit::payload::{Choose, Import, OpenFailover};
 use sentinel_fuzz::offer_seeds;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, WallTime};
 
@@ -63,7 +64,7 @@ fn commands(master: &MasterName) -> Vec<Command> {
     commands.push(Command::Reset {
         masters: vec![master.clone()],
     });
-    commands.push(Command::Import {
+    commands.push(Command::Import(Import {
         master: master.clone(),
         address: a,
         options: Box::new(options),
@@ -71,7 +72,7 @@ fn commands(master: &MasterName) -> Vec<Command> {
         current_epoch: 10,
         replicas: vec![c],
         at,
-    });
+    }));
     commands.push(Command::Remove {
         master: master.clone(),
     });
@@ -86,7 +87,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
         reason: RefusalReason::Syncing,
     }];
     [
-        Command::OpenFailover {
+        Command::OpenFailover(OpenFailover {
             master: master.clone(),
             config_epoch: 0,
             failover_epoch,
@@ -100,7 +101,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
             earlier_steps: vec![(Step::FirstDown, at)],
             choice: Some((a.clone(), refused.clone())),
             at,
-        },
+        }),
         Command::Reassign {
             master: master.clone(),
             failover_epoch,
@@ -108,7 +109,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
             failover_leader: node,
             at,
         },
-        Command::Choose {
+        Command::Choose(Choose {
             master: master.clone(),
             failover_epoch,
             leader_generation: 2,
@@ -116,7 +117,7 @@ fn failover(master: &MasterName, node: NodeId, a: &HostPort, b: &HostPort) -> [C
             failed: Some(a.clone()),
             refused,
             at,
-        },
+        }),
         Command::Switch {
             master: master.clone(),
             failover_epoch,

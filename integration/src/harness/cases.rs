@@ -1,9 +1,9 @@
-//! Runs several cases concurrently within one test. Cluster tests mostly wait, so together they take only as long as the slowest.
+//! Runs several cases concurrently within one test. Cluster tests mostly wait, so that saves time.
 
 use std::any::Any;
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::thread::Scope;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Result, anyhow};
 
@@ -22,7 +22,7 @@ pub fn run_case(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync
     run_cases(test, &[(test, body)]);
 }
 
-/// Runs all cases concurrently, or only the one that `SENTINEL_TEST_ONLY` names. For each failure, prints the log tails and
+/// Runs all cases, two for each core at a time, or only the one that `SENTINEL_TEST_ONLY` names. For each failure, prints the log tails and
 /// a command that reproduces it.
 ///
 /// # Panics
@@ -30,29 +30,22 @@ pub fn run_case(test: &str, body: &(dyn Fn(&mut Deployment) -> Result<()> + Sync
 /// Panics if any case fails.
 pub fn run_cases(test: &str, cases: &[Case<'_>]) {
     let only = std::env::var("SENTINEL_TEST_ONLY").ok();
-    let wanted = cases
-        .iter()
-        .filter(|(name, _)| only.as_ref().is_none_or(|only| name == only));
+    let next = AtomicUsize::new(0);
+    let work = || -> Vec<String> {
+        std::iter::from_fn(|| cases.get(next.fetch_add(1, Ordering::Relaxed)))
+            .filter(|(name, _)| only.as_ref().is_none_or(|only| name == only))
+            .filter_map(|case| Some(format!("{}: {:#}", case.0, run(test, *case).err()?)))
+            .collect()
+    };
+    let workers = std::thread::available_parallelism().map_or(1, usize::from) * 2;
     let failed: Vec<String> = std::thread::scope(|scope| {
-        let threads: Vec<_> = wanted.map(|case| spawn(scope, test, *case)).collect();
+        let threads: Vec<_> = (0..workers.min(cases.len())).map(|_| scope.spawn(work)).collect();
         let ends = threads
             .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| Some(panic_text(&*panic))));
+            .map(|thread| thread.join().unwrap_or_else(|panic| vec![panic_text(&*panic)]));
         ends.flatten().collect()
     });
     assert!(failed.is_empty(), "{test}: {}", failed.join("; "));
-}
-
-fn spawn<'scope, 'env>(
-    scope: &'scope Scope<'scope, 'env>,
-    test: &'env str,
-    case: Case<'env>,
-) -> std::thread::ScopedJoinHandle<'scope, Option<String>> {
-    scope.spawn(move || {
-        run(test, case)
-            .err()
-            .map(|reason| format!("{}: {reason:#}", case.0))
-    })
 }
 
 fn run(test: &str, (name, body): Case<'_>) -> Result<()> {
@@ -66,10 +59,11 @@ fn run(test: &str, (name, body): Case<'_>) -> Result<()> {
         Err(reason) => {
             let report = format!(
                 "{}FAILED: {name} after {took:.1} s: {reason:#}\nREPRODUCE WITH: {}SENTINEL_TEST_ONLY={name} \
-                 cargo test --workspace --test {} -- --nocapture {test}\n",
+                 cargo test --workspace --test {} -- --nocapture {}\n",
                 world.tails(60),
                 variables(),
                 program(),
+                test.rsplit("::").next().unwrap_or(test),
             );
             // A single write keeps concurrent reports from interleaving.
             let _ = std::io::stderr().write_all(report.as_bytes());

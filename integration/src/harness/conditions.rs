@@ -115,6 +115,7 @@ impl SlowNetwork {
         if conditions.rtt_ms == 0 && conditions.loss_percent == 0 {
             return Ok(None);
         }
+        super::needs::declared("root");
         let original_namespace = File::open("/proc/thread-self/ns/net")?;
         let relay = Command::new("unshare")
             .args(["--net", "python3"])

@@ -29,6 +29,7 @@ impl Namespaces {
             .stdout(Stdio::piped())
             .spawn();
         let mut this = Self(child.context("cannot run unshare")?);
+        super::needs::declared("root");
         let mut line = String::new();
         BufReader::new(this.0.stdout.take().context("no output")?).read_line(&mut line)?;
         ensure!(

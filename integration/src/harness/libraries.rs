@@ -95,6 +95,7 @@ pub const LIBRARIES: [Library; 12] = [
 
 /// The libraries that the environment asks for.
 pub fn wanted() -> Result<Vec<Library>> {
+    super::needs::declared("clients");
     let drivers = std::env::var("SENTINEL_TEST_DRIVERS").ok();
     let names = std::env::var("SENTINEL_TEST_CLIENTS").ok();
     let mut wanted: Vec<Library> = LIBRARIES
@@ -159,6 +160,7 @@ impl Library {
 
 /// The arguments of `env` that run a program in `integration/clients/jobs`. The caller appends the role, such as `worker`.
 pub fn job_runtime(name: &str) -> Result<Vec<String>> {
+    super::needs::declared(if name == "bullmq" { "node" } else { "python" });
     let (runtime, file) = match name {
         "bullmq" => (client_runtime::node_in("node-jobs", &JOB_NODE)?, "jobs/bullmq.js"),
         _ => (

@@ -3,6 +3,7 @@
 
 pub mod boot_role;
 pub mod browser;
+mod built;
 pub mod cases;
 pub mod cli;
 pub mod client_runtime;
@@ -21,6 +22,7 @@ pub mod latency;
 pub mod libraries;
 pub mod members;
 pub mod names;
+pub mod needs;
 pub mod observer;
 pub mod ports;
 pub mod process;

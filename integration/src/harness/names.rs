@@ -43,7 +43,7 @@ impl PrivateNames {
     }
 
     /// The command that runs `program` with these files. It uses `exec`, so the PID stays the same.
-    pub(crate) fn wrap(&self, program: &Path, args: &[String]) -> Result<(PathBuf, Vec<String>)> {
+    pub fn wrap(&self, program: &Path, args: &[String]) -> Result<(PathBuf, Vec<String>)> {
         let unshare = find_program("unshare").context("unshare is not installed")?;
         let script = "mount --bind \"$1\" /etc/hosts && mount --bind \"$2\" /etc/resolv.conf && shift 2 && exec \"$@\"";
         let mut words: Vec<String> = ["-m", "--propagation", "private", "sh", "-c", script, "sh"]

@@ -146,6 +146,7 @@ fn append_to(path: &Path) -> Result<File> {
 /// Path of a program: as given if it contains a slash, else looked up in `PATH`.
 #[must_use]
 pub fn find_program(name: &str) -> Option<PathBuf> {
+    super::needs::program_is_declared(name);
     if name.contains('/') {
         let path = PathBuf::from(name);
         return path.is_file().then_some(path);

@@ -57,7 +57,7 @@ impl Access {
 pub fn program() -> Result<PathBuf> {
     let name = std::env::var("REDIS_SERVER").unwrap_or_else(|_| String::from("redis-server"));
     find_program(&name)
-        .with_context(|| format!("{name} is not installed: run deploy/install-deps.sh, or set REDIS_SERVER"))
+        .with_context(|| format!("{name} is not installed: run tools/install-deps.sh, or set REDIS_SERVER"))
 }
 
 impl Daemon {

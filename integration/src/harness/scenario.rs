@@ -32,13 +32,13 @@ pub fn scenario(name: &str, options: ClusterOptions, body: impl FnOnce(&mut Clus
     }
 }
 
-/// The path of a program that the test needs. `integration/run-tests` decides beforehand which tests to skip.
+/// The path of a program that the test needs. `tools/run-tests` decides beforehand which tests to skip.
 ///
 /// # Panics
 ///
 /// When the program is not installed.
 pub fn require(program: &str) -> std::path::PathBuf {
-    find_program(program).unwrap_or_else(|| panic!("{program} is not installed: `make test` installs it"))
+    find_program(program).unwrap_or_else(|| panic!("{program} is not installed: `make test-all` installs it"))
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> String {

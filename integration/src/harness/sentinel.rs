@@ -43,15 +43,7 @@ impl Program {
 
     /// `sentinel-node` of the same target folder and profile as the running binary.
     pub fn built_here() -> Result<Self> {
-        let own = std::env::current_exe().context("own path")?;
-        let found = own
-            .ancestors()
-            .skip(1)
-            .take(3)
-            .map(|folder| folder.join("sentinel-node"))
-            .find(|path| path.is_file())
-            .context("sentinel-node is not built: cargo build -p sentinel-node")?;
-        Ok(Self::Ours(found))
+        super::built::sentinel_node().map(Self::Ours)
     }
 
     /// Whether this is `sentinel-node`.

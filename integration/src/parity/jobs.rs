@@ -27,7 +27,7 @@ pub struct JobScenario {
     pub is_busy: bool,
     /// How many failovers there are.
     pub failovers: usize,
-    pub(super) operation: Operation,
+    pub operation: Operation,
 }
 
 /// All scenarios with workers.
@@ -228,10 +228,7 @@ fn count_errors(network: &Network, words: &[&str], is_over: &AtomicBool) -> usiz
 }
 
 /// Runs `steps` while one client blocks and another writes, and counts their `-UNBLOCKED` and `-READONLY` replies.
-pub(super) fn errors_during(
-    d: &mut Topology,
-    steps: impl FnOnce(&mut Topology) -> Result<()>,
-) -> Result<usize> {
+pub fn errors_during(d: &mut Topology, steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<usize> {
     let (network, is_over) = (&*d.network.clone(), &AtomicBool::new(false));
     std::thread::scope(|scope| {
         let clients = [["BLPOP", "nothing", "2"], ["SET", "plain", "1"]]

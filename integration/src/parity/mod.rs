@@ -1,28 +1,16 @@
 //! Implements `make parity`, which runs the same operations on real servers under `sentinel-node` and under Redis Sentinel, and
 //! compares the outcomes. Some differences are intended: see the numbered data rules in `docs/DATA.md`.
 
-#[cfg(test)]
-mod conditions_tests;
-#[cfg(test)]
-mod crash_tests;
-mod jobs;
+pub mod jobs;
 pub mod mishaps;
-mod operations;
+pub mod operations;
 pub mod outage;
 mod scenarios;
-#[cfg(test)]
-mod sidecar_tests;
-mod sidecars;
-mod stalls;
-#[cfg(test)]
-mod surroundings_tests;
+pub mod sidecars;
+pub mod stalls;
 mod timing;
-mod topology;
-#[cfg(test)]
-mod upgrade_tests;
-mod upkeep;
-#[cfg(test)]
-mod upkeep_tests;
+pub mod topology;
+pub mod upkeep;
 
 use std::fmt;
 use std::time::Duration;
@@ -42,7 +30,7 @@ use topology::Topology;
 pub use topology::{Persistence, Setup};
 
 /// Asynchronous replication can lose this many writes in flight under either sentinel.
-const IN_FLIGHT: usize = 3;
+pub const IN_FLIGHT: usize = 3;
 /// Outages that differ by less, in seconds, count as equal: servers reconnect once a second.
 const OUTAGE_NOISE_S: f64 = 2.0;
 
@@ -53,7 +41,7 @@ const MAX_EXTRA_OUTAGE: Duration = Duration::from_secs(30);
 /// The client's writes in a second.
 const WRITES_PER_S: u64 = 50;
 /// A server that came back with the wrong data may accept writes for this long on loopback, before a data rule replaces it.
-const RULE_REACTION_MS: u64 = 800;
+pub const RULE_REACTION_MS: u64 = 800;
 
 /// How one run ended.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -31,7 +31,7 @@ pub(super) const ORDINARY: [(&str, Operation); 14] = [
     ("everything restarts", restart_everything),
 ];
 
-pub(super) fn crash_master(d: &mut Topology) -> Result<()> {
+pub fn crash_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.kill(master)?;
     d.await_failover(master);
@@ -143,7 +143,7 @@ pub(super) fn request_failover(d: &Topology) -> Result<()> {
     })
 }
 
-pub(super) fn sentinel_failover(d: &mut Topology) -> Result<()> {
+pub fn sentinel_failover(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     request_failover(d)?;
     d.await_failover(master);
@@ -161,7 +161,7 @@ fn failover_while_stalled(d: &mut Topology, servers: &[usize]) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn failover_while_replicas_stall(d: &mut Topology) -> Result<()> {
+pub fn failover_while_replicas_stall(d: &mut Topology) -> Result<()> {
     failover_while_stalled(d, &d.roles()?[1..])
 }
 
@@ -178,7 +178,7 @@ pub(super) fn kill_master_and_raft_leader(d: &mut Topology) -> Result<(usize, In
     Ok((sentinel, killed))
 }
 
-pub(super) fn crash_master_and_raft_leader(d: &mut Topology) -> Result<()> {
+pub fn crash_master_and_raft_leader(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     let (sentinel, _) = kill_master_and_raft_leader(d)?;
     d.await_failover(master);

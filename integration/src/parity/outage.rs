@@ -25,7 +25,7 @@ pub enum Death {
 
 impl Death {
     /// Kills the server in this way, and returns the time of the kill.
-    pub(super) fn inject(self, d: &mut Topology, firewall: &Firewall, server: usize) -> Result<Instant> {
+    pub fn inject(self, d: &mut Topology, firewall: &Firewall, server: usize) -> Result<Instant> {
         let (ip, sentinel) = (d.network.ip(server), d.network.sentinel_ip(server));
         firewall.set(&match self {
             Self::Process => Vec::new(),

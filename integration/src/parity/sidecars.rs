@@ -229,7 +229,7 @@ pub(super) fn evict_replicas(d: &mut Topology) -> Result<()> {
     d.replace_pods(&d.roles()?[1..], true)
 }
 
-pub(super) fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Topology) -> Result<()> {
+pub fn rolling_update<const SECONDS_PER_POD: u64>(d: &mut Topology) -> Result<()> {
     for pod in ALL.into_iter().rev() {
         let began = now();
         d.replace_pods(&[pod], true)?;

@@ -12,7 +12,7 @@ use super::topology::{ALL, Network};
 const EVERY: Duration = Duration::from_secs(11);
 
 /// Begins a stall, and does not wait for its end.
-pub(super) fn stall(network: &Network, server: usize, ms: u64) -> Result<()> {
+pub fn stall(network: &Network, server: usize, ms: u64) -> Result<()> {
     let seconds = Duration::from_millis(ms).as_secs_f64().to_string();
     let mut client = network.connect(server, Duration::from_secs(10))?;
     client.command(&["PING"])?;

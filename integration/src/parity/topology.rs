@@ -25,9 +25,9 @@ use crate::harness::writer::Writer;
 use crate::harness::{Daemon, Deployment};
 
 /// The indices of the servers, and of the sentinels.
-pub(super) const ALL: [usize; 3] = [0, 1, 2];
+pub const ALL: [usize; 3] = [0, 1, 2];
 /// A fourth server, which is not part of the group.
-pub(super) const OUTSIDER: usize = 3;
+pub const OUTSIDER: usize = 3;
 /// The most sentinels that run at once.
 pub(super) const SLOTS: usize = 5;
 /// The password of servers and sentinels, under a Helm chart that sets one.
@@ -49,7 +49,7 @@ pub enum Persistence {
 /// What a scenario runs on.
 #[derive(Debug, Clone, Copy)]
 pub struct Setup {
-    /// A version that `integration/install-servers` installs, or `None` for the system's server.
+    /// A version that `tools/install-servers` installs, or `None` for the system's server.
     pub server: Option<&'static str>,
     /// How data is kept.
     pub persistence: Persistence,
@@ -79,11 +79,11 @@ impl Setup {
 
 /// Where the processes listen. Servers share one port and have an IP each, like containers.
 #[derive(Debug)]
-pub(super) struct Network {
-    pub(super) sentinel_port: Port,
-    pub(super) admin_port: Port,
+pub struct Network {
+    pub sentinel_port: Port,
+    pub admin_port: Port,
     /// The last byte of each sentinel's IP.
-    pub(super) sentinels: [AtomicUsize; SLOTS],
+    pub sentinels: [AtomicUsize; SLOTS],
     port: Port,
     /// The TLS ports of servers and sentinels. The test itself uses the plain ones.
     tls_ports: Option<[Port; 2]>,
@@ -102,7 +102,7 @@ impl Network {
         }
         Ok(client)
     }
-    pub(super) fn ip(&self, server: usize) -> String {
+    pub fn ip(&self, server: usize) -> String {
         let position = if server == OUTSIDER {
             server
         } else {
@@ -115,7 +115,7 @@ impl Network {
         )
     }
 
-    pub(super) fn host(&self, server: usize) -> String {
+    pub fn host(&self, server: usize) -> String {
         if self.has_names {
             format!("redis-{server}.test")
         } else {
@@ -124,7 +124,7 @@ impl Network {
     }
 
     /// The port at which servers and sentinels reach a server.
-    pub(super) fn port(&self) -> String {
+    pub fn port(&self) -> String {
         self.tls_ports
             .as_ref()
             .map_or(&self.port, |[server, _]| server)
@@ -145,11 +145,11 @@ impl Network {
         retry_if_closed(|| self.log_in(Client::connect_to(&self.ip(server), self.port.number(), timeout)?))
     }
 
-    pub(super) fn sentinel_ip(&self, sentinel: usize) -> String {
+    pub fn sentinel_ip(&self, sentinel: usize) -> String {
         format!("127.0.1.{}", self.sentinels[sentinel].load(Ordering::SeqCst))
     }
 
-    pub(super) fn sentinel(&self, sentinel: usize) -> Result<Client> {
+    pub fn sentinel(&self, sentinel: usize) -> Result<Client> {
         self.log_in(Client::connect_to(
             &self.sentinel_ip(sentinel),
             self.sentinel_port.number(),
@@ -158,12 +158,12 @@ impl Network {
     }
 
     /// Sends `SENTINEL <verb> <master> <rest>`.
-    pub(super) fn ask(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<Value> {
+    pub fn ask(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<Value> {
         self.sentinel(sentinel)?
             .command(&[&["SENTINEL", verb, GROUP], rest].concat())
     }
 
-    pub(super) fn master_at(&self, sentinel: usize) -> Result<usize> {
+    pub fn master_at(&self, sentinel: usize) -> Result<usize> {
         self.named_by(&mut self.sentinel(sentinel)?)
     }
 
@@ -178,33 +178,33 @@ impl Network {
 
 /// The running deployment. Dropping it kills all processes.
 #[derive(Debug)]
-pub(super) struct Topology {
-    pub(super) client: Writer,
+pub struct Topology {
+    pub client: Writer,
     /// When each step of a sequence ended.
     pub(super) step_ends: Vec<std::time::Instant>,
-    pub(super) network: Arc<Network>,
+    pub network: Arc<Network>,
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
-    pub(super) is_stuck: bool,
+    pub is_stuck: bool,
     /// The index of the server whose address an unrelated server has taken.
     pub(super) unrelated: Option<usize>,
-    pub(super) deployment: Deployment,
-    pub(super) program: Program,
+    pub deployment: Deployment,
+    pub program: Program,
     /// Further lines for the sentinels' files.
-    pub(super) extra_config: String,
+    pub extra_config: String,
     /// The sentinel whose disk hangs.
-    pub(super) hung: Option<usize>,
-    pub(super) disks: Option<SlowDisks>,
+    pub hung: Option<usize>,
+    pub disks: Option<SlowDisks>,
     /// The servers take turns to stall until this is dropped.
     stalls: Option<Sender<()>>,
-    pub(super) names: Option<PrivateNames>,
+    pub names: Option<PrivateNames>,
     /// Our sentinels start with an admin token.
-    pub(super) has_token: bool,
+    pub has_token: bool,
     _slow_network: Option<SlowNetwork>,
 }
 
 impl Topology {
-    pub(super) fn start(setup: Setup, program: &Program) -> Result<Self> {
+    pub fn start(setup: Setup, program: &Program) -> Result<Self> {
         let mut this = match setup.chart {
             Some(_) => Self::without_processes(setup, program)?,
             None => Self::without_sentinels(setup, program)?,
@@ -213,7 +213,7 @@ impl Topology {
         Ok(this)
     }
 
-    pub(super) fn without_sentinels(setup: Setup, program: &Program) -> Result<Self> {
+    pub fn without_sentinels(setup: Setup, program: &Program) -> Result<Self> {
         let mut this = Self::without_processes(setup, program)?;
         for server in ALL {
             this.start_from_template(server, (server > 0).then_some(0))?;
@@ -271,7 +271,7 @@ impl Topology {
         Ok(this)
     }
 
-    pub(super) fn start_sentinels(&mut self) -> Result<()> {
+    pub fn start_sentinels(&mut self) -> Result<()> {
         for sentinel in ALL {
             if self.setup.chart.is_some() {
                 self.start_pod(sentinel)?;
@@ -296,7 +296,7 @@ impl Topology {
         Ok(())
     }
 
-    pub(super) fn start_client(&mut self) {
+    pub fn start_client(&mut self) {
         let (network, mut sentinel) = (Arc::clone(&self.network), 0);
         let connect = move || {
             sentinel = (sentinel + 1) % SLOTS;
@@ -309,12 +309,12 @@ impl Topology {
     }
 
     /// A sentinel's `dir`.
-    pub(super) fn volume(&self, sentinel: usize) -> PathBuf {
+    pub fn volume(&self, sentinel: usize) -> PathBuf {
         self.deployment.base().join(format!("volume-{sentinel}"))
     }
 
     /// The data directory of one of our sentinels.
-    pub(super) fn store(&self, sentinel: usize) -> PathBuf {
+    pub fn store(&self, sentinel: usize) -> PathBuf {
         self.volume(sentinel)
             .join(format!("raft-{}", self.network.sentinel_port.number()))
     }
@@ -337,7 +337,7 @@ impl Topology {
     }
 
     /// The content of `/etc/hosts`.
-    pub(super) fn hosts(&self) -> String {
+    pub fn hosts(&self) -> String {
         let network = &self.network;
         let lines = ALL.map(|pod| {
             format!(
@@ -350,22 +350,16 @@ impl Topology {
         lines.concat()
     }
 
-    pub(super) fn dir(&self, server: usize) -> PathBuf {
+    pub fn dir(&self, server: usize) -> PathBuf {
         self.deployment.base().join(format!("data-{server}"))
     }
 
-    pub(super) fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
+    pub fn file(&self, kind: &str, index: usize, extension: &str) -> PathBuf {
         self.deployment.base().join(format!("{kind}-{index}.{extension}"))
     }
 
     /// Replaces the process of a server or a sentinel.
-    pub(super) fn spawn(
-        &mut self,
-        kind: &str,
-        index: usize,
-        program: &Path,
-        options: &[String],
-    ) -> Result<()> {
+    pub fn spawn(&mut self, kind: &str, index: usize, program: &Path, options: &[String]) -> Result<()> {
         let args = [&[self.file(kind, index, "conf").display().to_string()], options].concat();
         let (program, args) = match self.disks.as_ref().filter(|_| kind == "sentinel") {
             Some(disks) => disks.wrap(index, program, &args)?,
@@ -380,23 +374,23 @@ impl Topology {
         daemon.launch_command(&program, &args)
     }
 
-    pub(super) fn kill_all_sentinels(&mut self) {
+    pub fn kill_all_sentinels(&mut self) {
         self.deployment.nodes.iter_mut().for_each(Daemon::discard);
     }
 
-    pub(super) fn kill_sentinels(&mut self, sentinels: &[usize]) {
+    pub fn kill_sentinels(&mut self, sentinels: &[usize]) {
         sentinels
             .iter()
             .for_each(|sentinel| self.deployment.nodes[*sentinel].discard());
     }
 
     /// Starts a server from a newly written file, as configuration management does.
-    pub(super) fn start_from_template(&mut self, server: usize, replica_of: Option<usize>) -> Result<()> {
+    pub fn start_from_template(&mut self, server: usize, replica_of: Option<usize>) -> Result<()> {
         self.write_server_file(server, replica_of)?;
         self.start_server(server)
     }
 
-    pub(super) fn write_server_file(&self, server: usize, replica_of: Option<usize>) -> Result<()> {
+    pub fn write_server_file(&self, server: usize, replica_of: Option<usize>) -> Result<()> {
         let persistence = match self.setup.persistence {
             Persistence::None => "save \"\"",
             Persistence::Rdb => "save 3600 1",
@@ -413,14 +407,14 @@ impl Topology {
     }
 
     /// Starts a server with a line added to its file.
-    pub(super) fn start_with_line(&mut self, server: usize, line: &str) -> Result<()> {
+    pub fn start_with_line(&mut self, server: usize, line: &str) -> Result<()> {
         let file = self.file("redis", server, "conf");
         std::fs::write(&file, std::fs::read_to_string(&file)? + line)?;
         self.start_server(server)
     }
 
     /// Starts a server from the file that it last wrote.
-    pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
+    pub fn start_server(&mut self, server: usize) -> Result<()> {
         let program = match self.setup.server {
             Some(name) => Path::new(env!("CARGO_MANIFEST_DIR"))
                 .join(format!("../target/servers/{name}/bin/redis-server")),
@@ -438,7 +432,7 @@ impl Topology {
         self.wait("the server answers", || self.exec(server, &["DBSIZE"]))
     }
 
-    pub(super) fn write_sentinel_file(&self, sentinel: usize, master: usize) -> Result<()> {
+    pub fn write_sentinel_file(&self, sentinel: usize, master: usize) -> Result<()> {
         let network = &self.network;
         let mut text = self.extra_config.clone();
         if self.setup.has_names {
@@ -460,7 +454,7 @@ impl Topology {
         Ok(std::fs::write(self.file("sentinel", sentinel, "conf"), text)?)
     }
 
-    pub(super) fn start_sentinel(&mut self, sentinel: usize) -> Result<()> {
+    pub fn start_sentinel(&mut self, sentinel: usize) -> Result<()> {
         let (network, volume) = (&self.network, self.volume(sentinel));
         std::fs::create_dir_all(&volume)?;
         let ip = network.sentinel_ip(sentinel);
@@ -484,8 +478,7 @@ impl Topology {
     }
 
     /// Starts a proxy that asks one sentinel over TLS.
-    #[cfg(test)]
-    pub(super) fn start_proxy(
+    pub fn start_proxy(
         &self,
         sentinel: usize,
         tls_options: &[String],
@@ -498,12 +491,12 @@ impl Topology {
         )
     }
 
-    pub(super) fn process(&mut self, server: usize) -> Result<&mut Process> {
+    pub fn process(&mut self, server: usize) -> Result<&mut Process> {
         self.deployment.servers[server].process()
     }
 
     /// Sends SIGKILL. Without persistence, also empties the server's directory.
-    pub(super) fn kill(&mut self, server: usize) -> Result<()> {
+    pub fn kill(&mut self, server: usize) -> Result<()> {
         self.deployment.servers[server].discard();
         if self.setup.persistence == Persistence::None {
             self.wipe(server)
@@ -513,12 +506,12 @@ impl Topology {
     }
 
     /// Sends SIGTERM, on which a persistent server saves.
-    pub(super) fn stop(&mut self, server: usize) -> Result<()> {
+    pub fn stop(&mut self, server: usize) -> Result<()> {
         self.process(server)?.terminate()?;
         self.kill(server)
     }
 
-    pub(super) fn wipe(&self, server: usize) -> Result<()> {
+    pub fn wipe(&self, server: usize) -> Result<()> {
         // A child process of a killed server may still be writing.
         self.wait("the directory is removed", || {
             Ok(std::fs::remove_dir_all(self.dir(server))?)
@@ -526,18 +519,18 @@ impl Topology {
         Ok(std::fs::create_dir(self.dir(server))?)
     }
 
-    pub(super) fn connect(&self, server: usize) -> Result<Client> {
+    pub fn connect(&self, server: usize) -> Result<Client> {
         self.network.connect(server, TIMEOUT)
     }
 
     /// Runs a command on a server, and fails on an error reply.
-    pub(super) fn exec(&self, server: usize, words: &[&str]) -> Result<()> {
+    pub fn exec(&self, server: usize, words: &[&str]) -> Result<()> {
         let reply = retry_if_closed(|| self.connect(server)?.command(words))?;
         ensure!(reply.error().is_none(), "{words:?}: {reply}");
         Ok(())
     }
 
-    pub(super) fn replicate(&self, server: usize, master: usize) -> Result<()> {
+    pub fn replicate(&self, server: usize, master: usize) -> Result<()> {
         self.exec(
             server,
             &["REPLICAOF", &self.network.host(master), &self.network.port()],
@@ -545,7 +538,7 @@ impl Topology {
     }
 
     /// The master that all running sentinels name.
-    pub(super) fn master(&self) -> Result<usize> {
+    pub fn master(&self) -> Result<usize> {
         let mut named = self
             .running_sentinels()
             .map(|sentinel| self.network.master_at(sentinel));
@@ -558,13 +551,13 @@ impl Topology {
     }
 
     /// The master, then the replicas.
-    pub(super) fn roles(&self) -> Result<[usize; 3]> {
+    pub fn roles(&self) -> Result<[usize; 3]> {
         let master = self.master()?;
         Ok(ALL.map(|step| (master + step) % ALL.len()))
     }
 
     /// Excludes a sentinel whose disk hangs.
-    pub(super) fn running_sentinels(&self) -> impl Iterator<Item = usize> {
+    pub fn running_sentinels(&self) -> impl Iterator<Item = usize> {
         (0..SLOTS)
             .filter(|sentinel| self.deployment.nodes[*sentinel].is_started() && self.hung != Some(*sentinel))
     }
@@ -574,7 +567,7 @@ impl Topology {
             .filter(|server| self.deployment.servers[*server].is_started() && self.unrelated != Some(*server))
     }
 
-    pub(super) fn writable_masters(&self) -> usize {
+    pub fn writable_masters(&self) -> usize {
         self.running_servers()
             .filter(|server| self.exec(*server, &["SET", "writable", "1"]).is_ok())
             .count()
@@ -624,7 +617,7 @@ impl Topology {
         Ok(())
     }
 
-    pub(super) fn wait(&self, what: &str, check: impl FnMut() -> Result<()>) -> Result<()> {
+    pub fn wait(&self, what: &str, check: impl FnMut() -> Result<()>) -> Result<()> {
         let timeout = Duration::from_millis(
             45_000 + self.setup.down_after_ms.unwrap_or(60_000) + 80 * self.setup.conditions.fsync_ms,
         );
@@ -645,7 +638,7 @@ impl Topology {
     }
 
     /// Waits until the group has been healthy for 100 writes, which take two seconds. Sets `is_stuck` on a timeout.
-    pub(super) fn await_stable(&mut self) {
+    pub fn await_stable(&mut self) {
         let mut since = self.client.acknowledged();
         let stable = self.wait("the group is healthy", || {
             self.is_healthy()
@@ -660,7 +653,7 @@ impl Topology {
     }
 
     /// Waits until the sentinels name another master, and it accepts writes.
-    pub(super) fn await_failover(&mut self, old: usize) -> bool {
+    pub fn await_failover(&mut self, old: usize) -> bool {
         let replaced = self.wait("the master is replaced", || {
             let new = self.master()?;
             ensure!(new != old, "it is still server {old}");
@@ -669,7 +662,7 @@ impl Topology {
         self.record_recovery(replaced)
     }
 
-    pub(super) fn logs(&self) -> String {
+    pub fn logs(&self) -> String {
         let daemons = self.deployment.nodes.iter().chain(&self.deployment.servers);
         daemons
             .map(|daemon| {

@@ -12,14 +12,14 @@ use crate::harness::sentinel::GROUP;
 use crate::harness::sentinel::Program;
 
 impl Topology {
-    pub(super) fn give_new_ip(&self, sentinel: usize) {
+    pub fn give_new_ip(&self, sentinel: usize) {
         let octets = &self.network.sentinels;
         let highest = octets.iter().map(|octet| octet.load(Ordering::SeqCst)).max();
         octets[sentinel].store(highest.unwrap_or(0) + 1, Ordering::SeqCst);
     }
 
     /// Starts a sentinel with an empty volume at a new IP. Its file names `master`.
-    pub(super) fn start_fresh(&mut self, sentinel: usize, master: usize) -> Result<()> {
+    pub fn start_fresh(&mut self, sentinel: usize, master: usize) -> Result<()> {
         if self.volume(sentinel).exists() {
             std::fs::remove_dir_all(self.volume(sentinel))?;
         }
@@ -29,7 +29,7 @@ impl Topology {
     }
 
     /// Adds a sentinel, and waits for the usual readiness probe.
-    pub(super) fn add_sentinel(&mut self, master: usize) -> Result<()> {
+    pub fn add_sentinel(&mut self, master: usize) -> Result<()> {
         let slot = (0..SLOTS)
             .find(|slot| !self.deployment.nodes[*slot].is_started())
             .context("no free slot")?;
@@ -39,26 +39,26 @@ impl Topology {
         })
     }
 
-    pub(super) fn stop_sentinel(&mut self, sentinel: usize) -> Result<()> {
+    pub fn stop_sentinel(&mut self, sentinel: usize) -> Result<()> {
         self.deployment.nodes[sentinel].process()?.terminate()?;
         self.kill_sentinels(&[sentinel]);
         Ok(())
     }
 
     /// Sends a command that must succeed.
-    pub(super) fn sentinel_command(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<()> {
+    pub fn sentinel_command(&self, sentinel: usize, verb: &str, rest: &[&str]) -> Result<()> {
         let reply = self.network.ask(sentinel, verb, rest)?;
         ensure!(reply.error().is_none(), "{verb} on sentinel {sentinel}: {reply}");
         Ok(())
     }
 
-    pub(super) fn reset_all(&self) -> Result<()> {
+    pub fn reset_all(&self) -> Result<()> {
         self.running_sentinels()
             .try_for_each(|sentinel| self.sentinel_command(sentinel, "RESET", &[]))
     }
 
     /// Waits until the running sentinels, and no others, are voters with the same cluster ID (`gid`) and applied index.
-    pub(super) fn await_voters(&self) -> Result<()> {
+    pub fn await_voters(&self) -> Result<()> {
         if !matches!(self.program, Program::Ours(_)) {
             return Ok(());
         }
@@ -83,12 +83,7 @@ impl Topology {
 
     /// Replaces each sentinel in turn. With `starts_first`, the new one starts before the old one stops. With `resets`, all
     /// sentinels get `SENTINEL RESET` after each replacement.
-    pub(super) fn replace_sentinels(
-        &mut self,
-        master: usize,
-        starts_first: bool,
-        resets: bool,
-    ) -> Result<()> {
+    pub fn replace_sentinels(&mut self, master: usize, starts_first: bool, resets: bool) -> Result<()> {
         for old in self.running_sentinels().collect::<Vec<_>>() {
             if starts_first {
                 self.add_sentinel(master)?;
@@ -105,8 +100,7 @@ impl Topology {
     }
 
     /// Runs a subcommand against a sentinel, checks its exit status, and returns what it printed.
-    #[cfg(test)]
-    pub(super) fn cli(&self, sentinel: usize, args: &[&str], status: i32) -> Result<String> {
+    pub fn cli(&self, sentinel: usize, args: &[&str], status: i32) -> Result<String> {
         let admin = format!(
             "{}:{}",
             self.network.sentinel_ip(sentinel),
@@ -127,8 +121,7 @@ impl Topology {
     }
 
     /// The status and body of an admin route.
-    #[cfg(test)]
-    pub(super) fn http(&self, sentinel: usize, path: &str) -> Result<(u16, String)> {
+    pub fn http(&self, sentinel: usize, path: &str) -> Result<(u16, String)> {
         use std::io::Write as _;
         let (ip, token) = (self.network.sentinel_ip(sentinel), crate::harness::cli::TOKEN);
         let mut stream = std::net::TcpStream::connect((ip.as_str(), self.network.admin_port.number()))?;
@@ -145,7 +138,7 @@ impl Topology {
     }
 
     /// The fields of `SENTINEL RAFT STATUS`.
-    pub(super) fn raft_status(&self, sentinel: usize) -> Result<BTreeMap<String, String>> {
+    pub fn raft_status(&self, sentinel: usize) -> Result<BTreeMap<String, String>> {
         self.network
             .sentinel(sentinel)?
             .command(&["SENTINEL", "RAFT", "STATUS"])?
@@ -158,14 +151,14 @@ impl Topology {
     }
 
     /// The Raft leader; the first sentinel if there is none, as under Redis Sentinel.
-    pub(super) fn raft_leader(&self) -> usize {
+    pub fn raft_leader(&self) -> usize {
         self.running_sentinels()
             .find(|sentinel| self.leads(*sentinel))
             .unwrap_or(0)
     }
 
     /// A sentinel that is not the Raft leader.
-    pub(super) fn follower(&self) -> Result<usize> {
+    pub fn follower(&self) -> Result<usize> {
         self.running_sentinels()
             .find(|sentinel| !self.leads(*sentinel))
             .context("no follower")
@@ -180,14 +173,14 @@ pub(super) fn replace_stopping_first(d: &mut Topology) -> Result<()> {
     d.replace_sentinels(0, false, true)
 }
 
-pub(super) fn move_to_new_ips(d: &mut Topology) -> Result<()> {
+pub fn move_to_new_ips(d: &mut Topology) -> Result<()> {
     d.kill_all_sentinels();
     ALL.into_iter().for_each(|sentinel| d.give_new_ip(sentinel));
     ALL.into_iter()
         .try_for_each(|sentinel| d.start_sentinel(sentinel))
 }
 
-pub(super) fn swap_ips(d: &mut Topology) -> Result<()> {
+pub fn swap_ips(d: &mut Topology) -> Result<()> {
     d.kill_all_sentinels();
     let octets = &d.network.sentinels[..ALL.len()];
     let mut previous = octets[2].load(Ordering::SeqCst);
@@ -226,7 +219,7 @@ pub(super) fn copy_over(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// A sentinel returns to its state before a failover, and then another one is lost.
-pub(super) fn restore_snapshot(d: &mut Topology) -> Result<()> {
+pub fn restore_snapshot(d: &mut Topology) -> Result<()> {
     let sentinel = d.follower()?;
     let paths = [d.volume(sentinel), d.file("sentinel", sentinel, "conf")];
     d.stop_sentinel(sentinel)?;
@@ -248,8 +241,7 @@ pub(super) fn restore_snapshot(d: &mut Topology) -> Result<()> {
 }
 
 /// One sentinel's log is overwritten after its first page, and then another sentinel is lost.
-#[cfg(test)]
-pub(super) fn overwrite_log(d: &mut Topology) -> Result<()> {
+pub fn overwrite_log(d: &mut Topology) -> Result<()> {
     d.stop_sentinel(0)?;
     let path = d.store(0).join("gen-1/log.redb");
     let mut bytes = std::fs::read(&path)?;
@@ -283,7 +275,7 @@ pub(super) fn lose_majority(d: &mut Topology) -> Result<()> {
 }
 
 /// A script sets up five sentinels with commands alone.
-pub(super) fn provision(d: &mut Topology) -> Result<()> {
+pub fn provision(d: &mut Topology) -> Result<()> {
     d.kill_all_sentinels();
     let (host, port) = (d.network.host(0), d.network.port());
     for sentinel in 0..SLOTS {

@@ -135,121 +135,6 @@ fn empty_panels(port: u16) -> Result<Vec<String>> {
     Ok(empty)
 }
 
-#[test]
-fn rules_and_dashboard_use_exported_metrics() {
-    let name = "rules_and_dashboard_use_exported_metrics";
-    require("prometheus");
-    scenario(name, ClusterOptions::default(), |cluster| {
-        cluster.require_ours();
-        let monitoring = Monitoring::start(cluster)?;
-        let port = monitoring.port();
-        wait_for("a healthy deployment is silent", TIMEOUT, || {
-            let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
-            ensure!(has_data(port, scraped)?, "not scraped yet");
-            let alerts = firing(port)?;
-            ensure!(alerts.is_empty(), "{alerts:?}");
-            Ok(())
-        })?;
-
-        after_a_failover_every_panel_has_data(cluster, port)?;
-        lint_metrics(cluster, monitoring.folder.path())?;
-        manual_promotion_fires_alerts(cluster, port)?;
-        every_rule_has_data(port)?;
-
-        let master = cluster.master_port()?;
-        for server in cluster
-            .servers
-            .iter_mut()
-            .filter(|server| server.port() != master)
-        {
-            server.process()?.kill9()?;
-        }
-        expect_alert(port, "RedisMasterWithoutSuccessor")?;
-        cluster.server_at_mut(master)?.process()?.kill9()?;
-        expect_alert(port, "RedisMasterDown")?;
-        expect_alert(port, "SentinelProxyNotReady")?;
-        cluster.node_mut(2)?.process()?.kill9()?;
-        expect_alert(port, "SentinelAway")?;
-        cluster.node_mut(1)?.process()?.kill9()?;
-        expect_alert(port, "SentinelWithoutMajority")
-    });
-}
-
-#[test]
-fn rules_and_dashboard_tell_clusters_apart() {
-    require("promtool");
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
-    let mut tool = std::process::Command::new(find_program("promtool").unwrap());
-    let status = tool
-        .args(["test", "rules", "alerts-test.yml"])
-        .current_dir(folder)
-        .status()
-        .unwrap();
-    assert!(status.success());
-    let rules = shipped_file("alerts.yml").unwrap();
-    let dashboard = shipped_file("dashboard.json").unwrap();
-    for line in rules
-        .lines()
-        .chain(dashboard.lines())
-        .filter(|line| line.contains("expr"))
-    {
-        for grouping in line.split(" by (").skip(1).chain(line.split(" on (").skip(1)) {
-            assert!(grouping.starts_with("cluster, namespace, job"), "{line}");
-        }
-    }
-}
-
-#[test]
-fn durability_alerts_follow_the_state() {
-    require("prometheus");
-    scenario(
-        "durability_alerts_follow_the_state",
-        ClusterOptions::default(),
-        |cluster| {
-            cluster.require_ours();
-            let monitoring = Monitoring::start(cluster)?;
-            let (port, master) = (monitoring.port(), cluster.master_port()?);
-            let replica = cluster.ports_except(master)[0];
-            let set_read_only = |cluster: &Cluster, value: &str| {
-                let server = cluster.server_at(replica)?;
-                ensure!(
-                    server
-                        .command(&["CONFIG", "SET", "replica-read-only", value])?
-                        .is_ok()
-                );
-                Ok(())
-            };
-
-            set_read_only(cluster, "no")?;
-            let node = cluster.node_mut(0)?;
-            node.process()?.kill9()?;
-            let file = std::fs::read_to_string(node.file())?;
-            std::fs::write(node.file(), format!("{file}\nsentinel durability {GROUP} sync\n"))?;
-            node.start()?;
-            expect_durability(port, &["Pending"])?;
-            set_read_only(cluster, "yes")?;
-            expect_durability(port, &[])?;
-            set_read_only(cluster, "no")?;
-            expect_durability(port, &["Void"])?;
-            set_read_only(cluster, "yes")?;
-            expect_durability(port, &[])?;
-            cluster.server_at_mut(replica)?.process()?.kill9()?;
-            expect_durability(port, &["Degraded"])?;
-            wait_for("the alert names the server and the remedy", TIMEOUT, || {
-                let alerts = get_json(port, "/api/v1/alerts")?.to_string();
-                let problem = format!("127.0.0.1:{replica}: this sync replica is unreachable");
-                ensure!(
-                    alerts.contains(&problem) && alerts.contains("switchover"),
-                    "{alerts}"
-                );
-                Ok(())
-            })?;
-            cluster.server_at_mut(master)?.process()?.kill9()?;
-            expect_durability(port, &["Held"])
-        },
-    );
-}
-
 /// Waits until exactly these durability alerts fire.
 fn expect_durability(port: u16, states: &[&str]) -> Result<()> {
     wait_for(&format!("the durability alerts are {states:?}"), TIMEOUT, || {
@@ -364,4 +249,123 @@ fn manual_promotion_fires_alerts(cluster: &mut Cluster, port: u16) -> Result<()>
     write(cluster, replica, "own", 100)?;
     expect_alert(port, "RedisSeveralMasters")?;
     expect_alert(port, "RedisServerLeftAlone")
+}
+
+mod needs_prometheus {
+    use super::*;
+
+    #[test]
+    fn rules_and_dashboard_use_exported_metrics() {
+        let name = "rules_and_dashboard_use_exported_metrics";
+        require("prometheus");
+        scenario(name, ClusterOptions::default(), |cluster| {
+            cluster.require_ours();
+            let monitoring = Monitoring::start(cluster)?;
+            let port = monitoring.port();
+            wait_for("a healthy deployment is silent", TIMEOUT, || {
+                let scraped = "count(count_over_time(sentinel_masters[1m]) > 2) == 3";
+                ensure!(has_data(port, scraped)?, "not scraped yet");
+                let alerts = firing(port)?;
+                ensure!(alerts.is_empty(), "{alerts:?}");
+                Ok(())
+            })?;
+
+            after_a_failover_every_panel_has_data(cluster, port)?;
+            lint_metrics(cluster, monitoring.folder.path())?;
+            manual_promotion_fires_alerts(cluster, port)?;
+            every_rule_has_data(port)?;
+
+            let master = cluster.master_port()?;
+            for server in cluster
+                .servers
+                .iter_mut()
+                .filter(|server| server.port() != master)
+            {
+                server.process()?.kill9()?;
+            }
+            expect_alert(port, "RedisMasterWithoutSuccessor")?;
+            cluster.server_at_mut(master)?.process()?.kill9()?;
+            expect_alert(port, "RedisMasterDown")?;
+            expect_alert(port, "SentinelProxyNotReady")?;
+            cluster.node_mut(2)?.process()?.kill9()?;
+            expect_alert(port, "SentinelAway")?;
+            cluster.node_mut(1)?.process()?.kill9()?;
+            expect_alert(port, "SentinelWithoutMajority")
+        });
+    }
+
+    #[test]
+    fn rules_and_dashboard_tell_clusters_apart() {
+        require("promtool");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/prometheus");
+        let mut tool = std::process::Command::new(find_program("promtool").unwrap());
+        let status = tool
+            .args(["test", "rules", "alerts-test.yml"])
+            .current_dir(folder)
+            .status()
+            .unwrap();
+        assert!(status.success());
+        let rules = shipped_file("alerts.yml").unwrap();
+        let dashboard = shipped_file("dashboard.json").unwrap();
+        for line in rules
+            .lines()
+            .chain(dashboard.lines())
+            .filter(|line| line.contains("expr"))
+        {
+            for grouping in line.split(" by (").skip(1).chain(line.split(" on (").skip(1)) {
+                assert!(grouping.starts_with("cluster, namespace, job"), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn durability_alerts_follow_the_state() {
+        require("prometheus");
+        scenario(
+            "durability_alerts_follow_the_state",
+            ClusterOptions::default(),
+            |cluster| {
+                cluster.require_ours();
+                let monitoring = Monitoring::start(cluster)?;
+                let (port, master) = (monitoring.port(), cluster.master_port()?);
+                let replica = cluster.ports_except(master)[0];
+                let set_read_only = |cluster: &Cluster, value: &str| {
+                    let server = cluster.server_at(replica)?;
+                    ensure!(
+                        server
+                            .command(&["CONFIG", "SET", "replica-read-only", value])?
+                            .is_ok()
+                    );
+                    Ok(())
+                };
+
+                set_read_only(cluster, "no")?;
+                let node = cluster.node_mut(0)?;
+                node.process()?.kill9()?;
+                let file = std::fs::read_to_string(node.file())?;
+                std::fs::write(node.file(), format!("{file}\nsentinel durability {GROUP} sync\n"))?;
+                node.start()?;
+                expect_durability(port, &["Pending"])?;
+                set_read_only(cluster, "yes")?;
+                expect_durability(port, &[])?;
+                set_read_only(cluster, "no")?;
+                expect_durability(port, &["Void"])?;
+                set_read_only(cluster, "yes")?;
+                expect_durability(port, &[])?;
+                cluster.server_at_mut(replica)?.process()?.kill9()?;
+                expect_durability(port, &["Degraded"])?;
+                wait_for("the alert names the server and the remedy", TIMEOUT, || {
+                    let alerts = get_json(port, "/api/v1/alerts")?.to_string();
+                    let problem = format!("127.0.0.1:{replica}: this sync replica is unreachable");
+                    ensure!(
+                        alerts.contains(&problem) && alerts.contains("switchover"),
+                        "{alerts}"
+                    );
+                    Ok(())
+                })?;
+                cluster.server_at_mut(master)?.process()?.kill9()?;
+                expect_durability(port, &["Held"])
+            },
+        );
+    }
 }

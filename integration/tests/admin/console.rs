@@ -67,34 +67,6 @@ fn screenshot_dir() -> Result<PathBuf> {
     Ok(folder)
 }
 
-#[test]
-fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
-    let name = "an_operator_sees_a_failover_and_switches_over_in_the_browser";
-    let program = chromium().expect("Chromium is not installed: run deploy/install-deps.sh browser");
-    scenario(name, options(), |cluster| {
-        cluster.require_ours();
-        let mut browser = Browser::start(&program)?;
-        browser.open(&format!("http://127.0.0.1:{}/", cluster.node(0)?.admin_port()))?;
-        let page = &mut browser;
-        page.wait_text("#verdict", &format!("{GROUP} is healthy"), TIMEOUT)?;
-        page.wait_text("#members", "3 voters, 1 may fail", TIMEOUT)?;
-        page.value("window.isTheSamePage = true")?;
-
-        let new = see_failover(cluster, page)?;
-        take_screenshots(page)?;
-        switch_over(cluster, page, new)?;
-        pause_and_resume(page)?;
-        drain(cluster, page)?;
-
-        ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
-        // The browser logs every refused request, including the dry run of a switchover to the dead server.
-        let mut complaints = page.page_errors()?.iter();
-        let complaint = complaints.find(|text| !text.contains("dry_run=true"));
-        ensure!(complaint.is_none(), "the page complains: {complaint:?}");
-        Ok(())
-    });
-}
-
 /// Kills the master, checks that the page shows the failover, and returns the new master's port.
 fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
     let old = cluster.master_port()?;
@@ -232,4 +204,40 @@ fn drain(cluster: &mut Cluster, page: &mut Browser) -> Result<()> {
     page.wait_text("dialog .effect", "it may be stopped", TIMEOUT)?;
     ensure!(cluster.master_port()? != master, "it is the master yet");
     Ok(())
+}
+
+mod needs_chromium {
+    use super::*;
+
+    mod needs_idle_machine {
+        use super::*;
+
+        #[test]
+        fn an_operator_sees_a_failover_and_switches_over_in_the_browser() {
+            let name = "an_operator_sees_a_failover_and_switches_over_in_the_browser";
+            let program = chromium().expect("Chromium is not installed: run tools/install-deps.sh browser");
+            scenario(name, options(), |cluster| {
+                cluster.require_ours();
+                let mut browser = Browser::start(&program)?;
+                browser.open(&format!("http://127.0.0.1:{}/", cluster.node(0)?.admin_port()))?;
+                let page = &mut browser;
+                page.wait_text("#verdict", &format!("{GROUP} is healthy"), TIMEOUT)?;
+                page.wait_text("#members", "3 voters, 1 may fail", TIMEOUT)?;
+                page.value("window.isTheSamePage = true")?;
+
+                let new = see_failover(cluster, page)?;
+                take_screenshots(page)?;
+                switch_over(cluster, page, new)?;
+                pause_and_resume(page)?;
+                drain(cluster, page)?;
+
+                ensure!(page.value("window.isTheSamePage")? == true, "it was loaded again");
+                // The browser logs every refused request, including the dry run of a switchover to the dead server.
+                let mut complaints = page.page_errors()?.iter();
+                let complaint = complaints.find(|text| !text.contains("dry_run=true"));
+                ensure!(complaint.is_none(), "the page complains: {complaint:?}");
+                Ok(())
+            });
+        }
+    }
 }

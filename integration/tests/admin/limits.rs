@@ -74,60 +74,6 @@ fn expect_served(cluster: &mut Cluster, index: usize, when: &str) -> Result<()> 
 }
 
 #[test]
-fn idle_admin_connections_do_not_affect_clients_or_failovers() {
-    let name = "idle_admin_connections_do_not_affect_clients_or_failovers";
-    scenario(name, ClusterOptions::default(), |cluster| {
-        cluster.require_ours();
-        ensure!(
-            raise_file_limit()?,
-            "this test needs more descriptors: raise ulimit -n"
-        );
-        let mut idle = Vec::new();
-        for index in 0..cluster.nodes.len() {
-            limit_descriptors(cluster, index)?;
-        }
-        // The Raft leader will carry out the failover.
-        let flooded = cluster.raft_leader()?;
-        let mut events = cluster.events()?;
-        let admin = cluster.node(flooded)?.admin_port();
-        while idle.len() < idle_count() {
-            let mut stream = connect(admin)?;
-            if idle.len() % 2 == 0 {
-                // Half of the connections start a request and never finish it. The node may have evicted them already.
-                let _ = stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: 127");
-            }
-            idle.push(stream);
-        }
-        expect_served(cluster, flooded, "beside idle connections")?;
-        let down = events.first(|event| event.name == "+sdown");
-        ensure!(down.is_none(), "probes were held up: {down:?}");
-        let (old, killed) = (cluster.master_port()?, now());
-        cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(old, TIMEOUT)?;
-        let took = ms_since(killed);
-        println!(
-            "failover {old} -> {new} after {took:.0} ms, beside {} connections",
-            idle.len()
-        );
-        let down_after_ms = cluster.options().settings.down_after_ms as f64;
-        latency::check(
-            "failover beside idle admin connections",
-            took,
-            down_after_ms + 1000.0,
-        )?;
-        expect_served(cluster, flooded, "after the failover")?;
-        // Connections that were not evicted are eventually closed too.
-        wait_for("idle connections are closed", TIMEOUT, || {
-            let mut last = idle.last().context("none")?;
-            last.set_read_timeout(Some(Duration::from_millis(100)))?;
-            let mut rest = Vec::new();
-            last.read_to_end(&mut rest).context("it is open")?;
-            Ok(())
-        })
-    });
-}
-
-#[test]
 fn large_requests_are_refused_before_they_are_read() {
     let name = "large_requests_are_refused_before_they_are_read";
     let mut options = ClusterOptions {
@@ -191,4 +137,62 @@ fn expect_endless_body_refused(admin: u16, head: &str) -> Result<()> {
     println!("cut off after {sent} chunks of 64 kB");
     ensure!(sent < 16_000, "1 GB was taken");
     Ok(())
+}
+
+mod needs_descriptors {
+    use super::*;
+
+    #[test]
+    fn idle_admin_connections_do_not_affect_clients_or_failovers() {
+        let name = "idle_admin_connections_do_not_affect_clients_or_failovers";
+        scenario(name, ClusterOptions::default(), |cluster| {
+            cluster.require_ours();
+            ensure!(
+                raise_file_limit()?,
+                "this test needs more descriptors: raise ulimit -n"
+            );
+            let mut idle = Vec::new();
+            for index in 0..cluster.nodes.len() {
+                limit_descriptors(cluster, index)?;
+            }
+            // The Raft leader will carry out the failover.
+            let flooded = cluster.raft_leader()?;
+            let mut events = cluster.events()?;
+            let admin = cluster.node(flooded)?.admin_port();
+            while idle.len() < idle_count() {
+                let mut stream = connect(admin)?;
+                if idle.len() % 2 == 0 {
+                    // Half of the connections start a request and never finish it. The node may have evicted them already.
+                    let _ = stream.write_all(b"GET /v1/status HTTP/1.1\r\nHost: 127");
+                }
+                idle.push(stream);
+            }
+            expect_served(cluster, flooded, "beside idle connections")?;
+            let down = events.first(|event| event.name == "+sdown");
+            ensure!(down.is_none(), "probes were held up: {down:?}");
+            let (old, killed) = (cluster.master_port()?, now());
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
+            let took = ms_since(killed);
+            println!(
+                "failover {old} -> {new} after {took:.0} ms, beside {} connections",
+                idle.len()
+            );
+            let down_after_ms = cluster.options().settings.down_after_ms as f64;
+            latency::check(
+                "failover beside idle admin connections",
+                took,
+                down_after_ms + 1000.0,
+            )?;
+            expect_served(cluster, flooded, "after the failover")?;
+            // Connections that were not evicted are eventually closed too.
+            wait_for("idle connections are closed", TIMEOUT, || {
+                let mut last = idle.last().context("none")?;
+                last.set_read_timeout(Some(Duration::from_millis(100)))?;
+                let mut rest = Vec::new();
+                last.read_to_end(&mut rest).context("it is open")?;
+                Ok(())
+            })
+        });
+    }
 }

@@ -42,56 +42,60 @@ fn role(port: u16) -> Result<String> {
     reply.array()?.first().context("no role")?.text()
 }
 
-#[test]
-fn haproxy_sends_writes_to_the_master_before_and_after_a_failover() {
-    let name = "haproxy_sends_writes_to_the_master_before_and_after_a_failover";
-    require("haproxy");
-    scenario(name, ClusterOptions::default(), |cluster| {
-        cluster.require_ours();
-        let (primary, replicas) = (Port::reserve()?, Port::reserve()?);
-        let folder = tempfile::tempdir().context("folder")?;
-        let path = folder.path().join("haproxy.cfg");
-        std::fs::write(&path, config(cluster, primary.number(), replicas.number())?).context("config")?;
-        let program = find_program("haproxy").context("haproxy")?;
-        let args = ["-db".to_owned(), "-f".to_owned(), path.display().to_string()];
-        let _haproxy = Process::spawn(
-            "haproxy",
-            &program,
-            &args,
-            folder.path(),
-            &folder.path().join("log"),
-        )?;
+mod needs_haproxy {
+    use super::*;
 
-        wait_for("a write goes through", WAIT_TIMEOUT, || {
+    #[test]
+    fn haproxy_sends_writes_to_the_master_before_and_after_a_failover() {
+        let name = "haproxy_sends_writes_to_the_master_before_and_after_a_failover";
+        require("haproxy");
+        scenario(name, ClusterOptions::default(), |cluster| {
+            cluster.require_ours();
+            let (primary, replicas) = (Port::reserve()?, Port::reserve()?);
+            let folder = tempfile::tempdir().context("folder")?;
+            let path = folder.path().join("haproxy.cfg");
+            std::fs::write(&path, config(cluster, primary.number(), replicas.number())?).context("config")?;
+            let program = find_program("haproxy").context("haproxy")?;
+            let args = ["-db".to_owned(), "-f".to_owned(), path.display().to_string()];
+            let _haproxy = Process::spawn(
+                "haproxy",
+                &program,
+                &args,
+                folder.path(),
+                &folder.path().join("log"),
+            )?;
+
+            wait_for("a write goes through", WAIT_TIMEOUT, || {
+                ensure!(
+                    query(primary.number(), &["SET", "k", "1"])? == "OK",
+                    "not written"
+                );
+                Ok(())
+            })?;
+            wait_for("reads go to a replica", WAIT_TIMEOUT, || {
+                let role = role(replicas.number())?;
+                ensure!(role == "slave", "{role}");
+                Ok(())
+            })?;
+            let old = cluster.master_port()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let new = cluster.wait_new_master(old, WAIT_TIMEOUT)?;
+            wait_for("a write goes through after the failover", WAIT_TIMEOUT, || {
+                ensure!(
+                    query(primary.number(), &["SET", "k", "2"])? == "OK",
+                    "not written"
+                );
+                Ok(())
+            })?;
+            ensure!(query(new, &["GET", "k"])? == "2", "it was written elsewhere");
+            // The old master fails the health check, so it gets no writes if it returns.
+            let path = format!("/primary/{GROUP}/127.0.0.1:{old}");
+            let (status, body) = get(cluster.node(0)?.admin_port(), &path)?;
             ensure!(
-                query(primary.number(), &["SET", "k", "1"])? == "OK",
-                "not written"
+                status == 503 && body.contains("it is not the master"),
+                "{status} {body}"
             );
             Ok(())
-        })?;
-        wait_for("reads go to a replica", WAIT_TIMEOUT, || {
-            let role = role(replicas.number())?;
-            ensure!(role == "slave", "{role}");
-            Ok(())
-        })?;
-        let old = cluster.master_port()?;
-        cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master(old, WAIT_TIMEOUT)?;
-        wait_for("a write goes through after the failover", WAIT_TIMEOUT, || {
-            ensure!(
-                query(primary.number(), &["SET", "k", "2"])? == "OK",
-                "not written"
-            );
-            Ok(())
-        })?;
-        ensure!(query(new, &["GET", "k"])? == "2", "it was written elsewhere");
-        // The old master fails the health check, so it gets no writes if it returns.
-        let path = format!("/primary/{GROUP}/127.0.0.1:{old}");
-        let (status, body) = get(cluster.node(0)?.admin_port(), &path)?;
-        ensure!(
-            status == 503 && body.contains("it is not the master"),
-            "{status} {body}"
-        );
-        Ok(())
-    });
+        });
+    }
 }

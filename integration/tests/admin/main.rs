@@ -1,5 +1,9 @@
 //! End-to-end tests of the admin API, the CLI, the web console and the metrics.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod addresses;
 mod alerts;

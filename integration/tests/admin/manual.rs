@@ -33,18 +33,6 @@ fn every_alert_and_every_reason_is_explained() {
     }
 }
 
-#[test]
-fn the_quick_start_works_as_written() {
-    let Program::Ours(program) = Program::built_here().unwrap() else {
-        panic!("no sentinel-node")
-    };
-    let status = Command::new(root().join("integration/install/quickstart"))
-        .arg(program.parent().unwrap())
-        .status()
-        .unwrap();
-    assert!(status.success());
-}
-
 fn anchors(page: &str) -> Vec<String> {
     let headings = page.lines().filter(|line| line.starts_with('#'));
     headings
@@ -262,4 +250,20 @@ fn the_readme_and_the_guides_have_at_most_16_000_words_of_prose() {
         .filter(|(path, _)| !exempt.iter().any(|other| path.starts_with(other)));
     let words: usize = guides.map(|(_, text)| prose_words(text)).sum();
     assert!(words <= 16_000, "{words}");
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn the_quick_start_works_as_written() {
+        let Program::Ours(program) = Program::built_here().unwrap() else {
+            panic!("no sentinel-node")
+        };
+        let status = Command::new(root().join("integration/install/quickstart"))
+            .arg(program.parent().unwrap())
+            .status()
+            .unwrap();
+        assert!(status.success());
+    }
 }

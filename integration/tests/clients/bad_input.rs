@@ -184,67 +184,6 @@ fn oversized_and_deep_frames_are_refused_before_they_are_stored() {
     );
 }
 
-#[test]
-fn ten_thousand_idle_connections_leave_failover_working() {
-    scenario(
-        "ten_thousand_idle_connections_leave_failover_working",
-        ClusterOptions::default(),
-        |cluster| {
-            let wanted = 10_000;
-            let limit = getrlimit(Resource::Nofile);
-            let need = Some(wanted + 500);
-            if limit.current.is_some_and(|current| current < wanted + 500) {
-                let raised = Rlimit {
-                    current: need,
-                    maximum: limit.maximum.max(need),
-                };
-                setrlimit(Resource::Nofile, raised)
-                    .context("this test opens 10,000 files: raise ulimit -n")?;
-            }
-            let before = resident(cluster, 1)?;
-            let port = cluster.node(1)?.port();
-            let started = now();
-            let mut idle = Vec::new();
-            while idle.len() < usize::try_from(wanted).unwrap() {
-                match connect(port) {
-                    Ok(stream) => idle.push(stream),
-                    Err(reason) => {
-                        println!("connection {}: {reason:#}", idle.len());
-                        break;
-                    }
-                }
-            }
-            println!(
-                "{} idle connections after {:.0} ms",
-                idle.len(),
-                ms_since(started)
-            );
-            ensure!(idle.len() > 5_000, "only {} connections", idle.len());
-            // Node 1 may refuse further clients, but not its peers.
-            expect_failover(cluster, &[0, 2])?;
-            let after = resident(cluster, 1)?;
-            println!(
-                "resident {} MiB before, {} MiB with them",
-                before / MIB,
-                after / MIB
-            );
-            ensure!(
-                after < before + 200 * MIB,
-                "the node grew from {} to {} MiB",
-                before / MIB,
-                after / MIB
-            );
-            drop(idle);
-            let new = cluster.master_port()?;
-            integration::harness::wait::wait_for("the node takes clients again and knows", TIMEOUT, || {
-                let port = cluster.node(1)?.master_port()?;
-                ensure!(port == new, "it names {port}, not {new}");
-                Ok(())
-            })
-        },
-    );
-}
-
 /// Asks for far more than any socket buffer holds and never reads it.
 fn flood_without_reading(port: u16, first: &[&str], request: &[&str], megabytes: usize) -> Result<Client> {
     let mut client = Client::connect(port, Duration::from_secs(3))?;
@@ -307,4 +246,77 @@ fn names_and_values_that_would_swell_the_log_are_refused() {
         cluster.server_at_mut(old)?.process()?.kill9()?;
         cluster.wait_new_master(old, TIMEOUT).map(drop)
     });
+}
+
+mod needs_descriptors {
+    use super::*;
+
+    mod needs_idle_machine {
+        use super::*;
+
+        #[test]
+        fn ten_thousand_idle_connections_leave_failover_working() {
+            scenario(
+                "ten_thousand_idle_connections_leave_failover_working",
+                ClusterOptions::default(),
+                |cluster| {
+                    let wanted = 10_000;
+                    let limit = getrlimit(Resource::Nofile);
+                    let need = Some(wanted + 500);
+                    if limit.current.is_some_and(|current| current < wanted + 500) {
+                        let raised = Rlimit {
+                            current: need,
+                            maximum: limit.maximum.max(need),
+                        };
+                        setrlimit(Resource::Nofile, raised)
+                            .context("this test opens 10,000 files: raise ulimit -n")?;
+                    }
+                    let before = resident(cluster, 1)?;
+                    let port = cluster.node(1)?.port();
+                    let started = now();
+                    let mut idle = Vec::new();
+                    while idle.len() < usize::try_from(wanted).unwrap() {
+                        match connect(port) {
+                            Ok(stream) => idle.push(stream),
+                            Err(reason) => {
+                                println!("connection {}: {reason:#}", idle.len());
+                                break;
+                            }
+                        }
+                    }
+                    println!(
+                        "{} idle connections after {:.0} ms",
+                        idle.len(),
+                        ms_since(started)
+                    );
+                    ensure!(idle.len() > 5_000, "only {} connections", idle.len());
+                    // Node 1 may refuse further clients, but not its peers.
+                    expect_failover(cluster, &[0, 2])?;
+                    let after = resident(cluster, 1)?;
+                    println!(
+                        "resident {} MiB before, {} MiB with them",
+                        before / MIB,
+                        after / MIB
+                    );
+                    ensure!(
+                        after < before + 200 * MIB,
+                        "the node grew from {} to {} MiB",
+                        before / MIB,
+                        after / MIB
+                    );
+                    drop(idle);
+                    let new = cluster.master_port()?;
+                    integration::harness::wait::wait_for(
+                        "the node takes clients again and knows",
+                        TIMEOUT,
+                        || {
+                            let port = cluster.node(1)?.master_port()?;
+                            ensure!(port == new, "it names {port}, not {new}");
+                            Ok(())
+                        },
+                    )
+                },
+            );
+        }
+    }
 }

@@ -289,60 +289,64 @@ fn report(cluster: &Cluster, clients: &[Client]) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn clients_follow_failovers_and_survive_the_loss_of_any_sentinel() {
-    scenario(
-        "clients_follow_failovers_and_survive_the_loss_of_any_sentinel",
-        ClusterOptions::default(),
-        |cluster| {
-            let mut clients = start_all(cluster, &install_all(&[])?, &Identity::default())?;
-            wait_working(&mut clients)?;
-            crash_master(cluster, &mut clients)?;
-            for index in 0..cluster.nodes.len() {
-                lose_sentinel(cluster, &mut clients, index)?;
-            }
-            report(cluster, &clients)
-        },
-    );
-}
+mod needs_clients {
+    use super::*;
 
-#[test]
-fn clients_authenticate_at_sentinels_and_servers() {
-    let mut options = ClusterOptions {
-        access: Access::Acl,
-        ..ClusterOptions::default()
-    };
-    let secret = "sentinel_password";
-    options.settings.password = Some(String::from(secret));
-    for library in libraries::wanted().unwrap() {
-        let (name, needs) = (user_of(&library), library.needs);
-        let user = format!("user {name} on >{secret} {DISCOVERY} {needs}");
-        options.settings.extra.push(user.trim_end().to_owned());
+    #[test]
+    fn clients_follow_failovers_and_survive_the_loss_of_any_sentinel() {
+        scenario(
+            "clients_follow_failovers_and_survive_the_loss_of_any_sentinel",
+            ClusterOptions::default(),
+            |cluster| {
+                let mut clients = start_all(cluster, &install_all(&[])?, &Identity::default())?;
+                wait_working(&mut clients)?;
+                crash_master(cluster, &mut clients)?;
+                for index in 0..cluster.nodes.len() {
+                    lose_sentinel(cluster, &mut clients, index)?;
+                }
+                report(cluster, &clients)
+            },
+        );
     }
-    let identity = |per_library_users| Identity {
-        sentinel: Some(Credentials {
-            user: None,
-            password: String::from(secret),
-        }),
-        per_library_users,
-        server: Access::Acl.credentials(),
-    };
-    scenario(
-        "clients_authenticate_at_sentinels_and_servers",
-        options,
-        |cluster| {
-            let installed = install_all(&[Lack::SentinelPassword, Lack::User])?;
-            // First as the sentinels' default user, then as read-only users.
-            let mut clients = start_all(cluster, &installed, &identity(false))?;
-            wait_all(&mut clients, "it writes", |client, _| {
-                Ok(!client.driver.written().is_empty())
-            })?;
-            drop(clients);
-            let mut clients = start_all(cluster, &installed, &identity(true))?;
-            wait_working(&mut clients).with_context(|| refusals(cluster))?;
-            crash_master(cluster, &mut clients)?;
-            println!("{}", refusals(cluster));
-            report(cluster, &clients)
-        },
-    );
+
+    #[test]
+    fn clients_authenticate_at_sentinels_and_servers() {
+        let mut options = ClusterOptions {
+            access: Access::Acl,
+            ..ClusterOptions::default()
+        };
+        let secret = "sentinel_password";
+        options.settings.password = Some(String::from(secret));
+        for library in libraries::wanted().unwrap() {
+            let (name, needs) = (user_of(&library), library.needs);
+            let user = format!("user {name} on >{secret} {DISCOVERY} {needs}");
+            options.settings.extra.push(user.trim_end().to_owned());
+        }
+        let identity = |per_library_users| Identity {
+            sentinel: Some(Credentials {
+                user: None,
+                password: String::from(secret),
+            }),
+            per_library_users,
+            server: Access::Acl.credentials(),
+        };
+        scenario(
+            "clients_authenticate_at_sentinels_and_servers",
+            options,
+            |cluster| {
+                let installed = install_all(&[Lack::SentinelPassword, Lack::User])?;
+                // First as the sentinels' default user, then as read-only users.
+                let mut clients = start_all(cluster, &installed, &identity(false))?;
+                wait_all(&mut clients, "it writes", |client, _| {
+                    Ok(!client.driver.written().is_empty())
+                })?;
+                drop(clients);
+                let mut clients = start_all(cluster, &installed, &identity(true))?;
+                wait_working(&mut clients).with_context(|| refusals(cluster))?;
+                crash_master(cluster, &mut clients)?;
+                println!("{}", refusals(cluster));
+                report(cluster, &clients)
+            },
+        );
+    }
 }

@@ -351,12 +351,16 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
     );
 }
 
-/// Starts a node through a shell that first lowers the limit of open files.
+/// Starts a node through a shell that first lowers the limit of open files. Root loses its right to raise it again.
 fn start_with_file_limit(files: u32, lines: &str) -> Result<Unjoined> {
     let program = program()?;
     let launcher = |file: &Path, _: &Path| {
         let mut command = Command::new("sh");
-        let script = format!("ulimit -n {files} && exec \"$0\" \"$1\"");
+        let wrapper = match rustix::process::geteuid().is_root() {
+            true => "setpriv --bounding-set -sys_resource --inh-caps -sys_resource",
+            false => "",
+        };
+        let script = format!("ulimit -n {files} && exec {wrapper} \"$0\" \"$1\"");
         command.arg("-c").arg(script).arg(program).arg(file);
         command
     };
@@ -368,13 +372,7 @@ fn a_low_limit_of_open_files_lowers_maxclients() {
     run("a_low_limit_of_open_files_lowers_maxclients", || {
         let mut node = start_with_file_limit(400, MONITOR_LINE)?;
         node.wait_ping()?;
-        if node
-            .log()
-            .contains("Increased maximum number of open files to 10264")
-        {
-            println!("this user may raise the limit");
-            return Ok(());
-        }
+
         ensure!(
             node.info("maxclients")? == "200",
             "maxclients {}",

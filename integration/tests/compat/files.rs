@@ -129,10 +129,14 @@ fn compare() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn files_are_refused_with_the_words_of_redis_sentinel() {
-    super::assert_passed(
-        "files::files_are_refused_with_the_words_of_redis_sentinel",
-        compare(),
-    );
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn files_are_refused_with_the_words_of_redis_sentinel() {
+        crate::assert_passed(
+            "files::files_are_refused_with_the_words_of_redis_sentinel",
+            compare(),
+        );
+    }
 }

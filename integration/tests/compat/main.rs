@@ -2,7 +2,12 @@
 //!
 //! The `.txt` files hold the requests. `normalize.rs` masks values that always differ (IDs, ports, ages), and
 //! `differences.rs` lists the intended differences.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::indexing_slicing,
+    reason = "a test fails by panicking"
+)]
 
 mod differences;
 mod files;
@@ -263,73 +268,9 @@ fn run(name: &str, options: &ClusterOptions, list: &List) {
 fn assert_passed(name: &str, outcome: Result<()>) {
     if let Err(error) = outcome {
         eprintln!("FAILED: {error:#}");
-        eprintln!("REPRODUCE WITH: cargo test -p integration --test compat -- --exact --nocapture {name}");
+        eprintln!("REPRODUCE WITH: make test ONLY={name}");
         panic!("{name} failed");
     }
-}
-
-#[test]
-fn replies_are_those_of_redis_sentinel() {
-    let mut options = ClusterOptions::down_after(30_000);
-    options.settings.failover_timeout_ms = 60_000;
-    let list = List {
-        cases: COMMANDS,
-        differences: DIFFERENCES,
-        locked: false,
-        acl: false,
-    };
-    run("replies_are_those_of_redis_sentinel", &options, &list);
-}
-
-#[test]
-fn replies_before_authentication_are_those_of_redis_sentinel() {
-    let list = List {
-        cases: LOCKED_COMMANDS,
-        differences: LOCKED_DIFFERENCES,
-        locked: true,
-        acl: false,
-    };
-    run(
-        "replies_before_authentication_are_those_of_redis_sentinel",
-        &single(&["requirepass hush"]),
-        &list,
-    );
-}
-
-#[test]
-fn replies_to_renamed_commands_are_those_of_redis_sentinel() {
-    let list = List {
-        cases: RENAMED_COMMANDS,
-        differences: &[],
-        locked: false,
-        acl: true,
-    };
-    let lines = [
-        "rename-command INFO inf0",
-        "rename-command ROLE \"\"",
-        "rename-command CLIENT KLIENT",
-        "rename-command ACL rights",
-    ];
-    run(
-        "replies_to_renamed_commands_are_those_of_redis_sentinel",
-        &single(&lines),
-        &list,
-    );
-}
-
-#[test]
-fn replies_about_users_are_those_of_redis_sentinel() {
-    let list = List {
-        cases: ACL_COMMANDS,
-        differences: ACL_DIFFERENCES,
-        locked: false,
-        acl: true,
-    };
-    run(
-        "replies_about_users_are_those_of_redis_sentinel",
-        &single(ACL_USERS),
-        &list,
-    );
 }
 
 /// One sentinel with these lines, and one master.
@@ -351,14 +292,82 @@ fn compare_info(options: &ClusterOptions) -> Result<()> {
     info::compare(&info(&stock)?, &info(&ours)?)
 }
 
-#[test]
-fn info_has_every_line_of_redis_sentinel_in_its_order() {
-    let mut options = ClusterOptions::down_after(30_000);
-    options.sentinels = 1;
-    options.replicas = 0;
-    options.settings.odown_quorum = 1;
-    assert_passed(
-        "info_has_every_line_of_redis_sentinel_in_its_order",
-        compare_info(&options),
-    );
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn replies_are_those_of_redis_sentinel() {
+        let mut options = ClusterOptions::down_after(30_000);
+        options.settings.failover_timeout_ms = 60_000;
+        let list = List {
+            cases: COMMANDS,
+            differences: DIFFERENCES,
+            locked: false,
+            acl: false,
+        };
+        run("replies_are_those_of_redis_sentinel", &options, &list);
+    }
+
+    #[test]
+    fn replies_before_authentication_are_those_of_redis_sentinel() {
+        let list = List {
+            cases: LOCKED_COMMANDS,
+            differences: LOCKED_DIFFERENCES,
+            locked: true,
+            acl: false,
+        };
+        run(
+            "replies_before_authentication_are_those_of_redis_sentinel",
+            &single(&["requirepass hush"]),
+            &list,
+        );
+    }
+
+    #[test]
+    fn replies_to_renamed_commands_are_those_of_redis_sentinel() {
+        let list = List {
+            cases: RENAMED_COMMANDS,
+            differences: &[],
+            locked: false,
+            acl: true,
+        };
+        let lines = [
+            "rename-command INFO inf0",
+            "rename-command ROLE \"\"",
+            "rename-command CLIENT KLIENT",
+            "rename-command ACL rights",
+        ];
+        run(
+            "replies_to_renamed_commands_are_those_of_redis_sentinel",
+            &single(&lines),
+            &list,
+        );
+    }
+
+    #[test]
+    fn replies_about_users_are_those_of_redis_sentinel() {
+        let list = List {
+            cases: ACL_COMMANDS,
+            differences: ACL_DIFFERENCES,
+            locked: false,
+            acl: true,
+        };
+        run(
+            "replies_about_users_are_those_of_redis_sentinel",
+            &single(ACL_USERS),
+            &list,
+        );
+    }
+
+    #[test]
+    fn info_has_every_line_of_redis_sentinel_in_its_order() {
+        let mut options = ClusterOptions::down_after(30_000);
+        options.sentinels = 1;
+        options.replicas = 0;
+        options.settings.odown_quorum = 1;
+        assert_passed(
+            "info_has_every_line_of_redis_sentinel_in_its_order",
+            compare_info(&options),
+        );
+    }
 }

@@ -144,7 +144,11 @@ fn compare() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn two_clients_see_the_same_of_each_other() {
-    super::assert_passed("several::two_clients_see_the_same_of_each_other", compare());
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn two_clients_see_the_same_of_each_other() {
+        crate::assert_passed("several::two_clients_see_the_same_of_each_other", compare());
+    }
 }

@@ -86,12 +86,16 @@ fn addresses_are_shown(group: &LocatedGroup, master: u16) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_group_fails_over_on_ipv6() {
-    TcpListener::bind((HOST, 0)).expect("this test needs IPv6 on the loopback interface");
-    let mut group = start().unwrap();
-    if let Err(why) = scenario(&mut group) {
-        let tails = group.tails(40);
-        panic!("{why:#}\n{tails}\nREPRODUCE WITH: cargo test --workspace --test config ipv6");
+mod needs_ipv6 {
+    use super::*;
+
+    #[test]
+    fn a_group_fails_over_on_ipv6() {
+        TcpListener::bind((HOST, 0)).expect("this test needs IPv6 on the loopback interface");
+        let mut group = start().unwrap();
+        if let Err(why) = scenario(&mut group) {
+            let tails = group.tails(40);
+            panic!("{why:#}\n{tails}\nREPRODUCE WITH: cargo test --workspace --test config ipv6");
+        }
     }
 }

@@ -1,5 +1,9 @@
 //! End-to-end tests of configuration files, addresses, scripts, logging and the data directory.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod credentials;
 mod errors;

@@ -114,105 +114,109 @@ fn files(cluster: &Cluster) -> Result<Vec<String>> {
         .collect()
 }
 
-#[test]
-fn our_nodes_continue_where_redis_sentinels_stopped() {
-    let name = "our_nodes_continue_where_redis_sentinels_stopped";
-    require("redis-sentinel");
-    scenario(name, redis_sentinel(), |cluster| {
-        let (old, _) = fail_over(cluster)?;
-        cluster.server_at_mut(old)?.restart()?;
-        cluster.wait_ready()?;
-        flush(cluster)?;
-        let before = node_states(cluster)?;
-        stop(cluster)?;
-        let epochs: Vec<u64> = cluster
-            .nodes
-            .iter()
-            .map(|node| number_in_file(node, "sentinel current-epoch"))
-            .collect::<Result<_>>()?;
-        let switched = switches(cluster)?;
+mod needs_redis_sentinel {
+    use super::*;
 
-        cluster.migrate_to(&Program::built_here()?)?;
-        // By default these files would be kept up to date. The last step needs them outdated.
-        for (node, text) in cluster.nodes.iter().zip(files(cluster)?) {
-            std::fs::write(node.file(), text + "sentinel rewrite-config no\n")?;
-        }
-        let text = files(cluster)?;
-        start(cluster)?;
-        cluster.wait_ready()?;
-        wait_for("everything is as it was", TIMEOUT, || {
-            let now = node_states(cluster)?;
-            ensure!(now == before, "it was {before:?} and is {now:?}");
-            Ok(())
-        })?;
-        ensure!(
-            switches(cluster)? == switched,
-            "a switch was published at the start"
-        );
+    #[test]
+    fn our_nodes_continue_where_redis_sentinels_stopped() {
+        let name = "our_nodes_continue_where_redis_sentinels_stopped";
+        require("redis-sentinel");
+        scenario(name, redis_sentinel(), |cluster| {
+            let (old, _) = fail_over(cluster)?;
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            flush(cluster)?;
+            let before = node_states(cluster)?;
+            stop(cluster)?;
+            let epochs: Vec<u64> = cluster
+                .nodes
+                .iter()
+                .map(|node| number_in_file(node, "sentinel current-epoch"))
+                .collect::<Result<_>>()?;
+            let switched = switches(cluster)?;
 
-        let (old, new) = fail_over(cluster)?;
-        for (node, used) in cluster.nodes.iter().zip(&epochs) {
-            let now = node_state(node)?.config_epoch;
-            ensure!(
-                now > *used,
-                "epoch {now} was used by the classic sentinels: {used}"
-            );
-        }
-        cluster.server_at_mut(old)?.restart()?;
-        cluster.wait_ready()?;
-        for (before, after) in switched.iter().zip(switches(cluster)?) {
-            ensure!(after - before == 1, "{} switches were published", after - before);
-        }
-
-        // The files still name the former master. They were not edited, so the Raft state takes precedence.
-        stop(cluster)?;
-        start(cluster)?;
-        cluster.wait_ready()?;
-        holds_for("the same master after a restart", Duration::from_secs(1), || {
-            for node in &cluster.nodes {
-                ensure!(node.master_port()? == new, "node {} names another", node.index());
+            cluster.migrate_to(&Program::built_here()?)?;
+            // By default these files would be kept up to date. The last step needs them outdated.
+            for (node, text) in cluster.nodes.iter().zip(files(cluster)?) {
+                std::fs::write(node.file(), text + "sentinel rewrite-config no\n")?;
             }
-            Ok(())
-        })?;
-        ensure!(files(cluster)? == text, "a file was written");
-        Ok(())
-    });
-}
+            let text = files(cluster)?;
+            start(cluster)?;
+            cluster.wait_ready()?;
+            wait_for("everything is as it was", TIMEOUT, || {
+                let now = node_states(cluster)?;
+                ensure!(now == before, "it was {before:?} and is {now:?}");
+                Ok(())
+            })?;
+            ensure!(
+                switches(cluster)? == switched,
+                "a switch was published at the start"
+            );
 
-/// One sentinel missed the last failover, and the former master is still dead: only the files know it.
-#[test]
-fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
-    let name = "the_newest_of_the_files_wins_and_a_dead_replica_is_remembered";
-    require("redis-sentinel");
-    scenario(name, redis_sentinel(), |cluster| {
-        flush(cluster)?;
-        let stale = std::fs::read(cluster.node(0)?.file())?;
-        let (old, new) = fail_over(cluster)?;
-        wait_for("all know the former master as a replica", TIMEOUT, || {
-            for node in node_states(cluster)? {
+            let (old, new) = fail_over(cluster)?;
+            for (node, used) in cluster.nodes.iter().zip(&epochs) {
+                let now = node_state(node)?.config_epoch;
                 ensure!(
-                    node.replicas.contains(&old) && node.replicas.len() == 2,
-                    "{node:?}"
+                    now > *used,
+                    "epoch {now} was used by the classic sentinels: {used}"
                 );
             }
-            Ok(())
-        })?;
-        flush(cluster)?;
-        let before = node_states(cluster)?;
-        stop(cluster)?;
-        std::fs::write(cluster.node(0)?.file(), stale)?;
-        ensure!(number_in_file(cluster.node(0)?, &format!("sentinel config-epoch {GROUP}"))? == 0);
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            for (before, after) in switched.iter().zip(switches(cluster)?) {
+                ensure!(after - before == 1, "{} switches were published", after - before);
+            }
 
-        cluster.migrate_to(&Program::built_here()?)?;
-        start(cluster)?;
-        wait_for("all nodes know what the newest file knew", TIMEOUT, || {
-            let now = node_states(cluster)?;
-            ensure!(now == before, "it was {before:?} and is {now:?}");
+            // The files still name the former master. They were not edited, so the Raft state takes precedence.
+            stop(cluster)?;
+            start(cluster)?;
+            cluster.wait_ready()?;
+            holds_for("the same master after a restart", Duration::from_secs(1), || {
+                for node in &cluster.nodes {
+                    ensure!(node.master_port()? == new, "node {} names another", node.index());
+                }
+                Ok(())
+            })?;
+            ensure!(files(cluster)? == text, "a file was written");
             Ok(())
-        })?;
-        cluster.server_at_mut(old)?.restart()?;
-        cluster.wait_ready()?;
-        ensure!(cluster.master_port()? == new, "the master has changed");
-        Ok(())
-    });
+        });
+    }
+
+    /// One sentinel missed the last failover, and the former master is still dead: only the files know it.
+    #[test]
+    fn the_newest_of_the_files_wins_and_a_dead_replica_is_remembered() {
+        let name = "the_newest_of_the_files_wins_and_a_dead_replica_is_remembered";
+        require("redis-sentinel");
+        scenario(name, redis_sentinel(), |cluster| {
+            flush(cluster)?;
+            let stale = std::fs::read(cluster.node(0)?.file())?;
+            let (old, new) = fail_over(cluster)?;
+            wait_for("all know the former master as a replica", TIMEOUT, || {
+                for node in node_states(cluster)? {
+                    ensure!(
+                        node.replicas.contains(&old) && node.replicas.len() == 2,
+                        "{node:?}"
+                    );
+                }
+                Ok(())
+            })?;
+            flush(cluster)?;
+            let before = node_states(cluster)?;
+            stop(cluster)?;
+            std::fs::write(cluster.node(0)?.file(), stale)?;
+            ensure!(number_in_file(cluster.node(0)?, &format!("sentinel config-epoch {GROUP}"))? == 0);
+
+            cluster.migrate_to(&Program::built_here()?)?;
+            start(cluster)?;
+            wait_for("all nodes know what the newest file knew", TIMEOUT, || {
+                let now = node_states(cluster)?;
+                ensure!(now == before, "it was {before:?} and is {now:?}");
+                Ok(())
+            })?;
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            ensure!(cluster.master_port()? == new, "the master has changed");
+            Ok(())
+        });
+    }
 }

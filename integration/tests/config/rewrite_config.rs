@@ -259,21 +259,6 @@ fn varied_config(port: u16, dir: &Path, master: u16) -> String {
     )
 }
 
-#[test]
-fn our_file_has_the_lines_that_redis_sentinel_writes_and_each_loads_the_others() {
-    require("redis-sentinel");
-    let name = "our_file_has_the_lines_that_redis_sentinel_writes_and_each_loads_the_others";
-    let options = ClusterOptions {
-        sentinels: 0,
-        replicas: 0,
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::start_servers(options).unwrap();
-    compare(cluster.servers[0].port()).unwrap_or_else(|error| {
-        panic!("{error:#}\nREPRODUCE WITH: cargo test --workspace --test config rewrite_config -- {name}")
-    });
-}
-
 fn compare(master: u16) -> Result<()> {
     let stock = find_program("redis-sentinel").context("redis-sentinel is not installed")?;
     let folder = tempfile::tempdir()?;
@@ -373,55 +358,6 @@ fn unjoined_file(folder: &Path, port: &Port, admin: &Port) -> String {
 }
 
 #[test]
-fn a_file_that_is_a_mount_point_is_written_in_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-    let text = unjoined_file(folder.path(), &port, &admin);
-    std::fs::write(folder.path().join("sentinel.conf"), "").unwrap();
-    std::fs::write(folder.path().join("mounted.conf"), &text).unwrap();
-    let script = "mount --bind mounted.conf sentinel.conf";
-    let mut node = start_mounted(folder.path(), script, &port).unwrap();
-    for ms in [5000, 50_000, 7] {
-        wait_for("the setting is taken", TIMEOUT, || {
-            let answer = node.ask(&["SENTINEL", "SET", "m", "down-after-milliseconds", &ms.to_string()])?;
-            ensure!(answer == "OK", "{answer}");
-            Ok(())
-        })
-        .unwrap();
-        assert_eq!(node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap(), "OK");
-        let text = node.text().unwrap();
-        assert!(
-            text.contains(&format!("sentinel down-after-milliseconds m {ms}\n")),
-            "{text}"
-        );
-        assert!(!text.contains("#>"), "the journal was left:\n{text}");
-    }
-    node.process().unwrap().terminate().unwrap();
-}
-
-#[test]
-fn a_file_that_cannot_be_written_stops_the_start() {
-    let folder = tempfile::tempdir().unwrap();
-    let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
-    std::fs::write(
-        folder.path().join("sentinel.conf"),
-        unjoined_file(folder.path(), &port, &admin),
-    )
-    .unwrap();
-    let script = "mount --bind sentinel.conf sentinel.conf && mount -o remount,ro,bind sentinel.conf";
-    match start_mounted(folder.path(), script, &port) {
-        Ok(_) => panic!("it started on a file that it cannot write"),
-        Err(reason) => assert!(format!("{reason:#}").contains("exit status: 1"), "{reason:#}"),
-    }
-    let log = std::fs::read_to_string(folder.path().join("sentinel.log")).unwrap_or_default();
-    assert!(
-        log.contains("Sentinel config file ")
-            && log.contains("sentinel.conf is not writable: Read-only file system. Exiting..."),
-        "{log}"
-    );
-}
-
-#[test]
 fn included_lines_are_not_repeated_and_a_failed_write_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
@@ -480,4 +416,77 @@ fn included_lines_are_not_repeated_and_a_failed_write_is_reported() {
     let mut node = start();
     assert_eq!(node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap(), "OK");
     node.process().unwrap().terminate().unwrap();
+}
+
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn our_file_has_the_lines_that_redis_sentinel_writes_and_each_loads_the_others() {
+        require("redis-sentinel");
+        let name = "our_file_has_the_lines_that_redis_sentinel_writes_and_each_loads_the_others";
+        let options = ClusterOptions {
+            sentinels: 0,
+            replicas: 0,
+            ..ClusterOptions::default()
+        };
+        let cluster = Cluster::start_servers(options).unwrap();
+        compare(cluster.servers[0].port()).unwrap_or_else(|error| {
+            panic!("{error:#}\nREPRODUCE WITH: cargo test --workspace --test config rewrite_config -- {name}")
+        });
+    }
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_a_mount_point_is_written_in_place() {
+        let folder = tempfile::tempdir().unwrap();
+        let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
+        let text = unjoined_file(folder.path(), &port, &admin);
+        std::fs::write(folder.path().join("sentinel.conf"), "").unwrap();
+        std::fs::write(folder.path().join("mounted.conf"), &text).unwrap();
+        let script = "mount --bind mounted.conf sentinel.conf";
+        let mut node = start_mounted(folder.path(), script, &port).unwrap();
+        for ms in [5000, 50_000, 7] {
+            wait_for("the setting is taken", TIMEOUT, || {
+                let answer =
+                    node.ask(&["SENTINEL", "SET", "m", "down-after-milliseconds", &ms.to_string()])?;
+                ensure!(answer == "OK", "{answer}");
+                Ok(())
+            })
+            .unwrap();
+            assert_eq!(node.ask(&["SENTINEL", "FLUSHCONFIG"]).unwrap(), "OK");
+            let text = node.text().unwrap();
+            assert!(
+                text.contains(&format!("sentinel down-after-milliseconds m {ms}\n")),
+                "{text}"
+            );
+            assert!(!text.contains("#>"), "the journal was left:\n{text}");
+        }
+        node.process().unwrap().terminate().unwrap();
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_written_stops_the_start() {
+        let folder = tempfile::tempdir().unwrap();
+        let (port, admin) = (Port::reserve().unwrap(), Port::reserve().unwrap());
+        std::fs::write(
+            folder.path().join("sentinel.conf"),
+            unjoined_file(folder.path(), &port, &admin),
+        )
+        .unwrap();
+        let script = "mount --bind sentinel.conf sentinel.conf && mount -o remount,ro,bind sentinel.conf";
+        match start_mounted(folder.path(), script, &port) {
+            Ok(_) => panic!("it started on a file that it cannot write"),
+            Err(reason) => assert!(format!("{reason:#}").contains("exit status: 1"), "{reason:#}"),
+        }
+        let log = std::fs::read_to_string(folder.path().join("sentinel.log")).unwrap_or_default();
+        assert!(
+            log.contains("Sentinel config file ")
+                && log.contains("sentinel.conf is not writable: Read-only file system. Exiting..."),
+            "{log}"
+        );
+    }
 }

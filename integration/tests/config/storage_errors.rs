@@ -26,6 +26,7 @@ struct Tmpfs {
 impl Tmpfs {
     /// `None` where this process may not mount.
     fn mount(path: &Path, size: &str) -> Option<Self> {
+        integration::harness::needs::declared("root");
         let done = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size},mode=755"), "tmpfs"])
             .arg(path)
@@ -148,142 +149,12 @@ fn with_servers(name: &str, body: impl FnOnce(&mut Cluster) -> Result<()>) {
     cluster.require_ours();
     if let Err(reason) = body(&mut cluster) {
         eprintln!("{}", cluster.tails(40));
-        eprintln!("REPRODUCE WITH: cargo test -p integration -- --exact --nocapture {name}");
+        eprintln!(
+            "REPRODUCE WITH: make test ONLY={}",
+            name.rsplit("::").next().unwrap_or(name)
+        );
         panic!("{name}: {reason:#}");
     }
-}
-
-#[test]
-fn a_read_only_data_directory_falls_back_to_the_config_folder() -> Result<()> {
-    let [home, read_only, elsewhere] = [tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?];
-    let mounted =
-        Tmpfs::mount(read_only.path(), "1m").context("this test needs the right to mount a file system")?;
-    let (port, admin) = (Port::reserve()?, Port::reserve()?);
-    let lines = format!("port {}\nadmin-port {}\n", port.number(), admin.number());
-    let file = home.path().join("sentinel.conf");
-    std::fs::write(read_only.path().join("sentinel.conf"), &lines)?;
-    mounted.remount_read_only()?;
-
-    let mut check = Command::new(Program::ours()?);
-    let checked = check
-        .args(["check-config", "sentinel.conf"])
-        .current_dir(read_only.path())
-        .output()?;
-    // The service may run in another directory, so this is only a warning.
-    let printed = String::from_utf8([checked.stdout, checked.stderr].concat())?;
-    ensure!(
-        checked.status.success() && printed.contains("Set 'dir'"),
-        "{printed}"
-    );
-
-    let mut ids = BTreeSet::new();
-    let dir_line = |folder: &Path| format!("dir {}\n", folder.display());
-    for (working, more) in [
-        (&read_only, String::new()),
-        (&read_only, dir_line(read_only.path())),
-        (&elsewhere, String::new()),
-        (&elsewhere, dir_line(elsewhere.path())),
-    ] {
-        std::fs::write(&file, format!("{lines}{more}"))?;
-        let output = tempfile::NamedTempFile::new()?;
-        let args = [file.display().to_string()];
-        let _node = Process::spawn(
-            "sentinel",
-            &Program::ours()?,
-            &args,
-            working.path(),
-            output.path(),
-        )?;
-        ids.insert(wait_for(
-            "it answers, and says where its data is",
-            TIMEOUT,
-            || {
-                let printed = tail(output.path(), 40);
-                ensure!(printed.contains("beside the configuration file"), "{printed}");
-                Client::connect(port.number(), TIMEOUT)?
-                    .command(&["SENTINEL", "MYID"])?
-                    .text()
-            },
-        )?);
-    }
-    ensure!(ids.len() == 1 && raft_dir(home.path()).is_ok() && raft_dir(elsewhere.path()).is_err());
-    Ok(())
-}
-
-#[test]
-fn a_read_only_data_directory_is_exported_after_a_crash() {
-    with_servers(
-        "a_read_only_data_directory_is_exported_after_a_crash",
-        |cluster| {
-            let mounted = on_tmpfs(cluster, 0, "64m")?;
-            cluster.nodes.iter_mut().try_for_each(|node| node.start())?;
-            cluster.wait_ready()?;
-            ensure!(
-                cluster
-                    .node(0)?
-                    .command(&["SENTINEL", "SET", GROUP, "parallel-syncs", "7"])?
-                    .is_ok()
-            );
-            cluster.node_mut(0)?.process()?.kill9()?;
-            let before = snapshot(&mounted.path)?;
-            for is_read_only in [false, true] {
-                if is_read_only {
-                    mounted.remount_read_only()?;
-                }
-                let answer = cli(
-                    cluster,
-                    0,
-                    &["export", "--dir", &mounted.path.display().to_string()],
-                    "",
-                )?;
-                ensure!(
-                    answer.status == 0 && answer.text.contains(&format!("parallel-syncs {GROUP} 7")),
-                    "{answer:?}"
-                );
-                ensure!(snapshot(&mounted.path)? == before, "the export changed a file");
-            }
-            Ok(())
-        },
-    );
-}
-
-#[test]
-fn a_read_only_data_directory_is_refused() {
-    with_servers("a_read_only_data_directory_is_refused", |cluster| {
-        let mounted = on_tmpfs(cluster, 0, "64m")?;
-        mounted.remount_read_only()?;
-        expect_refusal(cluster, 0, &["read-only", "read only"])
-    });
-}
-
-#[test]
-fn a_directory_that_becomes_read_only_keeps_its_content() {
-    with_servers(
-        "a_directory_that_becomes_read_only_keeps_its_content",
-        |cluster| {
-            let mounted = on_tmpfs(cluster, 0, "64m")?;
-            start_some(cluster, &[0, 1, 2])?;
-            cluster.wait_ready()?;
-            cluster.node_mut(0)?.process()?.terminate()?;
-            mounted.remount_read_only()?;
-            let before = snapshot(&mounted.path)?;
-            expect_refusal(cluster, 0, &["read-only", "read only"])?;
-            ensure!(
-                snapshot(&mounted.path)? == before,
-                "the data directory was changed"
-            );
-            Ok(())
-        },
-    );
-}
-
-#[test]
-fn a_full_data_directory_is_refused_at_first_start() {
-    with_servers("a_full_data_directory_is_refused_at_first_start", |cluster| {
-        let mounted = on_tmpfs(cluster, 0, "256k")?;
-        fill(&mounted.path)?;
-        expect_refusal(cluster, 0, &["no space", "full"])
-    });
 }
 
 fn fill(folder: &Path) -> Result<()> {
@@ -292,28 +163,6 @@ fn fill(folder: &Path) -> Result<()> {
     let block = vec![1_u8; 4096];
     while file.write_all(&block).is_ok() {}
     Ok(())
-}
-
-/// Failover works while one node's disk is full, whether or not that node has reserved space left. The node also restarts.
-#[test]
-fn a_disk_that_fills_up_does_not_stop_the_cluster() {
-    with_servers("a_disk_that_fills_up_does_not_stop_the_cluster", |cluster| {
-        let mounted = on_tmpfs(cluster, 0, "16m")?;
-        start_some(cluster, &[0, 1, 2])?;
-        cluster.wait_ready()?;
-        fill(&mounted.path)?;
-        let old = cluster.master_port()?;
-        cluster.server_at_mut(old)?.process()?.kill9()?;
-        let new = cluster.wait_new_master_at(&[1, 2], old, TIMEOUT)?;
-        if cluster.node_mut(0)?.is_running() {
-            cluster.node_mut(0)?.process()?.kill9()?;
-        }
-        cluster.node_mut(0)?.start()?;
-        cluster.server_at_mut(old)?.restart()?;
-        cluster.wait_ready()?;
-        ensure!(cluster.master_port()? == new, "the master was changed once more");
-        Ok(())
-    });
 }
 
 #[test]
@@ -456,4 +305,163 @@ fn an_ended_process_is_noticed() {
     assert!(process.exit_status().is_none());
     process.kill9().unwrap();
     assert!(process.exit_status().is_some());
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn a_read_only_data_directory_falls_back_to_the_config_folder() -> Result<()> {
+        let [home, read_only, elsewhere] = [tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?];
+        let mounted = Tmpfs::mount(read_only.path(), "1m")
+            .context("this test needs the right to mount a file system")?;
+        let (port, admin) = (Port::reserve()?, Port::reserve()?);
+        let lines = format!("port {}\nadmin-port {}\n", port.number(), admin.number());
+        let file = home.path().join("sentinel.conf");
+        std::fs::write(read_only.path().join("sentinel.conf"), &lines)?;
+        mounted.remount_read_only()?;
+
+        let mut check = Command::new(Program::ours()?);
+        let checked = check
+            .args(["check-config", "sentinel.conf"])
+            .current_dir(read_only.path())
+            .output()?;
+        // The service may run in another directory, so this is only a warning.
+        let printed = String::from_utf8([checked.stdout, checked.stderr].concat())?;
+        ensure!(
+            checked.status.success() && printed.contains("Set 'dir'"),
+            "{printed}"
+        );
+
+        let mut ids = BTreeSet::new();
+        let dir_line = |folder: &Path| format!("dir {}\n", folder.display());
+        for (working, more) in [
+            (&read_only, String::new()),
+            (&read_only, dir_line(read_only.path())),
+            (&elsewhere, String::new()),
+            (&elsewhere, dir_line(elsewhere.path())),
+        ] {
+            std::fs::write(&file, format!("{lines}{more}"))?;
+            let output = tempfile::NamedTempFile::new()?;
+            let args = [file.display().to_string()];
+            let _node = Process::spawn(
+                "sentinel",
+                &Program::ours()?,
+                &args,
+                working.path(),
+                output.path(),
+            )?;
+            ids.insert(wait_for(
+                "it answers, and says where its data is",
+                TIMEOUT,
+                || {
+                    let printed = tail(output.path(), 40);
+                    ensure!(printed.contains("beside the configuration file"), "{printed}");
+                    Client::connect(port.number(), TIMEOUT)?
+                        .command(&["SENTINEL", "MYID"])?
+                        .text()
+                },
+            )?);
+        }
+        ensure!(ids.len() == 1 && raft_dir(home.path()).is_ok() && raft_dir(elsewhere.path()).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn a_read_only_data_directory_is_exported_after_a_crash() {
+        with_servers(
+            "a_read_only_data_directory_is_exported_after_a_crash",
+            |cluster| {
+                let mounted = on_tmpfs(cluster, 0, "64m")?;
+                cluster.nodes.iter_mut().try_for_each(|node| node.start())?;
+                cluster.wait_ready()?;
+                ensure!(
+                    cluster
+                        .node(0)?
+                        .command(&["SENTINEL", "SET", GROUP, "parallel-syncs", "7"])?
+                        .is_ok()
+                );
+                cluster.node_mut(0)?.process()?.kill9()?;
+                let before = snapshot(&mounted.path)?;
+                for is_read_only in [false, true] {
+                    if is_read_only {
+                        mounted.remount_read_only()?;
+                    }
+                    let answer = cli(
+                        cluster,
+                        0,
+                        &["export", "--dir", &mounted.path.display().to_string()],
+                        "",
+                    )?;
+                    ensure!(
+                        answer.status == 0 && answer.text.contains(&format!("parallel-syncs {GROUP} 7")),
+                        "{answer:?}"
+                    );
+                    ensure!(snapshot(&mounted.path)? == before, "the export changed a file");
+                }
+                Ok(())
+            },
+        );
+    }
+
+    #[test]
+    fn a_read_only_data_directory_is_refused() {
+        with_servers("a_read_only_data_directory_is_refused", |cluster| {
+            let mounted = on_tmpfs(cluster, 0, "64m")?;
+            mounted.remount_read_only()?;
+            expect_refusal(cluster, 0, &["read-only", "read only"])
+        });
+    }
+
+    #[test]
+    fn a_directory_that_becomes_read_only_keeps_its_content() {
+        with_servers(
+            "a_directory_that_becomes_read_only_keeps_its_content",
+            |cluster| {
+                let mounted = on_tmpfs(cluster, 0, "64m")?;
+                start_some(cluster, &[0, 1, 2])?;
+                cluster.wait_ready()?;
+                cluster.node_mut(0)?.process()?.terminate()?;
+                mounted.remount_read_only()?;
+                let before = snapshot(&mounted.path)?;
+                expect_refusal(cluster, 0, &["read-only", "read only"])?;
+                ensure!(
+                    snapshot(&mounted.path)? == before,
+                    "the data directory was changed"
+                );
+                Ok(())
+            },
+        );
+    }
+
+    #[test]
+    fn a_full_data_directory_is_refused_at_first_start() {
+        with_servers("a_full_data_directory_is_refused_at_first_start", |cluster| {
+            let mounted = on_tmpfs(cluster, 0, "256k")?;
+            fill(&mounted.path)?;
+            expect_refusal(cluster, 0, &["no space", "full"])
+        });
+    }
+
+    /// Failover works while one node's disk is full, whether or not that node has reserved space left. The node also restarts.
+    #[test]
+    fn a_disk_that_fills_up_does_not_stop_the_cluster() {
+        with_servers("a_disk_that_fills_up_does_not_stop_the_cluster", |cluster| {
+            let mounted = on_tmpfs(cluster, 0, "16m")?;
+            start_some(cluster, &[0, 1, 2])?;
+            cluster.wait_ready()?;
+            fill(&mounted.path)?;
+            let old = cluster.master_port()?;
+            cluster.server_at_mut(old)?.process()?.kill9()?;
+            let new = cluster.wait_new_master_at(&[1, 2], old, TIMEOUT)?;
+            if cluster.node_mut(0)?.is_running() {
+                cluster.node_mut(0)?.process()?.kill9()?;
+            }
+            cluster.node_mut(0)?.start()?;
+            cluster.server_at_mut(old)?.restart()?;
+            cluster.wait_ready()?;
+            ensure!(cluster.master_port()? == new, "the master was changed once more");
+            Ok(())
+        });
+    }
 }

@@ -1,5 +1,9 @@
 //! End-to-end tests of the rules in `docs/DATA.md`: restarts, outages, manual promotions and unrelated servers.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod boot_role;
 mod counted_loss;

@@ -32,11 +32,6 @@ fn the_manuals_procedure_restores_a_backup_on_the_master() {
 }
 
 #[test]
-fn host_names_may_swap_ips_under_running_sentinels() {
-    assert_eq!(recovers(scenario("names swap IPs under the sentinels")).lost, 0);
-}
-
-#[test]
 fn a_master_may_import_from_an_outside_server() {
     recovers(scenario("import by replication"));
 }
@@ -67,11 +62,6 @@ fn a_master_with_a_full_disk_is_replaced_with_default_timeouts() {
 }
 
 #[test]
-fn host_names_may_swap_ips() {
-    assert_eq!(recovers(scenario("names swap IPs while stopped")).lost, 0);
-}
-
-#[test]
 fn an_edited_monitor_line_moves_the_master_after_a_failover() {
     recovers(scenario("redeployed with another master"));
 }
@@ -86,4 +76,18 @@ fn random_operations_end_with_one_master() {
     let setup: Setup = scenario("master hangs").setup;
     let outcome = run_random(setup, &Program::from_environment().unwrap(), seed(), 4).unwrap();
     assert!(outcome.is_healthy(), "{outcome:?}");
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn host_names_may_swap_ips_under_running_sentinels() {
+        assert_eq!(recovers(scenario("names swap IPs under the sentinels")).lost, 0);
+    }
+
+    #[test]
+    fn host_names_may_swap_ips() {
+        assert_eq!(recovers(scenario("names swap IPs while stopped")).lost, 0);
+    }
 }

@@ -48,7 +48,7 @@ fn server_programs() -> Vec<PathBuf> {
 
 pub(crate) fn installed(version: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/servers");
-    assert!(folder.is_dir(), "run integration/install-servers first");
+    assert!(folder.is_dir(), "run tools/install-servers first");
     folder.join(version).join("bin/redis-server")
 }
 

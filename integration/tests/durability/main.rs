@@ -1,5 +1,9 @@
 //! End-to-end tests of `durability sync` and the proxy. `make soak` runs the group tests on three server versions.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 #[expect(dead_code, reason = "shared with the TLS tests")]
 #[path = "../tls/certs.rs"]

@@ -155,11 +155,11 @@ fn a_restarted_master_serves_again_although_it_may_not_be_replaced() {
     });
 }
 
-/// The path of a server that `integration/install-servers` installed.
+/// The path of a server that `tools/install-servers` installed.
 fn version(name: &str) -> PathBuf {
     let program =
         Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/servers/{name}/bin/redis-server"));
-    assert!(program.is_file(), "run integration/install-servers first");
+    assert!(program.is_file(), "run tools/install-servers first");
     program
 }
 
@@ -184,7 +184,7 @@ fn during_an_upgrade(newer: &str, test: impl Fn(&mut Group) -> Result<()> + Sync
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make upgrade-test runs it"]
+#[ignore = "needs tools/install-servers; make upgrade-test runs it"]
 fn mixed_versions_never_promote_a_replica_that_could_not_load() {
     for newer in ["redis-8", "valkey-9"] {
         during_an_upgrade(newer, |group| {
@@ -219,7 +219,7 @@ fn mixed_versions_never_promote_a_replica_that_could_not_load() {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make upgrade-test runs it"]
+#[ignore = "needs tools/install-servers; make upgrade-test runs it"]
 fn mixed_versions_report_and_pass_over_a_replica_that_could_not_apply_a_write() {
     for (newer, write) in [
         ("redis-8", "HINCRBYFLOAT hash field 1.5"),
@@ -237,7 +237,7 @@ fn mixed_versions_report_and_pass_over_a_replica_that_could_not_apply_a_write() 
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make upgrade-test runs it"]
+#[ignore = "needs tools/install-servers; make upgrade-test runs it"]
 fn mixed_versions_the_manuals_upgrade_loses_nothing() {
     for newer in ["redis-8", "valkey-9"] {
         crate::group::with_program(&version("redis-7.0"), &|group| {

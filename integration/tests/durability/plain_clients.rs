@@ -81,12 +81,16 @@ fn crash_and_switch_back(group: &mut Group, master: usize, is_sync: bool) -> Res
     })
 }
 
-#[test]
-fn clients_keep_writing_under_async() {
-    with_async(|group| crash_and_switch_back(group, 0, false));
-}
+mod needs_clients {
+    use super::*;
 
-#[test]
-fn clients_lose_no_write_under_sync() {
-    with_sync(|group, [master, ..]| crash_and_switch_back(group, master, true));
+    #[test]
+    fn clients_keep_writing_under_async() {
+        with_async(|group| crash_and_switch_back(group, 0, false));
+    }
+
+    #[test]
+    fn clients_lose_no_write_under_sync() {
+        with_sync(|group, [master, ..]| crash_and_switch_back(group, master, true));
+    }
 }

@@ -142,26 +142,6 @@ fn tls_works_on_all_links_across_a_failover() -> Result<()> {
 }
 
 #[test]
-fn thousands_of_handshakes_do_not_make_the_master_look_dead() -> Result<()> {
-    let mut files = getrlimit(Resource::Nofile);
-    files.current = files.current.map(|current| current.max(12_000));
-    setrlimit(Resource::Nofile, files)?;
-    let world = World::new();
-    let master = world.redis("master", Port::reserve()?, None)?;
-    let sentinel = tls_sentinel(&world, &master, &["down-after-milliseconds 1000"])?;
-    let proxy = tls_proxy(&world, &sentinel, &world.ca, "")?;
-    proxy.session()?;
-
-    let mut clients = (0..4_000).map(|_| proxy.connect()).collect::<Result<Vec<_>>>()?;
-    for client in &mut clients {
-        contains(client.command(&["PING"])?, "PONG")?;
-    }
-    ensure!(!sentinel.log().contains("+sdown"), "{}", sentinel.log());
-    ensure!(!proxy.log().contains("no answer in time"), "{}", proxy.log());
-    Ok(())
-}
-
-#[test]
 fn a_client_that_leaves_the_handshake_queue_has_its_commands_discarded() -> Result<()> {
     let world = World::new();
     let mut master = world.redis("master", Port::reserve()?, None)?;
@@ -183,4 +163,32 @@ fn a_client_that_leaves_the_handshake_queue_has_its_commands_discarded() -> Resu
     }
     proxy.await_metric("dropped_total{reason=\"no-master\"} 1")?;
     contains(connected.command(&["TYPE", "abandoned"])?, "none")
+}
+
+mod needs_descriptors {
+    use super::*;
+
+    mod needs_idle_machine {
+        use super::*;
+
+        #[test]
+        fn thousands_of_handshakes_do_not_make_the_master_look_dead() -> Result<()> {
+            let mut files = getrlimit(Resource::Nofile);
+            files.current = files.current.map(|current| current.max(12_000));
+            setrlimit(Resource::Nofile, files)?;
+            let world = World::new();
+            let master = world.redis("master", Port::reserve()?, None)?;
+            let sentinel = tls_sentinel(&world, &master, &["down-after-milliseconds 1000"])?;
+            let proxy = tls_proxy(&world, &sentinel, &world.ca, "")?;
+            proxy.session()?;
+
+            let mut clients = (0..4_000).map(|_| proxy.connect()).collect::<Result<Vec<_>>>()?;
+            for client in &mut clients {
+                contains(client.command(&["PING"])?, "PONG")?;
+            }
+            ensure!(!sentinel.log().contains("+sdown"), "{}", sentinel.log());
+            ensure!(!proxy.log().contains("no answer in time"), "{}", proxy.log());
+            Ok(())
+        }
+    }
 }

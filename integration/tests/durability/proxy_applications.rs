@@ -320,24 +320,36 @@ fn run(durability: &str, conditions: &str, switchovers: usize) -> Result<()> {
         .with_context(|| world.tails(25))
 }
 
-#[test]
-fn under_async() -> Result<()> {
-    run("async", "none", runs(3, 20))
-}
+mod needs_python {
+    use super::*;
 
-#[test]
-fn under_sync() -> Result<()> {
-    run("sync", "none", runs(3, 20))
-}
+    mod needs_node {
+        use super::*;
 
-#[test]
-#[ignore = "takes minutes; make soak runs it"]
-fn over_a_slow_link_under_async() -> Result<()> {
-    run("async", "rtt=70", 5)
-}
+        #[test]
+        fn under_async() -> Result<()> {
+            run("async", "none", runs(3, 20))
+        }
 
-#[test]
-#[ignore = "takes minutes; make soak runs it"]
-fn over_a_slow_link_under_sync() -> Result<()> {
-    run("sync", "rtt=70", 5)
+        #[test]
+        fn under_sync() -> Result<()> {
+            run("sync", "none", runs(3, 20))
+        }
+
+        mod needs_root {
+            use super::*;
+
+            #[test]
+            #[ignore = "takes minutes; make soak runs it"]
+            fn over_a_slow_link_under_async() -> Result<()> {
+                run("async", "rtt=70", 5)
+            }
+
+            #[test]
+            #[ignore = "takes minutes; make soak runs it"]
+            fn over_a_slow_link_under_sync() -> Result<()> {
+                run("sync", "rtt=70", 5)
+            }
+        }
+    }
 }

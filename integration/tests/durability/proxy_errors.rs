@@ -84,7 +84,7 @@ fn compare_bytes(group: &Group, port: u16, requests: &[u8]) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+#[ignore = "needs tools/install-servers; make proxy-test runs it"]
 fn a_line_feed_in_an_error_does_not_end_the_reply() {
     with_program(&installed("redis-8"), &|group| {
         group.start_sentinels("async")?;
@@ -99,7 +99,7 @@ fn a_line_feed_in_an_error_does_not_end_the_reply() {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+#[ignore = "needs tools/install-servers; make proxy-test runs it"]
 fn a_login_after_reset_that_the_new_master_rejects_closes_the_connection() {
     with_program(&installed("redis-8"), &|group| {
         group.start_sentinels("async")?;

@@ -150,44 +150,6 @@ fn a_busy_script_can_be_seen_and_killed_under_sync() {
 }
 
 #[test]
-fn clients_are_closed_when_the_masters_name_leaves_a_silent_host() -> anyhow::Result<()> {
-    let mut world = Deployment::new()?;
-    let (names, port) = (PrivateNames::new(world.base())?, world.port()?);
-    names.set_hosts("127.0.0.11 db\n")?;
-    for ip in ["127.0.0.11", "127.0.0.12"] {
-        let mut server = Daemon::prepare(ip, world.base(), &redis::program()?, (ip, port))?;
-        server.write(&format!("bind {ip}\nport {port}\nsave \"\"\n"))?;
-        server.start()?;
-        world.servers.push(server);
-    }
-    let (sentinel_port, proxy_port) = (world.port()?, world.port()?);
-    let prepare = |name, port| {
-        Daemon::prepare(name, world.base(), &Program::ours()?, ("127.0.0.1", port))
-            .map(|daemon| daemon.with_names(Some(&names)))
-    };
-    let (mut sentinel, mut proxy) = (prepare("sentinel", sentinel_port)?, prepare("proxy", proxy_port)?);
-    sentinel.write(&format!(
-        "port {sentinel_port}\nadmin-port 0\nsentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n\
-         sentinel monitor {GROUP} db {port} 1\nsentinel down-after-milliseconds {GROUP} 1000\n"
-    ))?;
-    sentinel.start()?;
-    let line = format!("proxy {GROUP} {proxy_port} --sentinel 127.0.0.1:{sentinel_port}");
-    proxy.launch_command(
-        &Program::ours()?,
-        &line.split(' ').map(str::to_owned).collect::<Vec<_>>(),
-    )?;
-    wait("the proxy serves", || proxy.command(&["PING"]))?;
-    let mut client = Client::connect(proxy_port, TIMEOUT)?;
-    client.command(&["PING"])?;
-    world.servers[0].process()?.freeze()?;
-    names.set_hosts("127.0.0.12 db\n")?;
-    client.send(&["PING"])?;
-    expect_closed(&mut client)?;
-    proxy.expect_ok(&["SET", "key", "moved"])?;
-    contains(world.servers[1].ask(&["GET", "key"])?, "moved")
-}
-
-#[test]
 fn a_proxy_suspended_while_the_master_moves_away_and_back_releases_nothing() {
     with_sync(|group, [master, ..]| {
         let mut proxy = Proxy::start(&group.sentinels, "")?;
@@ -207,4 +169,46 @@ fn a_proxy_suspended_while_the_master_moves_away_and_back_releases_nothing() {
         expect_closed(&mut client)?;
         wait("the proxy serves again", || proxy.session()).map(drop)
     });
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn clients_are_closed_when_the_masters_name_leaves_a_silent_host() -> anyhow::Result<()> {
+        let mut world = Deployment::new()?;
+        let (names, port) = (PrivateNames::new(world.base())?, world.port()?);
+        names.set_hosts("127.0.0.11 db\n")?;
+        for ip in ["127.0.0.11", "127.0.0.12"] {
+            let mut server = Daemon::prepare(ip, world.base(), &redis::program()?, (ip, port))?;
+            server.write(&format!("bind {ip}\nport {port}\nsave \"\"\n"))?;
+            server.start()?;
+            world.servers.push(server);
+        }
+        let (sentinel_port, proxy_port) = (world.port()?, world.port()?);
+        let prepare = |name, port| {
+            Daemon::prepare(name, world.base(), &Program::ours()?, ("127.0.0.1", port))
+                .map(|daemon| daemon.with_names(Some(&names)))
+        };
+        let (mut sentinel, mut proxy) = (prepare("sentinel", sentinel_port)?, prepare("proxy", proxy_port)?);
+        sentinel.write(&format!(
+        "port {sentinel_port}\nadmin-port 0\nsentinel resolve-hostnames yes\nsentinel announce-hostnames yes\n\
+         sentinel monitor {GROUP} db {port} 1\nsentinel down-after-milliseconds {GROUP} 1000\n"
+    ))?;
+        sentinel.start()?;
+        let line = format!("proxy {GROUP} {proxy_port} --sentinel 127.0.0.1:{sentinel_port}");
+        proxy.launch_command(
+            &Program::ours()?,
+            &line.split(' ').map(str::to_owned).collect::<Vec<_>>(),
+        )?;
+        wait("the proxy serves", || proxy.command(&["PING"]))?;
+        let mut client = Client::connect(proxy_port, TIMEOUT)?;
+        client.command(&["PING"])?;
+        world.servers[0].process()?.freeze()?;
+        names.set_hosts("127.0.0.12 db\n")?;
+        client.send(&["PING"])?;
+        expect_closed(&mut client)?;
+        proxy.expect_ok(&["SET", "key", "moved"])?;
+        contains(world.servers[1].ask(&["GET", "key"])?, "moved")
+    }
 }

@@ -294,7 +294,7 @@ fn close_on_switch_closes_idle_connections() {
 }
 
 #[test]
-#[ignore = "needs integration/build-releases; make upgrade-test runs it"]
+#[ignore = "needs tools/build-releases; make upgrade-test runs it"]
 fn mixed_versions_of_proxy_and_sentinels_work_together() {
     work_together("b786344", false);
     work_together("957bfe04", true);

@@ -181,7 +181,7 @@ fn a_master_that_loads_for_longer_than_the_reboot_period_is_replaced() {
             let mut events = cluster.events()?;
             cluster.server_at_mut(old)?.launch()?;
             let reboot = events.wait("+reboot", TIMEOUT, |e| e.name == "+reboot")?;
-            wait_for("the flag is shown", Duration::from_secs(1), || {
+            wait_for("the flag is shown", TIMEOUT, || {
                 let shown = flags(cluster, reboot.node)?;
                 ensure!(shown.ends_with("master_reboot"), "flags are {shown}");
                 Ok(())

@@ -25,54 +25,6 @@ fn view(cluster: &Cluster) -> Result<Vec<BTreeMap<String, String>>> {
     Ok(views)
 }
 
-#[test]
-fn a_redis_sentinel_on_the_same_master_is_reported_and_ignored() {
-    require("redis-sentinel");
-    for access in [Access::Open, Access::Acl] {
-        let options = ClusterOptions {
-            access,
-            ..ClusterOptions::default()
-        };
-        scenario(
-            "a_redis_sentinel_on_the_same_master_is_reported_and_ignored",
-            options,
-            |cluster| check_reported_and_ignored(cluster, access),
-        );
-    }
-}
-
-#[test]
-fn a_failover_by_a_redis_sentinel_is_followed() {
-    require("redis-sentinel");
-    scenario(
-        "a_failover_by_a_redis_sentinel_is_followed",
-        ClusterOptions::default(),
-        |cluster| {
-            cluster.wait_recorded()?;
-            let old = cluster.master_port()?;
-            let mut redis_sentinel = Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
-            redis_sentinel.write_config(old, &[], Access::Open, &cluster.options().settings)?;
-            redis_sentinel.start()?;
-            wait_for("it accepts a failover", TIMEOUT, || {
-                redis_sentinel.expect_ok(&["SENTINEL", "FAILOVER", GROUP])
-            })?;
-            let new = wait_for("it names another master", TIMEOUT, || {
-                let named = redis_sentinel.master_port()?;
-                ensure!(named != old, "not yet");
-                Ok(named)
-            })?;
-            cluster.server_at(new)?.expect_ok(&["SET", "after", "1"])?;
-            cluster.wait_new_master(old, TIMEOUT)?;
-            cluster.wait_ready()?;
-            ensure!(cluster.master_port()? == new, "another server is the master");
-            wait_for("the old master has the write", TIMEOUT, || {
-                ensure!(cluster.server_at(old)?.ask(&["GET", "after"])? == "1");
-                Ok(())
-            })
-        },
-    );
-}
-
 /// The master has stopped, and a Redis Sentinel has promoted a replica and moved the others, but has not announced it.
 /// A start script that is told the old address would start a second master, so the switch must not wait for `down-after`.
 fn follows_before_down_after(name: &str, replicas: usize, absent: &[usize]) {
@@ -200,4 +152,57 @@ fn check_reported_and_ignored(cluster: &mut Cluster, access: Access) -> Result<(
     }
     redis_sentinel.process()?.terminate()?;
     wait_for("all is well", TIMEOUT, || cluster.is_ready(0))
+}
+
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn a_redis_sentinel_on_the_same_master_is_reported_and_ignored() {
+        require("redis-sentinel");
+        for access in [Access::Open, Access::Acl] {
+            let options = ClusterOptions {
+                access,
+                ..ClusterOptions::default()
+            };
+            scenario(
+                "a_redis_sentinel_on_the_same_master_is_reported_and_ignored",
+                options,
+                |cluster| check_reported_and_ignored(cluster, access),
+            );
+        }
+    }
+
+    #[test]
+    fn a_failover_by_a_redis_sentinel_is_followed() {
+        require("redis-sentinel");
+        scenario(
+            "a_failover_by_a_redis_sentinel_is_followed",
+            ClusterOptions::default(),
+            |cluster| {
+                cluster.wait_recorded()?;
+                let old = cluster.master_port()?;
+                let mut redis_sentinel =
+                    Daemon::sentinel(9, &Program::Stock, &cluster.base().join("classic"))?;
+                redis_sentinel.write_config(old, &[], Access::Open, &cluster.options().settings)?;
+                redis_sentinel.start()?;
+                wait_for("it accepts a failover", TIMEOUT, || {
+                    redis_sentinel.expect_ok(&["SENTINEL", "FAILOVER", GROUP])
+                })?;
+                let new = wait_for("it names another master", TIMEOUT, || {
+                    let named = redis_sentinel.master_port()?;
+                    ensure!(named != old, "not yet");
+                    Ok(named)
+                })?;
+                cluster.server_at(new)?.expect_ok(&["SET", "after", "1"])?;
+                cluster.wait_new_master(old, TIMEOUT)?;
+                cluster.wait_ready()?;
+                ensure!(cluster.master_port()? == new, "another server is the master");
+                wait_for("the old master has the write", TIMEOUT, || {
+                    ensure!(cluster.server_at(old)?.ask(&["GET", "after"])? == "1");
+                    Ok(())
+                })
+            },
+        );
+    }
 }

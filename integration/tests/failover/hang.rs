@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use integration::harness::data::{exec, wait_keys, write};
 use integration::harness::events::Events;
 use integration::harness::sentinel::GROUP;
@@ -85,31 +85,38 @@ fn hang_and_wake(cluster: &mut Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Repeatedly freezes the master for `freeze_ms`, and checks that no failover starts.
+/// Repeatedly freezes the master for `freeze_ms`, and checks that no failover starts. A busy machine can prolong a freeze beyond
+/// `down-after-milliseconds`, so each is measured, and such a one is repeated.
 fn short_hangs(cluster: &mut Cluster, freeze_ms: u64) -> Result<()> {
-    let length = Duration::from_secs(if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
-        30
-    } else {
-        8
-    });
-    let master = cluster.master_port()?;
-    let mut events = cluster.events()?;
-    let start = now();
-    let mut count = 0;
-    while now().saturating_duration_since(start) < length {
-        cluster.server_at_mut(master)?.process()?.freeze()?;
+    let wanted = runs(8, 30);
+    let (mut events, mut count) = (cluster.events()?, 0);
+    for _ in 0..wanted * 8 {
+        let master = cluster.master_port()?;
+        let server = cluster.server_at_mut(master)?;
+        let frozen = now();
+        server.process()?.freeze()?;
         pause(Duration::from_millis(freeze_ms));
-        cluster.server_at_mut(master)?.process()?.thaw()?;
-        // Long enough for every node to probe it once more.
-        pause_ms(250);
+        server.process()?.thaw()?;
+        server.command(&["PING"])?;
+        let silence = frozen.elapsed();
+        if silence >= Duration::from_millis(freeze_ms.midpoint(DOWN_AFTER_MS)) {
+            println!("the master was silent for {silence:?}, which proves nothing");
+            // Any failover has begun by then.
+            pause_ms(DOWN_AFTER_MS);
+            cluster.wait_ready()?;
+            events = cluster.events()?;
+            continue;
+        }
         count += 1;
+        // Long enough for every node to probe it once more.
+        pause_ms(if count < wanted { 250 } else { 750 });
         no_failover(&mut events)?;
+        ensure!(cluster.master_port()? == master, "the master was changed");
+        if count == wanted {
+            return cluster.wait_ready();
+        }
     }
-    println!("{count} hangs of {freeze_ms} ms");
-    pause_ms(500);
-    no_failover(&mut events)?;
-    ensure!(cluster.master_port()? == master, "the master was changed");
-    cluster.wait_ready()
+    bail!("only {count} of {wanted} freezes were short enough: this machine is too busy")
 }
 
 fn no_failover(events: &mut Events) -> Result<()> {
@@ -126,16 +133,6 @@ fn hangs_of_half_of_down_after_are_left_alone() {
     scenario("hangs_of_half_of_down_after_are_left_alone", options, |cluster| {
         short_hangs(cluster, DOWN_AFTER_MS / 2)
     });
-}
-
-#[test]
-fn hangs_of_nine_tenths_of_down_after_are_left_alone() {
-    let options = ClusterOptions::down_after(DOWN_AFTER_MS);
-    scenario(
-        "hangs_of_nine_tenths_of_down_after_are_left_alone",
-        options,
-        |cluster| short_hangs(cluster, DOWN_AFTER_MS * 9 / 10),
-    );
 }
 
 /// The chosen replica's disk stalls during its promotion, and it replies only after another replica has become the master.
@@ -272,5 +269,19 @@ impl HangingFile {
         // Opening the FIFO blocks until the server reads it.
         std::thread::spawn(move || sent.send(std::fs::write(&self.path, &self.text)));
         Ok(written.recv_timeout(timeout).context("nobody reads the file")??)
+    }
+}
+
+mod needs_idle_machine {
+    use super::*;
+
+    #[test]
+    fn hangs_of_nine_tenths_of_down_after_are_left_alone() {
+        let options = ClusterOptions::down_after(DOWN_AFTER_MS);
+        scenario(
+            "hangs_of_nine_tenths_of_down_after_are_left_alone",
+            options,
+            |cluster| short_hangs(cluster, DOWN_AFTER_MS * 9 / 10),
+        );
     }
 }

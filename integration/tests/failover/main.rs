@@ -1,5 +1,9 @@
 //! End-to-end tests of failure detection, and of automatic and planned failovers.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod auto_failover;
 mod behaviour;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use integration::harness::time::{ms_since, now};
 use integration::harness::wait::holds_for;
 use integration::harness::watch::{self, Watch};
@@ -13,31 +13,6 @@ use integration::harness::{Cluster, ClusterOptions, runs, scenario};
 
 const DOWN_AFTER: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-#[test]
-fn failovers_with_a_down_after_of_200_ms_are_single() {
-    let options = ClusterOptions::down_after(200);
-    scenario(
-        "failovers_with_a_down_after_of_200_ms_are_single",
-        options,
-        |cluster| {
-            let wanted = runs(6, 50);
-            let mut conclusive = 0;
-            for round in 0..wanted.saturating_mul(3) {
-                if one_failover(cluster).with_context(|| format!("round {round}"))? {
-                    conclusive += 1;
-                }
-                if conclusive == wanted {
-                    return Ok(());
-                }
-            }
-            println!(
-                "INCONCLUSIVE: only {conclusive} of {wanted} rounds; this machine is too busy for 200 ms"
-            );
-            Ok(())
-        },
-    );
-}
 
 /// Runs one round, and returns whether it was conclusive.
 fn one_failover(cluster: &mut Cluster) -> Result<bool> {
@@ -85,4 +60,32 @@ fn expect_master(cluster: &Cluster, port: u16) -> Result<()> {
     let named = cluster.master_port()?;
     ensure!(named == port, "{named} is the master now, not {port}");
     Ok(())
+}
+
+mod needs_idle_machine {
+    use super::*;
+
+    #[test]
+    fn failovers_with_a_down_after_of_200_ms_are_single() {
+        let options = ClusterOptions::down_after(200);
+        scenario(
+            "failovers_with_a_down_after_of_200_ms_are_single",
+            options,
+            |cluster| {
+                let wanted = runs(6, 50);
+                let mut conclusive = 0;
+                for round in 0..wanted.saturating_mul(8) {
+                    if one_failover(cluster).with_context(|| format!("round {round}"))? {
+                        conclusive += 1;
+                    }
+                    if conclusive == wanted {
+                        return Ok(());
+                    }
+                }
+                bail!(
+                    "only {conclusive} of {wanted} rounds were conclusive: this machine is too busy for 200 ms"
+                )
+            },
+        );
+    }
 }

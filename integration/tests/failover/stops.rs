@@ -41,7 +41,7 @@ fn wrong_rounds(cluster: &mut Cluster, down_after_ms: u64, percent: f64, rounds:
     Ok(wrong)
 }
 
-/// The length of a freeze that must cause a failover, in per cent of down-after. `make test` allows for a busy machine.
+/// The length of a freeze that must cause a failover, in per cent of down-after. `make test-all` allows for a busy machine.
 fn failover_percent() -> f64 {
     if std::env::var_os("SENTINEL_TEST_SOAK").is_some() {
         120.0
@@ -62,61 +62,65 @@ fn check_freezes(name: &str, down_after_ms: u64, percents: &[f64]) {
     });
 }
 
-#[test]
-#[ignore = "make soak"]
-fn stops_within_200_ms_are_left_alone() {
-    check_freezes("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
-}
+mod needs_idle_machine {
+    use super::*;
 
-#[test]
-#[ignore = "make soak"]
-fn stops_beyond_200_ms_are_failed_over() {
-    check_freezes("stops_beyond_200_ms_are_failed_over", 200, &[failover_percent()]);
-}
+    #[test]
+    #[ignore = "make soak"]
+    fn stops_within_200_ms_are_left_alone() {
+        check_freezes("stops_within_200_ms_are_left_alone", 200, &[60.0, 90.0]);
+    }
 
-#[test]
-#[ignore = "make soak"]
-fn stops_within_1_s_are_left_alone() {
-    check_freezes("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
-}
+    #[test]
+    #[ignore = "make soak"]
+    fn stops_beyond_200_ms_are_failed_over() {
+        check_freezes("stops_beyond_200_ms_are_failed_over", 200, &[failover_percent()]);
+    }
 
-#[test]
-#[ignore = "make soak"]
-fn stops_beyond_1_s_are_failed_over() {
-    check_freezes("stops_beyond_1_s_are_failed_over", 1_000, &[failover_percent()]);
-}
+    #[test]
+    #[ignore = "make soak"]
+    fn stops_within_1_s_are_left_alone() {
+        check_freezes("stops_within_1_s_are_left_alone", 1_000, &[60.0, 90.0]);
+    }
 
-#[test]
-fn stops_within_2_s_are_left_alone() {
-    check_freezes("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
-}
+    #[test]
+    #[ignore = "make soak"]
+    fn stops_beyond_1_s_are_failed_over() {
+        check_freezes("stops_beyond_1_s_are_failed_over", 1_000, &[failover_percent()]);
+    }
 
-#[test]
-fn stops_beyond_2_s_are_failed_over() {
-    check_freezes("stops_beyond_2_s_are_failed_over", 2_000, &[failover_percent()]);
-}
+    #[test]
+    fn stops_within_2_s_are_left_alone() {
+        check_freezes("stops_within_2_s_are_left_alone", 2_000, &[60.0, 90.0]);
+    }
 
-/// A request waits for two turns of the server's event loop, which take 70 % of down-after.
-#[test]
-fn a_master_that_runs_one_slow_command_after_another_is_not_down() {
-    let name = "a_master_that_runs_one_slow_command_after_another_is_not_down";
-    scenario(name, ClusterOptions::down_after(5_000), |cluster| {
-        cluster.wait_ready()?;
-        let (master, mut events) = (cluster.master_port()?, cluster.events()?);
-        let mut client = cluster.server_at(master)?.client()?;
-        client.set_read_timeout(Some(Duration::from_secs(30)))?;
-        let (slow, since) = (["DEBUG", "SLEEP", "1.75"], now());
-        client.send(&slow)?;
-        for _ in 0..7 {
-            // The next command arrives while this one runs.
-            pause_ms(500);
+    #[test]
+    fn stops_beyond_2_s_are_failed_over() {
+        check_freezes("stops_beyond_2_s_are_failed_over", 2_000, &[failover_percent()]);
+    }
+
+    /// A request waits for two turns of the server's event loop, which take 70 % of down-after.
+    #[test]
+    fn a_master_that_runs_one_slow_command_after_another_is_not_down() {
+        let name = "a_master_that_runs_one_slow_command_after_another_is_not_down";
+        scenario(name, ClusterOptions::down_after(5_000), |cluster| {
+            cluster.wait_ready()?;
+            let (master, mut events) = (cluster.master_port()?, cluster.events()?);
+            let mut client = cluster.server_at(master)?.client()?;
+            client.set_read_timeout(Some(Duration::from_secs(30)))?;
+            let (slow, since) = (["DEBUG", "SLEEP", "1.75"], now());
             client.send(&slow)?;
+            for _ in 0..7 {
+                // The next command arrives while this one runs.
+                pause_ms(500);
+                client.send(&slow)?;
+                ensure!(client.read()?.is_ok());
+            }
             ensure!(client.read()?.is_ok());
-        }
-        ensure!(client.read()?.is_ok());
-        let down = events.first(|event| event.name == "+sdown" && event.payload.starts_with("master"));
-        ensure!(down.is_none(), "{}", events.describe(since));
-        ensure!(cluster.master_port()? == master);
-        Ok(())
-    });
+            let down = events.first(|event| event.name == "+sdown" && event.payload.starts_with("master"));
+            ensure!(down.is_none(), "{}", events.describe(since));
+            ensure!(cluster.master_port()? == master);
+            Ok(())
+        });
+    }
 }

@@ -15,11 +15,6 @@ use super::files::{NAME, RECOVERY_TIMEOUT, TIMEOUT};
 const TEST: &str = "headless::one_name_for_all_sentinels";
 const HOSTS: &str = "127.0.0.1 sentinels\n127.0.0.2 sentinels\n127.0.0.3 sentinels\n";
 
-#[test]
-fn one_name_for_all_sentinels() {
-    run_case(TEST, &one_name);
-}
-
 fn one_name(world: &mut Deployment) -> Result<()> {
     let names = PrivateNames::new(world.base())?;
     names.set_hosts(HOSTS)?;
@@ -69,4 +64,13 @@ fn one_name(world: &mut Deployment) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn one_name_for_all_sentinels() {
+        run_case(TEST, &one_name);
+    }
 }

@@ -146,22 +146,6 @@ fn replace_one_by_one(
     world.wait_info(nodes, NAME, "status=ok,slaves=2,sentinels=3", TIMEOUT)
 }
 
-#[test]
-fn three_are_replaced_one_by_one() {
-    require("redis-sentinel");
-    run_cases(
-        TEST,
-        &[
-            ("on_the_original_files", &|world| {
-                while_a_client_writes(world, File::Original)
-            }),
-            ("on_the_files_that_they_rewrote", &|world| {
-                while_a_client_writes(world, File::Rewritten)
-            }),
-        ],
-    );
-}
-
 /// The client asks any sentinel, and must never lack a master for longer than a Redis Sentinel failover takes.
 fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
     let redis_sentinel: PathBuf = find_program("redis-sentinel").context("redis-sentinel")?;
@@ -194,4 +178,24 @@ fn while_a_client_writes(world: &mut Deployment, file: File) -> Result<()> {
         30_000.0,
     )?;
     Ok(())
+}
+
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn three_are_replaced_one_by_one() {
+        require("redis-sentinel");
+        run_cases(
+            TEST,
+            &[
+                ("on_the_original_files", &|world| {
+                    while_a_client_writes(world, File::Original)
+                }),
+                ("on_the_files_that_they_rewrote", &|world| {
+                    while_a_client_writes(world, File::Rewritten)
+                }),
+            ],
+        );
+    }
 }

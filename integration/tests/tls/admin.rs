@@ -53,25 +53,29 @@ fn health(node: &Daemon, ca: &Path) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-#[test]
-fn the_admin_port_serves_tls_without_client_certificates() {
-    let world = World::new();
-    let node = world.single_sentinel("secured", "admin-tls yes\n");
-    let ca = world.ca.file.display().to_string();
-    let other = Ca::new(world.path(), "other").file.display().to_string();
-    // A sentinel that has not joined a cluster gives status 2. Status 1 would mean that the request failed.
-    let (status, text) = members(&node, &["--tls", "--cacert", &ca]).unwrap();
-    assert!(status == 2 || status == 0, "{status} {text}");
-    assert!(text.contains("\"members\""), "{text}");
-    for (more, why) in [
-        (vec![], "needs --tls"),
-        (vec!["--tls"], "--cacert FILE"),
-        (vec!["--cacert", other.as_str()], "no HTTP answer"),
-        (vec!["--cacert", "/nowhere.pem"], "/nowhere.pem"),
-    ] {
-        let (status, text) = members(&node, &more).unwrap();
-        assert!(status == 1 && text.contains(why), "{more:?}: {status} {text}");
+mod needs_openssl {
+    use super::*;
+
+    #[test]
+    fn the_admin_port_serves_tls_without_client_certificates() {
+        let world = World::new();
+        let node = world.single_sentinel("secured", "admin-tls yes\n");
+        let ca = world.ca.file.display().to_string();
+        let other = Ca::new(world.path(), "other").file.display().to_string();
+        // A sentinel that has not joined a cluster gives status 2. Status 1 would mean that the request failed.
+        let (status, text) = members(&node, &["--tls", "--cacert", &ca]).unwrap();
+        assert!(status == 2 || status == 0, "{status} {text}");
+        assert!(text.contains("\"members\""), "{text}");
+        for (more, why) in [
+            (vec![], "needs --tls"),
+            (vec!["--tls"], "--cacert FILE"),
+            (vec!["--cacert", other.as_str()], "no HTTP answer"),
+            (vec!["--cacert", "/nowhere.pem"], "/nowhere.pem"),
+        ] {
+            let (status, text) = members(&node, &more).unwrap();
+            assert!(status == 1 && text.contains(why), "{more:?}: {status} {text}");
+        }
+        let answer = health(&node, &world.ca.file).unwrap();
+        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
     }
-    let answer = health(&node, &world.ca.file).unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
 }

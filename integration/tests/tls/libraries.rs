@@ -95,14 +95,18 @@ fn through_a_failover(world: &World, servers: &mut [Daemon], nodes: &[Daemon]) -
     Ok(())
 }
 
-#[test]
-fn client_libraries_speak_tls_with_sentinels_and_servers() {
-    let world = World::for_libraries();
-    let (mut servers, nodes) = deployment(&world).unwrap();
-    if let Err(error) = through_a_failover(&world, &mut servers, &nodes) {
-        let logs = nodes
-            .iter()
-            .map(|node| format!("--- {}\n{}", node.name(), node.log()));
-        panic!("{error:#}\n{}", logs.collect::<String>());
+mod needs_clients {
+    use super::*;
+
+    #[test]
+    fn client_libraries_speak_tls_with_sentinels_and_servers() {
+        let world = World::for_libraries();
+        let (mut servers, nodes) = deployment(&world).unwrap();
+        if let Err(error) = through_a_failover(&world, &mut servers, &nodes) {
+            let logs = nodes
+                .iter()
+                .map(|node| format!("--- {}\n{}", node.name(), node.log()));
+            panic!("{error:#}\n{}", logs.collect::<String>());
+        }
     }
 }

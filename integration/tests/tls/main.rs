@@ -1,5 +1,9 @@
 //! End-to-end tests of TLS on client, server and peer connections, with real Redis servers and `redis-cli --tls`.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod admin;
 mod certs;
@@ -142,43 +146,6 @@ fn is_served(world: &World, node: &Daemon, certificate: Option<&CertAndKey>) -> 
     world
         .cli_as(node.port(), certificate, &["PING"])
         .is_ok_and(|answer| answer == "PONG")
-}
-
-#[test]
-fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
-    let world = World::new();
-    let other_ca = Ca::new(world.path(), "strange");
-    let (right, wrong) = (
-        world.ca.issue(world.path(), "right"),
-        other_ca.issue(world.path(), "wrong"),
-    );
-    let ours = Program::from_environment().unwrap();
-    require("redis-sentinel");
-    let programs = [("ours", &ours), ("stock", &Program::Stock)];
-    // For each mode: whether a client without a certificate is served, and whether one with another CA's is.
-    for (mode, none, other) in [
-        ("yes", false, false),
-        ("optional", true, false),
-        ("no", true, true),
-    ] {
-        let lines = format!("tls-auth-clients {mode}\n");
-        for &(name, program) in &programs {
-            let name = format!("{name}-{mode}");
-            let node = world
-                .sentinel(&name, Port::reserve().unwrap(), &lines, program)
-                .unwrap();
-            assert!(
-                is_served(&world, &node, Some(&right)),
-                "{name}: the right certificate"
-            );
-            assert_eq!(is_served(&world, &node, None), none, "{name}: no certificate");
-            assert_eq!(
-                is_served(&world, &node, Some(&wrong)),
-                other,
-                "{name}: of another CA"
-            );
-        }
-    }
 }
 
 #[test]
@@ -473,30 +440,6 @@ fn encrypt(pair: &CertAndKey, form: &[&str]) -> std::path::PathBuf {
 }
 
 #[test]
-fn an_encrypted_key_needs_its_password() {
-    require("openssl");
-    let world = World::new();
-    let lines = |key: &std::path::Path, pass: &str| {
-        format!(
-            "tls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n{pass}",
-            world.certificate.cert.display(),
-            key.display(),
-            world.ca.file.display()
-        )
-    };
-    let key = encrypt(&world.certificate, &["pkcs8", "-topk8", "-v2", "aes-256-cbc"]);
-    assert!(refused(&world, &lines(&key, "")).contains("set tls-key-file-pass"));
-    let wrong = refused(&world, &lines(&key, "tls-key-file-pass wrong\n"));
-    assert!(wrong.contains("the password is wrong"), "{wrong}");
-    let right = lines(&key, "tls-key-file-pass \"open sesame\"\n");
-    let node = world.single_sentinel("node", &right);
-    assert!(is_served(&world, &node, Some(&world.certificate)));
-    let old = encrypt(&world.certificate, &["ec", "-aes256"]);
-    let output = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
-    assert!(output.contains("openssl pkcs8 -topk8"), "{output}");
-}
-
-#[test]
 fn a_unix_socket_is_served_and_removed() {
     let world = World::new();
     let path = world.path().join("node.sock");
@@ -553,24 +496,6 @@ fn links_to_redis_leave_from_the_source_address() {
     .unwrap_or_else(|error| panic!("{error:#}\n{}", node.log()));
 }
 
-#[test]
-fn certificates_as_openssl_makes_them_are_good_enough() {
-    require("openssl");
-    let mut world = World::new();
-    world.certificate = world.ca.issue_by_openssl(world.path(), "openssl");
-    let server = world.redis("redis", Port::reserve().unwrap(), None).unwrap();
-    let lines = format!("sentinel monitor {GROUP} 127.0.0.1 {} 1\n", server.port());
-    let node = world.single_sentinel("node", &lines);
-    wait_for("the master is seen in TLS", TIMEOUT, || {
-        let list = world.cli(&server, &["CLIENT", "LIST"])?;
-        ensure!(list.contains("name=sentinel-"), "{list}");
-        let flags = world.field(&node, &["SENTINEL", "MASTER", GROUP], "flags")?;
-        ensure!(flags == "master", "{flags}");
-        Ok(())
-    })
-    .unwrap_or_else(|error| panic!("{error:#}\n{}", node.log()));
-}
-
 /// One sentinel connects in plain text to a TLS port, and the other with TLS to a plain port.
 #[test]
 fn a_tls_mismatch_between_sentinels_is_explained() {
@@ -616,4 +541,91 @@ fn a_plain_port_and_a_tls_port_side_by_side() {
     );
     assert!(is_served(&world, &node, Some(&world.certificate)));
     assert!(node.dir().join(format!("raft-{}", plain.number())).is_dir());
+}
+
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn clients_are_let_in_as_redis_sentinel_lets_them_in() {
+        let world = World::new();
+        let other_ca = Ca::new(world.path(), "strange");
+        let (right, wrong) = (
+            world.ca.issue(world.path(), "right"),
+            other_ca.issue(world.path(), "wrong"),
+        );
+        let ours = Program::from_environment().unwrap();
+        require("redis-sentinel");
+        let programs = [("ours", &ours), ("stock", &Program::Stock)];
+        // For each mode: whether a client without a certificate is served, and whether one with another CA's is.
+        for (mode, none, other) in [
+            ("yes", false, false),
+            ("optional", true, false),
+            ("no", true, true),
+        ] {
+            let lines = format!("tls-auth-clients {mode}\n");
+            for &(name, program) in &programs {
+                let name = format!("{name}-{mode}");
+                let node = world
+                    .sentinel(&name, Port::reserve().unwrap(), &lines, program)
+                    .unwrap();
+                assert!(
+                    is_served(&world, &node, Some(&right)),
+                    "{name}: the right certificate"
+                );
+                assert_eq!(is_served(&world, &node, None), none, "{name}: no certificate");
+                assert_eq!(
+                    is_served(&world, &node, Some(&wrong)),
+                    other,
+                    "{name}: of another CA"
+                );
+            }
+        }
+    }
+}
+
+mod needs_openssl {
+    use super::*;
+
+    #[test]
+    fn an_encrypted_key_needs_its_password() {
+        require("openssl");
+        let world = World::new();
+        let lines = |key: &std::path::Path, pass: &str| {
+            format!(
+                "tls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n{pass}",
+                world.certificate.cert.display(),
+                key.display(),
+                world.ca.file.display()
+            )
+        };
+        let key = encrypt(&world.certificate, &["pkcs8", "-topk8", "-v2", "aes-256-cbc"]);
+        assert!(refused(&world, &lines(&key, "")).contains("set tls-key-file-pass"));
+        let wrong = refused(&world, &lines(&key, "tls-key-file-pass wrong\n"));
+        assert!(wrong.contains("the password is wrong"), "{wrong}");
+        let right = lines(&key, "tls-key-file-pass \"open sesame\"\n");
+        let node = world.single_sentinel("node", &right);
+        assert!(is_served(&world, &node, Some(&world.certificate)));
+        let old = encrypt(&world.certificate, &["ec", "-aes256"]);
+        let output = refused(&world, &lines(&old, "tls-key-file-pass \"open sesame\"\n"));
+        assert!(output.contains("openssl pkcs8 -topk8"), "{output}");
+    }
+
+    #[test]
+    fn certificates_as_openssl_makes_them_are_good_enough() {
+        require("openssl");
+        let mut world = World::new();
+        world.certificate = world.ca.issue_by_openssl(world.path(), "openssl");
+        let server = world.redis("redis", Port::reserve().unwrap(), None).unwrap();
+        let lines = format!("sentinel monitor {GROUP} 127.0.0.1 {} 1\n", server.port());
+        let node = world.single_sentinel("node", &lines);
+        wait_for("the master is seen in TLS", TIMEOUT, || {
+            let list = world.cli(&server, &["CLIENT", "LIST"])?;
+            ensure!(list.contains("name=sentinel-"), "{list}");
+            let flags = world.field(&node, &["SENTINEL", "MASTER", GROUP], "flags")?;
+            ensure!(flags == "master", "{flags}");
+            Ok(())
+        })
+        .unwrap_or_else(|error| panic!("{error:#}\n{}", node.log()));
+    }
 }

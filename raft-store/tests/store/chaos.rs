@@ -6,13 +6,11 @@
 //! `RAFT_STORE_CHAOS_SEED` and `RAFT_STORE_CHAOS_STEPS` repeat or lengthen a run. The seed fixes the order of
 //! faults, not the interleaving of tasks.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Cluster, SECOND, master, monitor, open, rejected_command};
+use crate::common::{Cluster, master, monitor, open, rejected_command};
 use raft_store::{Proposal, RaftHandle, RaftSettings};
 use sentinel_core::commit::Change;
 use sentinel_core::commit::limits::MAX_GROUPS;
@@ -200,7 +198,7 @@ async fn faults_lose_nothing_and_never_give_two_leases() {
         }
     }
     let caught_up = || cluster.nodes.iter().all(|n| n.monitors(&last));
-    cluster.wait("all caught up", 5 * SECOND, caught_up).await;
+    cluster.wait("all caught up", caught_up).await;
     leases.abort();
     check(&cluster, &results).await;
     cluster.stop().await;

@@ -19,6 +19,8 @@ use tokio::task::JoinHandle;
 
 pub(crate) const CLUSTER: u64 = 0xc1;
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
+/// For anything that must happen. Speed is measured in `latency.rs`.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(15);
 
 /// The links between all nodes.
 #[derive(Default)]
@@ -201,15 +203,11 @@ pub(crate) async fn join(leader: &Node, node: &Node) {
         .await
         .unwrap();
     let index = leader.handle.status().config.index;
-    let config = leader
-        .handle
-        .add_learner(node.id, index, 5 * SECOND)
-        .await
-        .unwrap();
+    let config = leader.handle.add_learner(node.id, index, DEADLINE).await.unwrap();
     let index = config.index;
     let config = leader
         .handle
-        .promote(node.id, BTreeSet::new(), index, 5 * SECOND)
+        .promote(node.id, BTreeSet::new(), index, DEADLINE)
         .await;
     assert!(config.unwrap().new.contains(&node.id));
 }
@@ -229,7 +227,7 @@ impl Node {
     }
 
     pub(crate) async fn propose_monitor(&self, name: &str) -> Proposal {
-        self.handle.propose(monitor(name), 3 * SECOND).await
+        self.handle.propose(monitor(name), DEADLINE).await
     }
 
     /// Adds a master, and panics unless the proposal is accepted.
@@ -275,7 +273,7 @@ impl Cluster {
         }
         let formed_index = nodes[0].handle.status().last_log;
         for node in &nodes {
-            wait("all are members", 5 * SECOND, || async {
+            wait("all are members", || async {
                 let status = node.handle.status();
                 status.applied >= formed_index
                     && node
@@ -314,8 +312,7 @@ impl Cluster {
     }
 
     pub(crate) async fn leader(&self) -> NodeId {
-        self.wait("a raft_leader", 5 * SECOND, || self.leader_now().is_some())
-            .await;
+        self.wait("a raft_leader", || self.leader_now().is_some()).await;
         self.leader_now().unwrap()
     }
 
@@ -323,10 +320,10 @@ impl Cluster {
         self.nodes.iter().filter(|n| n.id != leader).collect()
     }
 
-    pub(crate) async fn wait(&self, what: &str, deadline: Duration, condition: impl Fn() -> bool) {
-        let is_met = becomes_true(deadline, || std::future::ready(condition())).await;
+    pub(crate) async fn wait(&self, what: &str, condition: impl Fn() -> bool) {
+        let is_met = becomes_true(|| std::future::ready(condition())).await;
         let statuses: Vec<_> = self.nodes.iter().map(|node| node.handle.status()).collect();
-        assert!(is_met, "not within {deadline:?}: {what}: {statuses:?}");
+        assert!(is_met, "not within {DEADLINE:?}: {what}: {statuses:?}");
     }
 
     /// Stops all nodes and opens them again.
@@ -356,24 +353,17 @@ impl Cluster {
 }
 
 /// Waits for a condition; panics with its name when the deadline passes.
-pub(crate) async fn wait<F: Future<Output = bool>>(
-    what: &str,
-    deadline: Duration,
-    condition: impl Fn() -> F,
-) {
-    assert!(
-        becomes_true(deadline, condition).await,
-        "not within {deadline:?}: {what}"
-    );
+pub(crate) async fn wait<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {
+    assert!(becomes_true(condition).await, "not within {DEADLINE:?}: {what}");
 }
 
-async fn becomes_true<F: Future<Output = bool>>(deadline: Duration, condition: impl Fn() -> F) -> bool {
+async fn becomes_true<F: Future<Output = bool>>(condition: impl Fn() -> F) -> bool {
     let poll = async {
         while !condition().await {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     };
-    tokio::time::timeout(deadline, poll).await.is_ok()
+    tokio::time::timeout(DEADLINE, poll).await.is_ok()
 }
 
 pub(crate) fn master(name: &str) -> MasterName {

@@ -3,15 +3,13 @@
 //! The test runs its own binary as a child that appends until it aborts. It then checks the child's directory, and starts
 //! the next child in it.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Net, Node, SECOND, bootstrap, master, open, wait};
+use crate::common::{Net, Node, bootstrap, master, open, wait};
 use raft_store::RaftSettings;
 use sentinel_core::commit::Change;
 
@@ -47,7 +45,7 @@ async fn child_that_aborts() {
     let Ok(path) = std::env::var(DIR) else { return };
     let after = Duration::from_micros(std::env::var(ABORT_AFTER_US).unwrap().parse().unwrap());
     let node = node(&PathBuf::from(path)).await;
-    wait("a raft_leader", 5 * SECOND, || async { node.handle.is_leader() }).await;
+    wait("a raft_leader", || async { node.handle.is_leader() }).await;
     let status = node.handle.status();
     report_to_parent(&format!("term {}", status.raft_term));
     for n in 0u64.. {
@@ -123,7 +121,7 @@ async fn nothing_acknowledged_is_forgotten() {
                 "round {round}: {name} was acknowledged and is forgotten"
             );
         }
-        wait("a raft_leader", 5 * SECOND, || async { node.handle.is_leader() }).await;
+        wait("a raft_leader", || async { node.handle.is_leader() }).await;
         // Acknowledged entries were applied before the crash. Only the last attempt may be published as a new change.
         for applied in node.applied.read().await.iter().filter(|a| !a.replayed) {
             for change in &applied.changes {

@@ -3,7 +3,6 @@
 //! A *generation* is one Raft ID and its log. `bootstrap` and `join` take a cluster ID and then a rank, which is the cluster's
 //! precedence when two clusters meet. `voter_history` lists the voter sets that a cluster has had.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 #![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]
 
 use std::collections::BTreeSet;
@@ -11,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    CLUSTER, Cluster, Net, Node, SECOND, bootstrap, first_state, join, master, monitor, open,
+    CLUSTER, Cluster, DEADLINE, Net, Node, SECOND, bootstrap, first_state, join, master, monitor, open,
     rejected_command, wait,
 };
 use raft_store::{
@@ -45,16 +44,13 @@ async fn reopen(net: &Arc<Net>, node: Node) -> Node {
 }
 
 async fn published(node: &Node, what: &str, condition: impl Fn(&[Applied]) -> bool) -> Vec<Applied> {
-    wait(what, 5 * SECOND, || async {
-        condition(&node.applied.read().await)
-    })
-    .await;
+    wait(what, || async { condition(&node.applied.read().await) }).await;
     node.applied.read().await.clone()
 }
 
 /// Waits until the Raft leader knows that `node` has its whole log, so that no snapshot is still in flight.
 async fn wait_caught_up(leader: &Node, node: NodeId) {
-    wait("it has all", 5 * SECOND, || async {
+    wait("it has all", || async {
         let status = leader.handle.status();
         status.matched.get(&node) == Some(&status.last_log)
     })
@@ -173,7 +169,7 @@ async fn a_bootstrap_is_committed_and_survives_a_restart() {
     let node = reopen(&net, node).await;
     assert_eq!(node.id, id);
     assert_eq!(node.recovered, state);
-    wait("a lease", 5 * SECOND, || async { node.handle.is_leader() }).await;
+    wait("a lease", || async { node.handle.is_leader() }).await;
     node.must_monitor("after").await;
     node.stop(&net).await;
 }
@@ -195,7 +191,7 @@ async fn a_joining_node_serves_its_local_settings_until_it_receives_the_log() {
     assert_eq!((b.handle.cluster_id(), b.handle.status().node), (CLUSTER, b.id));
     assert!(b.recovered.groups.contains_key(&master("of-the-lone")));
     join(&a, &b).await;
-    wait("its log", SECOND, || async { b.monitors("of-the-group") }).await;
+    wait("its log", || async { b.monitors("of-the-group") }).await;
     let applied = published(&b, "its log", |a| !a.is_empty()).await;
     assert!(applied.iter().all(|a| a.state.membership.cluster_id == CLUSTER));
     assert!(!b.monitors("of-the-lone"));
@@ -218,7 +214,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     bootstrap(&a).await;
     join(&a, &b).await;
     a.must_monitor("of-the-group").await;
-    wait("applied", SECOND, || async { b.monitors("of-the-group") }).await;
+    wait("applied", || async { b.monitors("of-the-group") }).await;
     let refused = b
         .handle
         .leave_if(LeaveReason::HalfFormed, peers(), |contents| {
@@ -231,10 +227,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
         "{refused:?}"
     );
     assert_eq!(b.handle.cluster_id(), CLUSTER);
-    wait("in progress", 5 * SECOND, || async {
-        b.handle.status().has_majority
-    })
-    .await;
+    wait("in progress", || async { b.handle.status().has_majority }).await;
     let generation = b.handle.leave(LeaveReason::HalfFormed, peers()).await.unwrap();
     assert_eq!((generation.number, generation.cluster_id), (2, 0));
     assert_ne!(generation.raft_id, b.id);
@@ -257,7 +250,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
     let gone = a.handle.leave(LeaveReason::HalfFormed, Vec::new()).await.unwrap();
     assert_eq!(gone.former_memberships.len(), 1);
     bootstrap(&b).await;
-    wait("known under the new id", SECOND, || async {
+    wait("known under the new id", || async {
         a.handle.status().node == gone.raft_id
     })
     .await;
@@ -267,7 +260,7 @@ async fn leaving_restores_the_local_settings_under_a_new_raft_id() {
         .add_learner(gone.raft_id, index, 5 * SECOND)
         .await
         .unwrap();
-    wait("its log", 5 * SECOND, || async { a.monitors("lone-again") }).await;
+    wait("its log", || async { a.monitors("lone-again") }).await;
     a.stop(&net).await;
     b.stop(&net).await;
 }
@@ -285,9 +278,9 @@ async fn a_rebuild_keeps_uncommitted_entries() {
         a.handle.propose(enable_failover, SECOND).await,
         Proposal::Applied { .. }
     ));
-    wait("applied", SECOND, || async { b.monitors("committed") }).await;
+    wait("applied", || async { b.monitors("committed") }).await;
     // The follower stops replying, but the Raft leader still appends while its lease is valid.
-    wait("a lease", SECOND, || async { a.handle.is_leader() }).await;
+    wait("a lease", || async { a.handle.is_leader() }).await;
     net.silence(a.id, b.id).await;
     let answer = a.handle.propose(monitor("tail"), SECOND / 2).await;
     assert!(matches!(answer, Proposal::Unknown(_)), "{answer:?}");
@@ -368,7 +361,7 @@ async fn promoting_an_unreachable_node_times_out_and_allows_a_rebuild() {
         .promote(b.id, BTreeSet::new(), config.index, SECOND / 2)
         .await;
     assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
-    assert!(began.elapsed() < SECOND, "{:?}", began.elapsed());
+    assert!(began.elapsed() < DEADLINE, "{:?}", began.elapsed());
     let status = a.handle.status();
     assert!(status.config.is_joint() && !status.config.committed, "{status:?}");
     assert_eq!(status.unapplied_voters, [BTreeSet::from([a.id, b.id])]);
@@ -399,12 +392,12 @@ async fn a_timed_out_promotion_completes_when_the_node_returns() {
         .await;
     assert!(matches!(change, Err(ChangeError::Unknown(_))), "{change:?}");
     net.heal().await;
-    wait("a raft_leader", 10 * SECOND, || async {
+    wait("a raft_leader", || async {
         [&a, &b].iter().any(|n| n.handle.is_leader())
     })
     .await;
     // The Raft leader finishes the change if it is still incomplete.
-    wait("no joint configuration", 10 * SECOND, || async {
+    wait("no joint configuration", || async {
         for node in [&a, &b] {
             let status = node.handle.status();
             if status.role == RaftRole::Leader && status.config.is_joint() {
@@ -602,10 +595,7 @@ async fn a_cancelled_bootstrap_completes_and_requests_fail_after_shutdown() {
         handle.bootstrap(CLUSTER, CLUSTER, first_state),
     );
     let _ = asked.await;
-    wait("it is founded all the same", 5 * SECOND, || async {
-        node.handle.is_leader()
-    })
-    .await;
+    wait("it is founded all the same", || async { node.handle.is_leader() }).await;
     node.stop(&net).await;
     let left = handle.leave(LeaveReason::Removed, Vec::new()).await;
     assert!(matches!(left, Err(ExchangeError::ShutDown)), "{left:?}");
@@ -633,11 +623,11 @@ async fn times() {
         b.handle.join(round, round).await.unwrap();
         lap("enter");
         let id = b.handle.status().node;
-        wait("known", SECOND, || async { b.handle.status().node == id }).await;
+        wait("known", || async { b.handle.status().node == id }).await;
         let index = a.handle.status().config.index;
         let config = a.handle.add_learner(id, index, SECOND).await.unwrap();
         lap("add_learner");
-        wait("its log", SECOND, || async { b.handle.is_initialised() }).await;
+        wait("its log", || async { b.handle.is_initialised() }).await;
         lap("its log");
         a.handle
             .promote(id, BTreeSet::new(), config.index, SECOND)
@@ -654,7 +644,7 @@ async fn times() {
         lap("refound");
         a.handle.leave(LeaveReason::Removed, Vec::new()).await.unwrap();
         // The test network has to learn the new Raft IDs.
-        wait("settled", SECOND, || async {
+        wait("settled", || async {
             a.handle.status().role == RaftRole::Unjoined
         })
         .await;

@@ -1,7 +1,5 @@
 //! Tests that a data directory's identity is durable and exclusive, and that errors overwrite nothing.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -183,14 +181,24 @@ fn missing_write_permission_is_reported() {
     let path = root.path().join("raft-1");
     drop(open(&path).unwrap());
     fs::set_permissions(&path, fs::Permissions::from_mode(0o500)).unwrap();
-    let outcome = open(&path);
+    // Capabilities belong to a thread, and root needs one to write there.
+    let unprivileged = || {
+        let mut capabilities = rustix::thread::capabilities(None).unwrap();
+        capabilities
+            .effective
+            .remove(rustix::thread::CapabilitySet::DAC_OVERRIDE);
+        capabilities
+            .permitted
+            .remove(rustix::thread::CapabilitySet::DAC_OVERRIDE);
+        rustix::thread::set_capabilities(None, capabilities).unwrap();
+        open(&path)
+    };
+    let outcome = std::thread::scope(|scope| scope.spawn(unprivileged).join().unwrap());
     fs::set_permissions(&path, fs::Permissions::from_mode(0o700)).unwrap();
-    match outcome {
-        Err(OpenError::NotWritable { .. }) => {}
-        // root may write everywhere.
-        Ok(_) if rustix::process::geteuid().is_root() => {}
-        other => panic!("{other:?}"),
-    }
+    assert!(
+        matches!(outcome, Err(OpenError::NotWritable { .. })),
+        "{outcome:?}"
+    );
 }
 
 #[test]
@@ -219,7 +227,6 @@ fn facts_are_durable_and_checked() {
     ));
 }
 
-#[cfg(target_os = "linux")]
 #[test]
 fn a_full_file_system_is_reported_and_the_old_value_is_kept() {
     let root = tempfile::tempdir().unwrap();

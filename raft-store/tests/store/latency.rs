@@ -1,7 +1,6 @@
 //! Measures the latency of proposals, confirmations and elections, and idle CPU use. Run it manually:
 //! `cargo test -p raft-store --release --test store latency -- --ignored --nocapture`.
 
-#![allow(clippy::unwrap_used, clippy::expect_used)]
 #![allow(clippy::disallowed_methods, reason = "real time is what is measured here")]
 
 use std::time::Duration;
@@ -94,19 +93,16 @@ async fn elections() {
     let cluster = Cluster::bootstrapped(3, RaftSettings::default()).await;
     for _ in 0..20 {
         let old = cluster.leader().await;
-        wait("a lease", SECOND, || async {
-            cluster.get(old).handle.is_leader()
-        })
-        .await;
+        wait("a lease", || async { cluster.get(old).handle.is_leader() }).await;
         cluster.net.isolate(old, &cluster.ids()).await;
         let began = Instant::now();
-        wait("a new lease", 5 * SECOND, || async {
+        wait("a new lease", || async {
             cluster.followers(old).iter().any(|n| n.handle.is_leader())
         })
         .await;
         times.push(began.elapsed());
         cluster.net.heal().await;
-        wait("everybody follows", 5 * SECOND, || async {
+        wait("everybody follows", || async {
             cluster.nodes.iter().all(|n| n.handle.status().has_majority)
         })
         .await;

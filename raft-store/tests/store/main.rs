@@ -1,5 +1,10 @@
 //! Tests the store with real files and several Raft nodes.
-#![allow(unreachable_pub, clippy::unwrap_used, clippy::expect_used)]
+#![allow(
+    unreachable_pub,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod chaos;
 mod cluster;

@@ -1,6 +1,9 @@
-//! Short runs of both simulators, and the golden transcripts.
-#![allow(clippy::unwrap_used, clippy::expect_used)]
+//! Runs both simulators for thousands of histories, and checks that they detect every mutation.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    reason = "a test fails by panicking"
+)]
 
 mod data;
 mod membership;
-mod transcripts;

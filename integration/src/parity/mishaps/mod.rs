@@ -3,12 +3,10 @@
 //! Sentinel ends with a working master, `sentinel-node` must too.
 
 mod dice;
-mod plan;
+pub mod plan;
 pub mod restarts;
-mod site;
-mod steps;
-#[cfg(test)]
-mod tests;
+pub mod site;
+pub mod steps;
 mod verdict;
 
 use std::time::{Duration, Instant};

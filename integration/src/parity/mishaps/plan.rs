@@ -7,19 +7,19 @@ use crate::harness::hosts::Block;
 
 /// How a deployment is configured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Setup {
-    pub(super) sentinels: usize,
+pub struct Setup {
+    pub sentinels: usize,
     /// No sentinel shares a host with a server.
-    pub(super) is_apart: bool,
-    pub(super) has_passwords: bool,
+    pub is_apart: bool,
+    pub has_passwords: bool,
     /// Processes are addressed by host name.
-    pub(super) has_names: bool,
+    pub has_names: bool,
     /// The files have `sentinel peer` lines. Ignored for Redis Sentinel.
-    pub(super) has_peer_lines: bool,
+    pub has_peer_lines: bool,
     /// Files and data survive a restart.
-    pub(super) has_volumes: bool,
+    pub has_volumes: bool,
     /// Our sentinels have the sample file's `crash-down-after-milliseconds`.
-    pub(super) has_crash_detection: bool,
+    pub has_crash_detection: bool,
 }
 
 impl fmt::Display for Setup {
@@ -40,7 +40,7 @@ impl fmt::Display for Setup {
 
 /// How one sentinel's file differs from the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mistake {
+pub enum Mistake {
     /// The `sentinel monitor` line names 127.0.0.1. The next two variants put other wrong addresses there.
     Loopback,
     UnusedAddress,
@@ -56,7 +56,7 @@ pub(super) enum Mistake {
 
 /// What a sentinel runs out of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Shortage {
+pub enum Shortage {
     FullDisk,
     ReadOnlyDisk,
     NoDescriptors,
@@ -65,7 +65,7 @@ pub(super) enum Shortage {
 
 /// Whose port is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Target {
+pub enum Target {
     Sentinel(usize),
     AllSentinels,
     Master,
@@ -74,7 +74,7 @@ pub(super) enum Target {
 
 /// Sentinels are given by their position in the deployment. Server 0 is the present master, and the others are its replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub enum Step {
     /// The file is written with a mistake. A running sentinel is restarted.
     Differ(usize, Mistake),
     /// These sentinels cannot connect to a port.
@@ -127,7 +127,7 @@ pub(super) struct Timed {
 /// A set-up with its mishaps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    pub(super) setup: Setup,
+    pub setup: Setup,
     pub(super) steps: Vec<Timed>,
 }
 

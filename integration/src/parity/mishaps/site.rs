@@ -17,8 +17,8 @@ use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::writer::Writer;
 use crate::harness::{Daemon, Deployment, http, sample};
 
-pub(super) const SERVER_PORT: u16 = 6379;
-pub(super) const SENTINEL_PORT: u16 = 26379;
+pub const SERVER_PORT: u16 = 6379;
+pub const SENTINEL_PORT: u16 = 26379;
 const ADMIN_PORT: u16 = 27379;
 pub(super) const PASSWORD: &str = "site-secret";
 
@@ -51,16 +51,16 @@ impl Default for Profile {
 
 /// The host and name of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
-pub(super) struct Placement {
-    pub(super) host: usize,
+pub struct Placement {
+    pub host: usize,
     pub(super) name: String,
 }
 
 /// The servers and sentinels that an operator considers one deployment, by index.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Roster {
-    pub(super) servers: Vec<usize>,
-    pub(super) sentinels: Vec<usize>,
+pub struct Roster {
+    pub servers: Vec<usize>,
+    pub sentinels: Vec<usize>,
 }
 
 /// The addresses that the client knows.
@@ -75,19 +75,19 @@ struct Directory {
 
 /// The hosts, processes and client of one run. Dropping it kills all processes.
 #[derive(Debug)]
-pub(super) struct Site {
-    pub(super) client: Writer,
-    pub(super) deployment: Deployment,
+pub struct Site {
+    pub client: Writer,
+    pub deployment: Deployment,
     pub(super) setup: Setup,
-    pub(super) roster: Roster,
-    pub(super) servers: Vec<Placement>,
-    pub(super) sentinels: Vec<Placement>,
+    pub roster: Roster,
+    pub servers: Vec<Placement>,
+    pub sentinels: Vec<Placement>,
     /// The hosts on which no name resolves.
     pub(super) without_dns: Vec<usize>,
     /// The sentinels whose disk is read-only.
     pub(super) read_only: Vec<usize>,
-    pub(super) disks: SlowDisks,
-    pub(super) hosts: Hosts,
+    pub disks: SlowDisks,
+    pub hosts: Hosts,
     pub(super) program: Program,
     profile: Profile,
     directory: Arc<watch::Sender<Directory>>,
@@ -96,7 +96,7 @@ pub(super) struct Site {
 /// Creating and starting processes.
 impl Site {
     /// Starts three servers, and prepares the sentinels.
-    pub(super) fn new(setup: Setup, program: &Program) -> Result<Self> {
+    pub fn new(setup: Setup, program: &Program) -> Result<Self> {
         Self::with_profile(setup, Profile::default(), program)
     }
 
@@ -124,7 +124,7 @@ impl Site {
 
     /// Starts a master with its replicas, and writes the files of their sentinels.
     /// With `is_apart`, no sentinel shares a host with a server.
-    pub(super) fn add_roster(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Roster> {
+    pub fn add_roster(&mut self, servers: usize, sentinels: usize, is_apart: bool) -> Result<Roster> {
         let mut roster = Roster::default();
         for _ in 0..servers {
             let host = self.hosts.add()?;
@@ -204,7 +204,7 @@ impl Site {
     }
 
     /// Each server has its own priority, so that both implementations promote the same one.
-    pub(super) fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
+    pub fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
         let daemon = &self.deployment.servers[server];
         let mut text = format!(
             "dir {}\nprotected-mode no\n{}replica-priority {}\n",
@@ -230,7 +230,7 @@ impl Site {
         daemon.write(&text)
     }
 
-    pub(super) fn start_server(&mut self, server: usize) -> Result<()> {
+    pub fn start_server(&mut self, server: usize) -> Result<()> {
         self.launch_server(server, &[])?;
         self.deployment.servers[server].wait_ping()
     }
@@ -309,7 +309,7 @@ impl Site {
         Ok(std::fs::write(self.sentinel_file(sentinel), text)?)
     }
 
-    pub(super) fn add_line(&self, sentinel: usize, line: &str) -> Result<()> {
+    pub fn add_line(&self, sentinel: usize, line: &str) -> Result<()> {
         let file = self.sentinel_file(sentinel);
         Ok(std::fs::write(
             &file,
@@ -330,14 +330,14 @@ impl Site {
         self.deployment.nodes[sentinel].launch_command(Path::new("nsenter"), &args)
     }
 
-    pub(super) fn start_sentinels(&mut self, sentinels: &[usize]) -> Result<()> {
+    pub fn start_sentinels(&mut self, sentinels: &[usize]) -> Result<()> {
         sentinels
             .iter()
             .try_for_each(|sentinel| self.start_sentinel(*sentinel))
     }
 
     /// Starts the sentinels and the client.
-    pub(super) fn start(&mut self) -> Result<()> {
+    pub fn start(&mut self) -> Result<()> {
         self.start_sentinels(&self.roster.sentinels.clone())?;
         self.publish_names()?;
         // Every acknowledged write counts, without further confirmation.
@@ -373,7 +373,7 @@ impl Site {
 /// Observing.
 impl Site {
     /// The server to which the client last connected, or else the first master.
-    pub(super) fn master(&self) -> usize {
+    pub fn master(&self) -> usize {
         let ip = self.directory.borrow().master.clone();
         let is_there = |server: &usize| Some(Hosts::ip(self.servers[*server].host)) == ip;
         let running = |server: &usize| self.deployment.servers[*server].is_started();
@@ -391,7 +391,7 @@ impl Site {
     }
 
     /// The server that a sentinel names.
-    pub(super) fn named_by(&self, sentinel: usize) -> Result<usize> {
+    pub fn named_by(&self, sentinel: usize) -> Result<usize> {
         let named = named_by(&mut self.deployment.nodes[sentinel].client()?)?;
         let is_named =
             |process: &Placement| self.address_of(process) == named || Hosts::ip(process.host) == named;
@@ -404,7 +404,7 @@ impl Site {
             .on(self.sentinels[sentinel].host, || http::get_json(ADMIN_PORT, path))
     }
 
-    pub(super) fn why(&self, sentinel: usize) -> Result<serde_json::Value> {
+    pub fn why(&self, sentinel: usize) -> Result<serde_json::Value> {
         self.admin(sentinel, &format!("/v1/masters/{GROUP}/why"))
     }
 }

@@ -22,11 +22,11 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// State that later steps need from earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct StepState {
+pub struct StepState {
     /// The servers and sentinels that were replaced.
     retired: Roster,
     /// The second deployment on the same network, once it has started.
-    pub(super) second: Option<Roster>,
+    pub second: Option<Roster>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
     /// The slot of the killed master, which later steps still treat as the master. Otherwise a step could hit the new master
@@ -58,7 +58,7 @@ impl Step {
         }
     }
 
-    pub(super) fn apply(&self, site: &mut Site, state: &mut StepState) -> Result<()> {
+    pub fn apply(&self, site: &mut Site, state: &mut StepState) -> Result<()> {
         let (roster, roles) = (site.roster.clone(), state.roles(site));
         let sentinels =
             |slots: &[usize]| -> Vec<usize> { slots.iter().map(|slot| roster.sentinels[*slot]).collect() };

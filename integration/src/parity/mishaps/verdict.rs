@@ -59,7 +59,7 @@ pub(super) struct RunResult {
     pub(super) has_crashed_majority: bool,
     /// A sentinel recovered the cluster automatically.
     pub(super) has_recovered: bool,
-    pub(super) folder: PathBuf,
+    pub folder: PathBuf,
 }
 
 impl RunResult {

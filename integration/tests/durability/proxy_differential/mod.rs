@@ -37,7 +37,7 @@ fn sessions_get_the_replies_of_redis_under_sync() {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+#[ignore = "needs tools/install-servers; make proxy-test runs it"]
 fn two_thousand_sessions_get_the_replies_of_each_redis_version() {
     compare(&installed("redis-6.2"), "async", 0..2_000);
     for version in ["redis-7.0", "redis-8"] {
@@ -47,7 +47,7 @@ fn two_thousand_sessions_get_the_replies_of_each_redis_version() {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make proxy-test runs it"]
+#[ignore = "needs tools/install-servers; make proxy-test runs it"]
 fn two_thousand_sessions_get_the_replies_of_valkey() {
     compare(&installed("valkey-9"), "async", 0..1_000);
     compare(&installed("valkey-9"), "sync", 1_000..2_000);

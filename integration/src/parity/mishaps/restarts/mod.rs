@@ -1,9 +1,7 @@
 //! Compares `sentinel-node` with Redis Sentinel while servers and hosts restart under a writing client. Redis Sentinel often keeps
 //! data by doing nothing, so this searches for writes that only our faster failover loses.
 
-mod plan;
-#[cfg(test)]
-mod tests;
+pub mod plan;
 mod timeline;
 mod verdict;
 
@@ -53,7 +51,7 @@ fn profile(plan: &Plan) -> Result<Profile> {
 }
 
 /// Plays a plan, and waits for the group to recover. Fails only if the steps cannot be carried out.
-fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
+pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
     let profile = profile(plan)?;
     let down_after_ms = profile.down_after_ms;
     let mut site = Site::with_profile(plan.setup, profile, program)?;

@@ -9,7 +9,7 @@ use crate::parity::mishaps::plan::Setup;
 
 /// How the servers keep their data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Persistence {
+pub enum Persistence {
     None,
     /// Redis's default `save` points, and a snapshot at a clean stop.
     Snapshots,
@@ -19,7 +19,7 @@ pub(super) enum Persistence {
 
 /// The state of a replica at the first event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Replica {
+pub enum Replica {
     Current,
     /// It is megabytes behind on a slow link.
     Behind,
@@ -36,7 +36,7 @@ pub(super) enum Replica {
 
 /// How a process goes away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exit {
+pub enum Exit {
     Kill,
     /// `SIGTERM`.
     Stop,
@@ -46,7 +46,7 @@ pub(super) enum Exit {
 
 /// What goes away.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub enum Scope {
     Server,
     /// The server and its sentinel. A killed host also falls silent.
     Host {
@@ -59,16 +59,16 @@ pub(super) enum Scope {
 
 /// A server goes away for a while.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Outage {
-    pub(super) server: usize,
-    pub(super) exit: Exit,
-    pub(super) scope: Scope,
-    pub(super) for_ms: i64,
-    pub(super) returns_empty: bool,
+pub struct Outage {
+    pub server: usize,
+    pub exit: Exit,
+    pub scope: Scope,
+    pub for_ms: i64,
+    pub returns_empty: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
+pub enum Event {
     Outage(Outage),
     /// A client sends a request that crashes the master, and retries it twice. A supervisor restarts each crashed server.
     CrashingRequest {
@@ -82,17 +82,17 @@ pub(super) enum Event {
 /// A set-up with its restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    pub(super) setup: Setup,
+    pub setup: Setup,
     /// `None` is the sample file's value.
-    pub(super) down_after_ms: Option<u64>,
+    pub down_after_ms: Option<u64>,
     /// Our servers restart through `boot-role`. Redis Sentinel has nothing like it.
-    pub(super) has_boot_role: bool,
-    pub(super) persistence: Persistence,
+    pub has_boot_role: bool,
+    pub persistence: Persistence,
     /// `repl-diskless-sync-delay 0`, instead of Redis's 5 seconds.
-    pub(super) syncs_at_once: bool,
-    pub(super) replicas: Vec<Replica>,
+    pub syncs_at_once: bool,
+    pub replicas: Vec<Replica>,
     /// Each event, and the milliseconds that pass before it.
-    pub(super) events: Vec<(i64, Event)>,
+    pub events: Vec<(i64, Event)>,
 }
 
 impl Dice {

@@ -37,21 +37,21 @@ pub(super) enum Fate {
 
 /// How one run ended.
 #[derive(Debug, Clone)]
-pub(super) struct RunResult {
+pub struct RunResult {
     /// Each acknowledged write, with its time in [`History`].
     pub(super) writes: Vec<(i64, Fate)>,
     /// Why the group did not recover by itself.
-    pub(super) trouble: Option<String>,
+    pub trouble: Option<String>,
     /// A failover went ahead after `data-grace`, without a server that it had waited for.
     pub(super) has_outwaited_a_server: bool,
     /// A replica began a full sync from a restarted server within the time that the sentinels need to react.
     pub(super) has_copied_a_restarted_master: bool,
     pub(super) history: History,
-    pub(super) folder: PathBuf,
+    pub folder: PathBuf,
 }
 
 impl RunResult {
-    pub(super) fn lost(&self) -> usize {
+    pub fn lost(&self) -> usize {
         self.writes.iter().filter(|(_, fate)| *fate != Fate::Kept).count()
     }
 

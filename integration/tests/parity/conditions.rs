@@ -4,17 +4,16 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::harness::conditions::Conditions;
+use integration::harness::redis::info_fields;
+use integration::harness::runs;
+use integration::harness::sentinel::Program;
+use integration::harness::wait::holds_for;
+use integration::parity::operations as op;
+use integration::parity::stalls::stall;
+use integration::parity::topology::{ALL, Persistence, Setup, Topology};
 
-use super::operations as op;
-use super::stalls::stall;
-use super::topology::{ALL, Persistence, Setup, Topology};
-use crate::harness::conditions::Conditions;
-use crate::harness::redis::info_fields;
-use crate::harness::runs;
-use crate::harness::sentinel::Program;
-use crate::harness::wait::holds_for;
-
-pub(super) fn setup(conditions: &str) -> Result<Setup> {
+pub(crate) fn setup(conditions: &str) -> Result<Setup> {
     Ok(Setup {
         server: None,
         persistence: Persistence::Rdb,
@@ -27,7 +26,7 @@ pub(super) fn setup(conditions: &str) -> Result<Setup> {
 }
 
 /// Starts a deployment, runs `steps`, and checks that the group ends healthy with one master.
-pub(super) fn deployed(setup: Setup, steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
+pub(crate) fn deployed(setup: Setup, steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     let mut d = Topology::start(setup, &Program::from_environment()?)?;
     let outcome = d.await_voters().and_then(|()| steps(&mut d));
     outcome.and_then(|()| recovers(&mut d)).with_context(|| d.logs())
@@ -42,7 +41,7 @@ fn recovers(d: &mut Topology) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn loses_nothing(
+pub(crate) fn loses_nothing(
     d: &mut Topology,
     operation: impl FnOnce(&mut Topology) -> Result<()>,
 ) -> Result<()> {
@@ -109,11 +108,6 @@ fn is_calm_and_fails_over(conditions: &str, measurement: &str, least_us: u64) ->
 }
 
 #[test]
-fn across_a_slow_link_with_tls() -> Result<()> {
-    is_calm_and_fails_over("rtt=300,tls", "round_trip_us", 300_000)
-}
-
-#[test]
 fn on_slow_disks() -> Result<()> {
     is_calm_and_fails_over("fsync=500", "fsync_us", 500_000)
 }
@@ -159,27 +153,6 @@ fn a_hung_disk_is_reported_and_its_sentinel_gives_up_the_lead() -> Result<()> {
 }
 
 #[test]
-fn a_slow_link_that_prevents_commits_is_reported() -> Result<()> {
-    let mut d = Topology::without_sentinels(setup("rtt=1000")?, &Program::from_environment()?)?;
-    for sentinel in ALL {
-        d.write_sentinel_file(sentinel, 0)?;
-        d.start_sentinel(sentinel)?;
-    }
-    d.wait("why and the log name the round trip", || {
-        // The trailing "10" matches the start of a measured time just above 1000 ms.
-        let mentions_rtt = |text: &str| text.contains("a round trip between the sentinels takes 10");
-        ensure!(
-            ALL.iter()
-                .any(|sentinel| d.cli(*sentinel, &["why"], 2).is_ok_and(|why| mentions_rtt(&why)))
-        );
-        let log = |sentinel| std::fs::read_to_string(d.file("sentinel", sentinel, "log")).unwrap_or_default();
-        ensure!(mentions_rtt(&ALL.map(log).concat()));
-        Ok(())
-    })
-    .with_context(|| d.logs())
-}
-
-#[test]
 fn a_planned_failover_waits_for_stalled_replicas() -> Result<()> {
     deployed(setup("none")?, |d| {
         loses_nothing(d, op::failover_while_replicas_stall)
@@ -199,7 +172,8 @@ fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result
             .connect(d.master()?)?
             .command(&["EXISTS", "sent-during-the-stall"])?;
         ensure!(
-            !client.read().is_ok_and(|reply| reply.is_ok()) || kept == crate::harness::resp::Value::Int(1),
+            !client.read().is_ok_and(|reply| reply.is_ok())
+                || kept == integration::harness::resp::Value::Int(1),
             "an acknowledged write is lost"
         );
         Ok(())
@@ -207,40 +181,26 @@ fn a_planned_failover_keeps_the_writes_that_a_stalled_master_accepts() -> Result
 }
 
 /// Parks a server: it starts as a replica of an unreachable address, as `durability sync` requires.
-pub(super) const PARKED: &str = "replicaof 127.0.0.1 0\n";
+pub(crate) const PARKED: &str = "replicaof 127.0.0.1 0\n";
 
-pub(super) fn enable_sync(d: &mut Topology) -> Result<()> {
+pub(crate) fn enable_sync(d: &mut Topology) -> Result<()> {
     d.sentinel_command(0, "SET", &["durability", "sync"])?;
     await_sync(d)
 }
 
-pub(super) fn await_sync(d: &Topology) -> Result<()> {
+pub(crate) fn await_sync(d: &Topology) -> Result<()> {
     d.wait("durability sync is healthy", || {
         d.running_sentinels().try_for_each(|sentinel| {
             let why: serde_json::Value = serde_json::from_str(
                 &d.http(
                     sentinel,
-                    &format!("/v1/masters/{}/why", crate::harness::sentinel::GROUP),
+                    &format!("/v1/masters/{}/why", integration::harness::sentinel::GROUP),
                 )?
                 .1,
             )?;
             ensure!(why["durability"]["state"] == "healthy", "{why}");
             Ok(())
         })
-    })
-}
-
-#[test]
-fn sync_works_across_a_slow_link() -> Result<()> {
-    deployed(setup("rtt=150")?, |d| {
-        enable_sync(d)?;
-        loses_nothing(d, op::sentinel_failover)?;
-        await_sync(d)?;
-        let old = d.master()?;
-        d.kill(old)?;
-        d.await_failover(old);
-        d.start_with_line(old, PARKED)?;
-        await_sync(d)
     })
 }
 
@@ -311,4 +271,49 @@ fn servers_parked_on_port_0_or_on_themselves_are_attached() -> Result<()> {
         }
         Ok(())
     })
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn across_a_slow_link_with_tls() -> Result<()> {
+        is_calm_and_fails_over("rtt=300,tls", "round_trip_us", 300_000)
+    }
+
+    #[test]
+    fn a_slow_link_that_prevents_commits_is_reported() -> Result<()> {
+        let mut d = Topology::without_sentinels(setup("rtt=1000")?, &Program::from_environment()?)?;
+        for sentinel in ALL {
+            d.write_sentinel_file(sentinel, 0)?;
+            d.start_sentinel(sentinel)?;
+        }
+        d.wait("why and the log name the round trip", || {
+            // The trailing "10" matches the start of a measured time just above 1000 ms.
+            let mentions_rtt = |text: &str| text.contains("a round trip between the sentinels takes 10");
+            ensure!(
+                ALL.iter()
+                    .any(|sentinel| d.cli(*sentinel, &["why"], 2).is_ok_and(|why| mentions_rtt(&why)))
+            );
+            let log =
+                |sentinel| std::fs::read_to_string(d.file("sentinel", sentinel, "log")).unwrap_or_default();
+            ensure!(mentions_rtt(&ALL.map(log).concat()));
+            Ok(())
+        })
+        .with_context(|| d.logs())
+    }
+
+    #[test]
+    fn sync_works_across_a_slow_link() -> Result<()> {
+        deployed(setup("rtt=150")?, |d| {
+            enable_sync(d)?;
+            loses_nothing(d, op::sentinel_failover)?;
+            await_sync(d)?;
+            let old = d.master()?;
+            d.kill(old)?;
+            d.await_failover(old);
+            d.start_with_line(old, PARKED)?;
+            await_sync(d)
+        })
+    }
 }

@@ -4,12 +4,12 @@
 //! In `d.cli(sentinel, args, status)`, `status` is the expected exit status. `d.http` returns the HTTP status and the body.
 
 use anyhow::{Context as _, Result, ensure};
+use integration::harness::sentinel::{GROUP, Program};
+use integration::harness::wait::holds_for;
+use integration::parity::topology::{ALL, OUTSIDER, Persistence, Setup, Topology};
+use integration::parity::{SCENARIOS, operations as op, run};
 
-use super::conditions_tests::{await_sync, deployed, enable_sync, setup};
-use super::topology::{ALL, OUTSIDER, Persistence, Setup, Topology};
-use super::{SCENARIOS, operations as op, run};
-use crate::harness::sentinel::{GROUP, Program};
-use crate::harness::wait::holds_for;
+use crate::conditions::{await_sync, deployed, enable_sync, setup};
 
 fn quick() -> Result<Setup> {
     Ok(Setup {
@@ -27,7 +27,7 @@ fn recovers_unattended(name: &str) -> Result<()> {
     scenario.setup.server = None;
     let outcome = run(&scenario, &Program::from_environment()?)?;
     ensure!(
-        outcome.is_healthy() && outcome.lost <= super::IN_FLIGHT,
+        outcome.is_healthy() && outcome.lost <= integration::parity::IN_FLIGHT,
         "{outcome:?}"
     );
     Ok(())
@@ -41,38 +41,6 @@ fn redis_ha_keeps_its_data_when_two_pods_crash() -> Result<()> {
 #[test]
 fn redis_ha_starts_in_order_after_a_failover() -> Result<()> {
     recovers_unattended("sidecars: scaled to zero after a failover")
-}
-
-#[test]
-fn bitnami_pods_start_without_a_majority() -> Result<()> {
-    recovers_unattended("sidecars: two pods restart with their files")
-}
-
-#[test]
-fn bitnami_survives_a_quick_rolling_update() -> Result<()> {
-    recovers_unattended("sidecars: rolling update, 5 s per pod")
-}
-
-#[test]
-fn a_rolling_update_replaces_the_image_of_redis_sentinel() -> Result<()> {
-    let chart = Some(super::Chart {
-        scripts: super::Scripts::Bitnami,
-        has_sentinel_volume: false,
-    });
-    let mut d = Topology::start(
-        Setup {
-            chart,
-            has_names: true,
-            persistence: Persistence::Aof,
-            ..quick()?
-        },
-        &Program::Stock,
-    )?;
-    d.program = Program::from_environment()?;
-    super::sidecars::rolling_update::<15>(&mut d)?;
-    d.await_voters()?;
-    d.await_stable();
-    super::conditions_tests::loses_nothing(&mut d, op::sentinel_failover).with_context(|| d.logs())
 }
 
 fn lose_two_directories(d: &mut Topology) -> Result<()> {
@@ -288,38 +256,6 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
     })
 }
 
-#[test]
-fn the_last_redis_sentinel_follows_a_switch_as_redis_sentinel_lets_it() -> Result<()> {
-    let mut d = Topology::start(quick()?, &Program::Stock)?;
-    d.program = Program::from_environment()?;
-    d.stop_sentinel(0)?;
-    d.start_sentinel(0)?;
-    d.wait("why names who is in charge", || {
-        ensure!(
-            d.http(0, "/v1/why")?
-                .1
-                .contains("Redis Sentinel handles its failovers")
-        );
-        Ok(())
-    })?;
-    d.stop_sentinel(1)?;
-    d.start_sentinel(1)?;
-    d.wait("the cluster takes over", || d.cli(1, &["why"], 0).map(drop))?;
-    op::crash_master(&mut d)?;
-    d.await_stable();
-    ensure!(!d.is_stuck && d.network.master_at(2)? != 0, "{}", d.logs());
-    let log = std::fs::read_to_string(d.file("sentinel", 0, "log"))?;
-    let own = d.network.sentinel(1)?.command(&["SENTINEL", "MYID"])?.text()?;
-    let after_migration = log.rsplit("+switch-master").next().unwrap_or_default();
-    ensure!(
-        !after_migration
-            .lines()
-            .any(|line| line.contains("foreign-sentinel") && line.contains(&own)),
-        "{log}"
-    );
-    Ok(())
-}
-
 /// Starts a server with the line that `boot-role` prints.
 fn boot(d: &mut Topology, server: usize) -> Result<()> {
     let (address, dir) = (
@@ -411,49 +347,6 @@ fn boot_role_parks_unknown_servers_beside_an_empty_master() -> Result<()> {
 }
 
 #[test]
-fn the_cli_skips_a_sentinel_without_a_majority() -> Result<()> {
-    deployed(
-        Setup {
-            has_names: true,
-            ..quick()?
-        },
-        |d| {
-            let names = d.names.clone().context("no names")?;
-            let lines = std::mem::replace(
-                &mut d.extra_config,
-                "requirepass other\nsentinel sentinel-pass wrong\n".to_owned(),
-            );
-            d.start_fresh(3, 0)?;
-            d.wait("the outsider answers", || d.http(3, "/readyz").map(drop))?;
-            let addresses =
-                [3, 0].map(|sentinel| format!("{} sentinels.test\n", d.network.sentinel_ip(sentinel)));
-            names.set_hosts(&(d.hosts() + &addresses.concat()))?;
-            let (admin, server) = (
-                format!("sentinels.test:{}", d.network.admin_port.number()),
-                format!("{}:{}", d.network.host(1), d.network.port()),
-            );
-            for command in [
-                &["why"][..],
-                &["boot-role", &server],
-                &["drain", &server, "--dry-run"],
-            ] {
-                let args: Vec<String> = command
-                    .iter()
-                    .chain(&["--admin", &admin, "--token", crate::harness::cli::TOKEN])
-                    .map(ToString::to_string)
-                    .collect();
-                let (program, args) = names.wrap(&d.program.path()?, &args)?;
-                let output = std::process::Command::new(program).args(args).output()?;
-                ensure!(output.status.success(), "{command:?}: {output:?}");
-            }
-            d.kill_sentinels(&[3]);
-            d.extra_config = lines;
-            Ok(())
-        },
-    )
-}
-
-#[test]
 fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
     let mut d = Topology::without_sentinels(quick()?, &Program::from_environment()?)?;
     d.has_token = false;
@@ -539,7 +432,7 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
     std::fs::remove_dir_all(d.volume(3))?;
     [3, 4]
         .into_iter()
-        .try_for_each(|sentinel| d.start_fresh_with(sentinel, &other))?;
+        .try_for_each(|sentinel| start_fresh_with(&mut d, sentinel, &other))?;
     is_enabled(&d, 4, "other")?;
     ensure!(!d.http(2, "/v1/why")?.1.contains(warning));
     d.kill_sentinels(&[0, 3, 4]);
@@ -548,12 +441,10 @@ fn shares_a_sentinel(starts_late: bool, warning: &str) -> Result<()> {
     Ok(())
 }
 
-impl Topology {
-    fn start_fresh_with(&mut self, sentinel: usize, text: &str) -> Result<()> {
-        self.give_new_ip(sentinel);
-        std::fs::write(self.file("sentinel", sentinel, "conf"), text)?;
-        self.start_sentinel(sentinel)
-    }
+fn start_fresh_with(d: &mut Topology, sentinel: usize, text: &str) -> Result<()> {
+    d.give_new_ip(sentinel);
+    std::fs::write(d.file("sentinel", sentinel, "conf"), text)?;
+    d.start_sentinel(sentinel)
 }
 
 #[test]
@@ -564,4 +455,123 @@ fn a_sentinel_that_cannot_join_both_clusters_is_reported() -> Result<()> {
 #[test]
 fn a_master_that_depends_on_other_sentinels_is_reported() -> Result<()> {
     shares_a_sentinel(false, "voters monitor it")
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn bitnami_pods_start_without_a_majority() -> Result<()> {
+        recovers_unattended("sidecars: two pods restart with their files")
+    }
+
+    #[test]
+    fn bitnami_survives_a_quick_rolling_update() -> Result<()> {
+        recovers_unattended("sidecars: rolling update, 5 s per pod")
+    }
+
+    #[test]
+    fn the_cli_skips_a_sentinel_without_a_majority() -> Result<()> {
+        deployed(
+            Setup {
+                has_names: true,
+                ..quick()?
+            },
+            |d| {
+                let names = d.names.clone().context("no names")?;
+                let lines = std::mem::replace(
+                    &mut d.extra_config,
+                    "requirepass other\nsentinel sentinel-pass wrong\n".to_owned(),
+                );
+                d.start_fresh(3, 0)?;
+                d.wait("the outsider answers", || d.http(3, "/readyz").map(drop))?;
+                let addresses =
+                    [3, 0].map(|sentinel| format!("{} sentinels.test\n", d.network.sentinel_ip(sentinel)));
+                names.set_hosts(&(d.hosts() + &addresses.concat()))?;
+                let (admin, server) = (
+                    format!("sentinels.test:{}", d.network.admin_port.number()),
+                    format!("{}:{}", d.network.host(1), d.network.port()),
+                );
+                for command in [
+                    &["why"][..],
+                    &["boot-role", &server],
+                    &["drain", &server, "--dry-run"],
+                ] {
+                    let args: Vec<String> = command
+                        .iter()
+                        .chain(&["--admin", &admin, "--token", integration::harness::cli::TOKEN])
+                        .map(ToString::to_string)
+                        .collect();
+                    let (program, args) = names.wrap(&d.program.path()?, &args)?;
+                    let output = std::process::Command::new(program).args(args).output()?;
+                    ensure!(output.status.success(), "{command:?}: {output:?}");
+                }
+                d.kill_sentinels(&[3]);
+                d.extra_config = lines;
+                Ok(())
+            },
+        )
+    }
+
+    mod needs_redis_sentinel {
+        use super::*;
+
+        #[test]
+        fn a_rolling_update_replaces_the_image_of_redis_sentinel() -> Result<()> {
+            let chart = Some(integration::parity::Chart {
+                scripts: integration::parity::Scripts::Bitnami,
+                has_sentinel_volume: false,
+            });
+            let mut d = Topology::start(
+                Setup {
+                    chart,
+                    has_names: true,
+                    persistence: Persistence::Aof,
+                    ..quick()?
+                },
+                &Program::Stock,
+            )?;
+            d.program = Program::from_environment()?;
+            integration::parity::sidecars::rolling_update::<15>(&mut d)?;
+            d.await_voters()?;
+            d.await_stable();
+            crate::conditions::loses_nothing(&mut d, op::sentinel_failover).with_context(|| d.logs())
+        }
+    }
+}
+
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn the_last_redis_sentinel_follows_a_switch_as_redis_sentinel_lets_it() -> Result<()> {
+        let mut d = Topology::start(quick()?, &Program::Stock)?;
+        d.program = Program::from_environment()?;
+        d.stop_sentinel(0)?;
+        d.start_sentinel(0)?;
+        d.wait("why names who is in charge", || {
+            ensure!(
+                d.http(0, "/v1/why")?
+                    .1
+                    .contains("Redis Sentinel handles its failovers")
+            );
+            Ok(())
+        })?;
+        d.stop_sentinel(1)?;
+        d.start_sentinel(1)?;
+        d.wait("the cluster takes over", || d.cli(1, &["why"], 0).map(drop))?;
+        op::crash_master(&mut d)?;
+        d.await_stable();
+        ensure!(!d.is_stuck && d.network.master_at(2)? != 0, "{}", d.logs());
+        let log = std::fs::read_to_string(d.file("sentinel", 0, "log"))?;
+        let own = d.network.sentinel(1)?.command(&["SENTINEL", "MYID"])?.text()?;
+        let after_migration = log.rsplit("+switch-master").next().unwrap_or_default();
+        ensure!(
+            !after_migration
+                .lines()
+                .any(|line| line.contains("foreign-sentinel") && line.contains(&own)),
+            "{log}"
+        );
+        Ok(())
+    }
 }

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::sentinel::Program;
+use integration::parity::operations::sentinel_failover;
+use integration::parity::topology::{ALL, Topology};
 
-use super::conditions_tests::{await_sync, enable_sync};
-use super::operations::sentinel_failover;
-use super::topology::{ALL, Topology};
-use super::upkeep_tests::{await_parallel_syncs, fail_over, with_servers};
-use crate::harness::sentinel::Program;
+use crate::conditions::{await_sync, enable_sync};
+use crate::upkeep::{await_parallel_syncs, fail_over, with_servers};
 
 fn release(commit: &str) -> Program {
     Program::Ours(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/releases/{commit}")))
@@ -124,7 +124,10 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             ensure!(!d.is_stuck && parks_on_port_0 != has_b786344, "stage {stage}");
         }
         let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
-        ensure!(lost <= super::IN_FLIGHT * stages.len(), "{lost} writes are lost");
+        ensure!(
+            lost <= integration::parity::IN_FLIGHT * stages.len(),
+            "{lost} writes are lost"
+        );
         Ok(())
     })
 }
@@ -138,7 +141,7 @@ fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
 #[test]
 #[ignore = "make upgrade-test"]
 fn a_data_directory_of_b786344_keeps_its_file_unwritten() -> Result<()> {
-    let mut d = Topology::start(super::conditions_tests::setup("none")?, &release("b786344"))?;
+    let mut d = Topology::start(crate::conditions::setup("none")?, &release("b786344"))?;
     let (file, myid) = (
         d.file("sentinel", 0, "conf"),
         d.network.sentinel(0)?.command(&["SENTINEL", "MYID"])?.text()?,

@@ -5,21 +5,20 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use integration::harness::sentinel::GROUP;
+use integration::harness::time::{ms_since, now};
+use integration::harness::{runs, sentinel::Program};
+use integration::parity::topology::{ALL, Topology};
+use integration::parity::{Persistence, Setup, upkeep};
 
-use super::topology::{ALL, Topology};
-use super::{Persistence, Setup, upkeep};
-use crate::harness::sentinel::GROUP;
-use crate::harness::time::{ms_since, now};
-use crate::harness::{runs, sentinel::Program};
-
-pub(super) fn with_servers(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
+pub(crate) fn with_servers(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     let setup = Setup {
         server: None,
         persistence: Persistence::Rdb,
         has_names: false,
         down_after_ms: Some(2_000),
         has_crash_detection: false,
-        conditions: crate::harness::conditions::Conditions::NONE,
+        conditions: integration::harness::conditions::Conditions::NONE,
         chart: None,
     };
     let mut d = Topology::without_sentinels(setup, &Program::from_environment()?)?;
@@ -38,7 +37,7 @@ fn survives(steps: impl FnOnce(&mut Topology) -> Result<()>) -> Result<()> {
     })
 }
 
-pub(super) fn await_parallel_syncs(d: &Topology, value: &str) -> Result<()> {
+pub(crate) fn await_parallel_syncs(d: &Topology, value: &str) -> Result<()> {
     d.wait("all have the setting", || {
         d.running_sentinels().try_for_each(|sentinel| {
             let master = d.network.ask(sentinel, "MASTER", &[])?.pairs()?;
@@ -56,7 +55,7 @@ fn running_master(d: &Topology) -> Result<usize> {
     Ok(master)
 }
 
-pub(super) fn fail_over(d: &mut Topology) -> Result<()> {
+pub(crate) fn fail_over(d: &mut Topology) -> Result<()> {
     d.await_stable();
     let old = d.master()?;
     d.stop(old)?;
@@ -76,7 +75,7 @@ fn epoch(d: &Topology, sentinel: usize) -> Result<u64> {
 
 #[test]
 fn an_overwritten_log_is_set_aside() -> Result<()> {
-    survives(super::upkeep::overwrite_log)
+    survives(integration::parity::upkeep::overwrite_log)
 }
 
 #[test]
@@ -90,14 +89,14 @@ fn rolling_replacements_end_with_three_voters() -> Result<()> {
         }
         // The replaced sentinels must not keep a new master from being failed over.
         let mut sentinel = d.network.sentinel(d.follower()?)?;
-        d.start_from_template(super::topology::OUTSIDER, None)?;
+        d.start_from_template(integration::parity::topology::OUTSIDER, None)?;
         ensure!(
             sentinel
                 .command(&[
                     "SENTINEL",
                     "MONITOR",
                     "new",
-                    &d.network.host(super::topology::OUTSIDER),
+                    &d.network.host(integration::parity::topology::OUTSIDER),
                     &d.network.port(),
                     "2"
                 ])?
@@ -218,7 +217,7 @@ fn damaged_sentinels_wait_for_a_manual_bootstrap() -> Result<()> {
             Ok(())
         };
         d.wait("it names the remedy", waits)?;
-        crate::harness::wait::holds_for("nobody founds", std::time::Duration::from_secs(4), waits)?;
+        integration::harness::wait::holds_for("nobody founds", std::time::Duration::from_secs(4), waits)?;
         ensure!(
             d.cli(0, &["recover", "--yes"], 1)?
                 .contains("'sentinel-node found'")
@@ -397,36 +396,40 @@ fn a_single_sentinel_needs_no_hellos() -> Result<()> {
     })
 }
 
-#[test]
-fn an_export_is_a_backup_and_a_file_of_redis_sentinel() -> Result<()> {
-    survives(|d| {
-        fail_over(d)?;
-        d.sentinel_command(0, "SET", &["data-grace", "12345", "auth-pass", "open sesame"])?;
-        ensure!(d.cli(0, &["export"], 0)?.contains("open sesame"));
-        ensure!(!d.cli(0, &["export", "--token", "none"], 0)?.contains("sesame"));
-        let (master, ours) = (d.master()?, d.program.clone());
-        d.kill_all_sentinels();
-        let stored = Command::new(ours.path()?)
-            .args(["export", "--dir"])
-            .arg(d.volume(0))
-            .output()?;
-        ensure!(stored.status.success(), "{stored:?}");
-        for program in [Program::Stock, ours] {
+mod needs_redis_sentinel {
+    use super::*;
+
+    #[test]
+    fn an_export_is_a_backup_and_a_file_of_redis_sentinel() -> Result<()> {
+        survives(|d| {
+            fail_over(d)?;
+            d.sentinel_command(0, "SET", &["data-grace", "12345", "auth-pass", "open sesame"])?;
+            ensure!(d.cli(0, &["export"], 0)?.contains("open sesame"));
+            ensure!(!d.cli(0, &["export", "--token", "none"], 0)?.contains("sesame"));
+            let (master, ours) = (d.master()?, d.program.clone());
             d.kill_all_sentinels();
-            d.program = program;
-            for sentinel in ALL {
-                fs::remove_dir_all(d.volume(sentinel))?;
-                fs::write(d.file("sentinel", sentinel, "conf"), &stored.stdout)?;
-                d.start_sentinel(sentinel)?;
+            let stored = Command::new(ours.path()?)
+                .args(["export", "--dir"])
+                .arg(d.volume(0))
+                .output()?;
+            ensure!(stored.status.success(), "{stored:?}");
+            for program in [Program::Stock, ours] {
+                d.kill_all_sentinels();
+                d.program = program;
+                for sentinel in ALL {
+                    fs::remove_dir_all(d.volume(sentinel))?;
+                    fs::write(d.file("sentinel", sentinel, "conf"), &stored.stdout)?;
+                    d.start_sentinel(sentinel)?;
+                }
+                await_parallel_syncs(d, "7")?;
+                ensure!(running_master(d)? == master);
             }
-            await_parallel_syncs(d, "7")?;
-            ensure!(running_master(d)? == master);
-        }
-        let again = d.cli(0, &["export"], 0)?;
-        ensure!(
-            again.contains("12345") && again.contains("open sesame"),
-            "{again}"
-        );
-        Ok(())
-    })
+            let again = d.cli(0, &["export"], 0)?;
+            ensure!(
+                again.contains("12345") && again.contains("open sesame"),
+                "{again}"
+            );
+            Ok(())
+        })
+    }
 }

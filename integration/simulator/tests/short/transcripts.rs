@@ -1,6 +1,6 @@
 //! Plays the scenarios in `integration/scripts`. Their transcripts serve as documentation, so they are compared in full.
 //!
-//! `UPDATE_TRANSCRIPTS=1 cargo test --workspace --test simulation transcripts` regenerates them. Review the diff afterwards.
+//! `UPDATE_TRANSCRIPTS=1 cargo test --workspace --test short transcripts` regenerates them. Review the diff afterwards.
 
 use std::path::PathBuf;
 

@@ -4,27 +4,16 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use integration::harness::redis::info_fields;
+use integration::harness::resp::{Client, Value};
+use integration::harness::runs;
+use integration::harness::sentinel::Program;
+use integration::harness::wait::holds_for;
+use integration::parity::jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, errors_during, run_jobs};
+use integration::parity::operations as op;
+use integration::parity::topology::{ALL, Setup, Topology};
 
-use super::conditions_tests::{await_sync, deployed, enable_sync, loses_nothing, setup};
-use super::jobs::{JOB_SCENARIOS, JobOutcome, JobScenario, errors_during, run_jobs};
-use super::operations as op;
-use super::topology::{ALL, Setup, Topology};
-use crate::harness::redis::info_fields;
-use crate::harness::resp::{Client, Value};
-use crate::harness::runs;
-use crate::harness::sentinel::Program;
-use crate::harness::wait::holds_for;
-
-#[test]
-fn idle_job_workers_survive_planned_failovers() -> Result<()> {
-    let scenario = JobScenario {
-        failovers: runs(2, 10),
-        ..JOB_SCENARIOS[0]
-    };
-    let outcome = run_jobs(&scenario, setup("none")?, &Program::from_environment()?)?;
-    ensure!(outcome == JobOutcome::default(), "{outcome}");
-    Ok(())
-}
+use crate::conditions::{await_sync, deployed, enable_sync, loses_nothing, setup};
 
 #[test]
 fn an_old_master_is_demoted_after_restarts_that_no_sentinel_saw() -> Result<()> {
@@ -85,8 +74,8 @@ fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()
         let old = d.master()?;
         d.exec(old, &["CONFIG", "RESETSTAT"])?;
         let mut client = d.connect(old)?;
-        let requested = crate::harness::time::now();
-        let ms = || crate::harness::time::ms_since(requested);
+        let requested = integration::harness::time::now();
+        let ms = || integration::harness::time::ms_since(requested);
         d.sentinel_command(0, "FAILOVER", kind)?;
         while let Ok(calls) = client.command(&["INFO", "commandstats"]) {
             if calls.text()?.contains(statistic) {
@@ -124,17 +113,17 @@ fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result
         ensure!(calls.contains(statistic));
         Ok(())
     })?;
-    let asked = crate::harness::time::now();
+    let asked = integration::harness::time::now();
     let mut client = d.network.sentinel(0)?;
     client.set_read_timeout(Some(Duration::from_secs(30)))?;
     let reply = client.command(&[
         "SENTINEL",
         "GET-MASTER-ADDR-BY-NAME",
-        crate::harness::sentinel::GROUP,
+        integration::harness::sentinel::GROUP,
     ])?;
     let is_old = reply.array()?.first().context("no address")?.text()? == d.network.host(old);
     ensure!(
-        !is_old || crate::harness::time::ms_since(asked) >= 2_000.0,
+        !is_old || integration::harness::time::ms_since(asked) >= 2_000.0,
         "the old master was named before the wait ran out"
     );
     ensure!(d.await_failover(old));
@@ -146,26 +135,6 @@ fn an_address_query_waits_while_the_master_hands_over() -> Result<()> {
     deployed(setup("none")?, |d| {
         query_waits_after(d, &["COORDINATED"], "cmdstat_failover")
     })
-}
-
-#[test]
-fn across_a_slow_link_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
-    deployed(setup("rtt=70,tls")?, |d| {
-        query_waits_after(d, &[], "cmdstat_client|pause")
-    })
-}
-
-#[test]
-fn under_sync_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
-    deployed(setup("rtt=70")?, |d| {
-        enable_sync(d)?;
-        query_waits_after(d, &[], "cmdstat_client|pause")
-    })
-}
-
-#[test]
-fn a_coordinated_failover_across_a_slow_link_with_tls_only_closes_connections() -> Result<()> {
-    deployed(setup("rtt=70,tls")?, |d| only_closes(d, &["COORDINATED"]))
 }
 
 #[test]
@@ -260,7 +229,7 @@ fn edit_and_restart_at_once(conditions: &str) -> Result<()> {
         d.start_sentinel(sentinel)
     })?;
     d.start_client();
-    crate::harness::wait::wait_for_every(
+    integration::harness::wait::wait_for_every(
         Duration::from_millis(2),
         "INFO shows three",
         Duration::from_secs(90),
@@ -302,7 +271,7 @@ fn on_slow_disks_an_edit_during_a_rewrite_stays() -> Result<()> {
     let (file, temporary) = (d.file("sentinel", 0, "conf"), d.file("sentinel", 0, "conf.new"));
     let mut client = d.network.sentinel(0)?;
     (0..5).try_for_each(|_| client.send(&["SENTINEL", "FLUSHCONFIG"]))?;
-    crate::harness::wait::wait_for_every(
+    integration::harness::wait::wait_for_every(
         Duration::from_millis(2),
         "a rewrite is under way",
         Duration::from_secs(60),
@@ -323,11 +292,6 @@ fn on_slow_disks_an_edit_during_a_rewrite_stays() -> Result<()> {
 #[test]
 fn an_edit_right_after_the_first_start_stays() -> Result<()> {
     (0..runs(3, 50)).try_for_each(|_| edit_and_restart_at_once("none"))
-}
-
-#[test]
-fn an_edit_right_after_the_first_start_stays_on_a_slow_link() -> Result<()> {
-    (0..runs(1, 10)).try_for_each(|_| edit_and_restart_at_once("rtt=150"))
 }
 
 #[test]
@@ -439,7 +403,7 @@ fn a_proxy_with_only_a_ca_reaches_servers_that_cannot_resume_sessions() -> Resul
         let file = d.file("sentinel", 0, "conf");
         std::fs::write(&file, std::fs::read_to_string(&file)? + "tls-auth-clients no\n")?;
         d.start_sentinel(0)?;
-        let options = crate::harness::conditions::tls_files().into_iter();
+        let options = integration::harness::conditions::tls_files().into_iter();
         let only_ca = Vec::from_iter(options.skip_while(|word| word != "--tls-ca-cert-file"));
         let proxy = d.start_proxy(0, &only_ca)?;
         let write = || {
@@ -483,7 +447,7 @@ fn copy_over_two_channels(server: &'static str) -> Result<()> {
             replica,
             &format!(
                 "dual-channel-replication-enabled yes\nmasterauth wrong\n{}",
-                super::conditions_tests::PARKED
+                crate::conditions::PARKED
             ),
         )?;
         // The master lists the RDB channel under its source address, not the announced one.
@@ -522,9 +486,57 @@ fn copy_over_two_channels(server: &'static str) -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs integration/install-servers; make soak runs it"]
+#[ignore = "needs tools/install-servers; make soak runs it"]
 fn dual_channel_replication_adds_no_replica() -> Result<()> {
     ["valkey-9.0", "valkey-9.1"]
         .into_iter()
         .try_for_each(copy_over_two_channels)
+}
+
+mod needs_python {
+    use super::*;
+
+    mod needs_node {
+        use super::*;
+
+        #[test]
+        fn idle_job_workers_survive_planned_failovers() -> Result<()> {
+            let scenario = JobScenario {
+                failovers: runs(2, 10),
+                ..JOB_SCENARIOS[0]
+            };
+            let outcome = run_jobs(&scenario, setup("none")?, &Program::from_environment()?)?;
+            ensure!(outcome == JobOutcome::default(), "{outcome}");
+            Ok(())
+        }
+    }
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn across_a_slow_link_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
+        deployed(setup("rtt=70,tls")?, |d| {
+            query_waits_after(d, &[], "cmdstat_client|pause")
+        })
+    }
+
+    #[test]
+    fn under_sync_new_clients_are_not_sent_to_a_paused_master() -> Result<()> {
+        deployed(setup("rtt=70")?, |d| {
+            enable_sync(d)?;
+            query_waits_after(d, &[], "cmdstat_client|pause")
+        })
+    }
+
+    #[test]
+    fn a_coordinated_failover_across_a_slow_link_with_tls_only_closes_connections() -> Result<()> {
+        deployed(setup("rtt=70,tls")?, |d| only_closes(d, &["COORDINATED"]))
+    }
+
+    #[test]
+    fn an_edit_right_after_the_first_start_stays_on_a_slow_link() -> Result<()> {
+        (0..runs(1, 10)).try_for_each(|_| edit_and_restart_at_once("rtt=150"))
+    }
 }

@@ -1,0 +1,64 @@
+//! Tests a lost majority that leaves two members connected to each other.
+
+use super::*;
+
+/// One sentinel restarts empty, and another dies before the first is a voter again. Two of the three still run.
+fn fails_over_with_a_learner(kills_raft_leader: bool) -> Result<()> {
+    running(
+        Setup {
+            has_volumes: false,
+            ..PLAIN
+        },
+        |case| {
+            let raft_leader = case.raft_leader()?;
+            let [restarted, other] = [1, 2].map(|step| (raft_leader + step) % 3);
+            case.apply(&Step::RestartSentinels(vec![restarted]))?;
+            wait_for_every(Duration::from_millis(20), "it has the log", TIMEOUT, || {
+                case.site.deployment.check_enabled_on(&[restarted], GROUP)
+            })?;
+            case.site.deployment.nodes[if kills_raft_leader { raft_leader } else { other }].discard();
+            case.fail_over().map(drop)
+        },
+    )
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn a_follower_reports_that_its_raft_leader_has_no_majority() -> Result<()> {
+        running(
+            Setup {
+                sentinels: 5,
+                ..PLAIN
+            },
+            |case| {
+                let raft_leader = case.raft_leader()?;
+                let [follower, lost @ ..] = [1, 2, 3, 4].map(|step| (raft_leader + step) % 5);
+                for sentinel in lost {
+                    case.site.deployment.nodes[sentinel].discard();
+                }
+                let is_reported = || contains(&case.site.why(follower)?["obstacle"]["reason"], "no-majority");
+                wait("the follower notices", is_reported)?;
+                // The leader's heartbeats pause and resume every few seconds.
+                holds_for("it does not forget", Duration::from_secs(8), is_reported)?;
+                wait("it logs the remedy", || {
+                    ensure!(case.site.deployment.nodes[follower].logged("no majority; not connected") > 0);
+                    Ok(())
+                })?;
+                case.site.start_sentinels(&lost)?;
+                case.await_ready()
+            },
+        )
+    }
+
+    #[test]
+    fn a_learner_and_the_raft_leader_fail_over() -> Result<()> {
+        fails_over_with_a_learner(false)
+    }
+
+    #[test]
+    fn a_learner_and_a_follower_fail_over() -> Result<()> {
+        fails_over_with_a_learner(true)
+    }
+}
