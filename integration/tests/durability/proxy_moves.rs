@@ -296,13 +296,14 @@ fn close_on_switch_closes_idle_connections() {
 #[test]
 #[ignore = "needs tools/build-releases; make upgrade-test runs it"]
 fn mixed_versions_of_proxy_and_sentinels_work_together() {
-    work_together("b786344", false);
-    work_together("957bfe04", true);
-    work_together("80dbce7d", true);
+    work_together("b786344", false, "master");
+    work_together("957bfe04", true, "master");
+    work_together("80dbce7d", true, "slave");
 }
 
 /// Pairs the proxy of `release` with current sentinels, and the reverse. `has_holds`: that release knows `SENTINEL HOLD`.
-fn work_together(release: &str, has_holds: bool) {
+/// `reader_role` is where the replica port leads: to the master, if the sentinels cannot name usable replicas.
+fn work_together(release: &str, has_holds: bool, reader_role: &str) {
     let earlier = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../target/releases")
         .join(release);
@@ -321,10 +322,12 @@ fn work_together(release: &str, has_holds: bool) {
             };
             let proxy = Proxy::start_program(&program, &group.sentinels, &options)?;
             if !is_proxy_older {
-                contains(
-                    Client::connect(replica_port, TIMEOUT)?.command(&["ROLE"])?,
-                    "master",
-                )?;
+                wait("the replica port serves", || {
+                    contains(
+                        Client::connect(replica_port, TIMEOUT)?.command(&["ROLE"])?,
+                        reader_role,
+                    )
+                })?;
             }
             let port = proxy.port();
             let writer = Writer::through(
