@@ -137,43 +137,48 @@ mod needs_python {
     mod needs_node {
         use super::*;
 
-        #[test]
-        fn libraries_read_without_an_error_while_all_servers_restart() {
-            with_each_durability(|group| {
-                let (proxy, port) = start(group, "")?;
-                let mut readers = start_drivers_at(
-                    port,
-                    &[
-                        ("redis-py", "reader_redis_py.py"),
-                        ("ioredis", "reader_ioredis.js"),
-                    ],
-                )?;
-                let mut await_reads = || {
-                    readers.iter_mut().try_for_each(|reader| {
-                        reader.poll_output()?;
-                        let before = reader.reads();
-                        wait("it reads from replicas", || {
+        mod needs_clients {
+            use super::*;
+
+            #[test]
+            fn libraries_read_without_an_error_while_all_servers_restart() {
+                with_each_durability(|group| {
+                    let (proxy, port) = start(group, "")?;
+                    let mut readers = start_drivers_at(
+                        port,
+                        &[
+                            ("redis-py", "reader_redis_py.py"),
+                            ("ioredis", "reader_ioredis.js"),
+                        ],
+                    )?;
+                    let mut await_reads = || {
+                        readers.iter_mut().try_for_each(|reader| {
                             reader.poll_output()?;
-                            ensure!(reader.reads() > before + 50);
+                            let before = reader.reads();
+                            wait("it reads from replicas", || {
+                                reader.poll_output()?;
+                                ensure!(reader.reads() > before + 50);
+                                Ok(())
+                            })?;
+                            ensure!(reader.errors() == 0, "{}\n{}", reader.tail(), proxy.log());
                             Ok(())
-                        })?;
-                        ensure!(reader.errors() == 0, "{}\n{}", reader.tail(), proxy.log());
-                        Ok(())
-                    })
-                };
-                for server in [1, 0, 2] {
+                        })
+                    };
+                    for server in [1, 0, 2] {
+                        await_reads()?;
+                        let (status, text) =
+                            group.cli(&format!("drain {}", group.relays[server].address()))?;
+                        // Status 3 means done with warnings.
+                        ensure!([0, 3].contains(&status), "{text}");
+                        group.restart_from_snapshot(server)?;
+                        group.await_ready()?;
+                        proxy.await_metric("replicas 2")?;
+                    }
                     await_reads()?;
-                    let (status, text) = group.cli(&format!("drain {}", group.relays[server].address()))?;
-                    // Status 3 means done with warnings.
-                    ensure!([0, 3].contains(&status), "{text}");
-                    group.restart_from_snapshot(server)?;
-                    group.await_ready()?;
-                    proxy.await_metric("replicas 2")?;
-                }
-                await_reads()?;
-                ensure!(proxy.dropped()?.is_empty(), "{:?}", proxy.dropped());
-                Ok(())
-            });
+                    ensure!(proxy.dropped()?.is_empty(), "{:?}", proxy.dropped());
+                    Ok(())
+                });
+            }
         }
     }
 }
