@@ -167,8 +167,29 @@ mod needs_root {
 
         #[test]
         fn seed_1_keeps_what_redis_sentinel_keeps() -> Result<()> {
-            let plan = Plan::draw(1);
-            let comparison = compare(&plan, &Program::from_environment()?)?;
+            is_no_worse(&Plan::draw(1))
+        }
+
+        /// The master loses its files, so the replicas' last writes are all that can be kept.
+        #[test]
+        fn a_replica_that_restarts_from_its_aof_beats_one_that_fell_behind_earlier() -> Result<()> {
+            let stopped = Replica::Stopped {
+                since_ms: 5_000,
+                until_ms: 1_000,
+            };
+            let loss = Outage {
+                returns_empty: true,
+                ..outage(Exit::Kill, 0, 9_000)
+            };
+            is_no_worse(&plan(
+                Persistence::AofAlways,
+                &[stopped, Replica::Syncing],
+                &[(0, Event::Outage(loss))],
+            ))
+        }
+
+        fn is_no_worse(plan: &Plan) -> Result<()> {
+            let comparison = compare(plan, &Program::from_environment()?)?;
             ensure!(
                 comparison.is_acceptable(),
                 "{plan}: {comparison}{}",

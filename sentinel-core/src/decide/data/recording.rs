@@ -5,7 +5,7 @@ use sentinel_proto::{HostPort, WallTime};
 use super::GroupView;
 use super::restart::{Verdict, may_have_lost_data, verdict};
 use super::unrelated::{MAX_CLOCK_SKEW_MS, has_foreign_data, is_unrelated};
-use crate::model::history::{Branch, Record};
+use crate::model::history::{Branch, Position, Record};
 use crate::model::instance::ReportedRole;
 use crate::model::instance::{ServerSnapshot, Start};
 
@@ -52,13 +52,30 @@ pub(crate) fn unrecorded(view: &GroupView<'_>) -> Option<Unrecorded> {
         } else {
             ReportedRole::Replica
         };
-        let record = record(view, view.snapshot(server)?, role);
+        let mut record = record(view, view.snapshot(server)?, role);
+        if let Some(position) = has_overtaken(view, server).filter(|_| server != master) {
+            record.position = Some(position);
+            return Some((server.clone(), record));
+        }
         let is_new = is_refresh_due || view.record(server).is_none_or(|before| differs(before, &record));
         is_new.then(|| (server.clone(), record))
     });
+    // A quiet group is seldom evaluated, so a replica may have stopped before its lead was noticed.
+    let stopped = view.replicas().filter(|replica| !view.is_streaming(replica));
+    let last_records = stopped.filter_map(|replica| {
+        let (before, snapshot) = view.record(replica).zip(view.last_snapshot(replica))?;
+        let position = Some(has_overtaken(view, replica).filter(|_| before.run_id == snapshot.run_id)?);
+        Some((
+            replica.clone(),
+            Record {
+                position,
+                ..before.clone()
+            },
+        ))
+    });
     Some(Unrecorded {
         branches: adopt(view, master, snapshot),
-        servers: records.collect(),
+        servers: records.chain(last_records).collect(),
     })
 }
 
@@ -96,6 +113,26 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
         chain.to_mut().insert(branch);
     }
     chain.beyond(&view.group.lineage.chain)
+}
+
+/// The position of a replica with an AOF, if it has passed one that receives nothing and the log does not show that yet. After a
+/// restart it has no position, and nothing else would tell the two apart.
+fn has_overtaken(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
+    let recorded = view
+        .record(replica)
+        .filter(|record| record.has_aof)?
+        .position
+        .as_ref()?;
+    let own = view.last_position(replica)?;
+    let is_overtaken = |other: Position| {
+        let lead = own.offset.saturating_sub(other.offset);
+        other.id == own.id && lead > view.lag_limit() && view.includes(&other, recorded)
+    };
+    let idle = view.replicas().filter(|other| !view.is_streaming(other));
+    let has_overtaken = idle
+        .filter_map(|other| view.last_position(other))
+        .any(is_overtaken);
+    has_overtaken.then_some(own)
 }
 
 /// The record of the master, or of a replica that is in sync. `role` is its role in the log, which the snapshot may not show yet.

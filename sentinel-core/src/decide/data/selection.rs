@@ -13,7 +13,7 @@ use super::restart::{Verdict, before_restart, has_copied_stale_master, has_more_
 use super::unrelated::is_unrelated;
 use super::{GroupView, Loss, early};
 use crate::commit::{Refusal, RefusalReason};
-use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole};
+use crate::model::instance::{InstanceFacts, ReplicationLink, ReportedRole, Start};
 use crate::time::MonoTime;
 
 /// Sentinel distrusts a replica after five silent ping periods.
@@ -294,6 +294,7 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
         let is_comparable =
             |x: &&HostPort| view.stayed_in_sync(x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
         if !pool.iter().all(is_comparable) {
+            narrow(&mut pool, |x, all| !all.iter().any(|y| trails_aof(view, x, y)));
             // Without comparable offsets, prefer a process that kept running, then one recorded as in sync, then more keys.
             let rank = |x: &HostPort| {
                 let was_in_sync = view.record(x).is_some_and(|record| record.in_sync);
@@ -355,6 +356,20 @@ pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
         .chain
         .excess(&committed.unwrap_or(other), &own, view.is_master(x));
     lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > view.lag_limit())
+}
+
+/// Whether `y` has restarted from its AOF, and was recorded before that with all that `x` has, and more.
+fn trails_aof(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
+    let has_loaded = view
+        .snapshot(y)
+        .is_some_and(|own| own.has_aof && own.memory.start != Some(Start::Empty));
+    let record = view
+        .record(y)
+        .filter(|record| record.has_aof && has_loaded && view.position(y).is_none());
+    let both = record
+        .and_then(|record| record.position.as_ref())
+        .zip(view.position(x));
+    both.is_some_and(|(recorded, own)| view.includes(recorded, &own) && !view.includes(&own, recorded))
 }
 
 /// The server to which an operator has handed over, by making the running master its replica.
