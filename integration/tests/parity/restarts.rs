@@ -1,4 +1,4 @@
-//! Tests that restarts keep the best copy of the data. Each plan is one in which Redis Sentinel loses nothing and needs no operator.
+//! Tests that restarts keep the best copy of the data. In each plan, Redis Sentinel keeps that copy and needs no operator.
 
 use anyhow::{Result, ensure};
 use integration::harness::sentinel::Program;
@@ -162,34 +162,37 @@ mod needs_root {
         }))
     }
 
+    /// The master loses its files. Only the stopped replica has the writes that followed the other's last link.
+    #[test]
+    fn a_replica_that_restarts_from_its_aof_beats_one_that_fell_behind_earlier() -> Result<()> {
+        let stopped = Replica::Stopped {
+            since_ms: 2_000,
+            until_ms: 1_000,
+        };
+        let loss = Outage {
+            returns_empty: true,
+            ..outage(Exit::Kill, 0, 9_000)
+        };
+        let plan = plan(
+            Persistence::AofAlways,
+            &[stopped, Replica::Syncing],
+            &[(0, Event::Outage(loss))],
+        );
+        let result = run(&plan, &Program::from_environment()?)?;
+        ensure!(
+            result.keeps_writes_between(-7_000, -4_000) && result.trouble.is_none(),
+            "{result}"
+        );
+        Ok(())
+    }
+
     mod needs_redis_sentinel {
         use super::*;
 
         #[test]
         fn seed_1_keeps_what_redis_sentinel_keeps() -> Result<()> {
-            is_no_worse(&Plan::draw(1))
-        }
-
-        /// The master loses its files, so the replicas' last writes are all that can be kept.
-        #[test]
-        fn a_replica_that_restarts_from_its_aof_beats_one_that_fell_behind_earlier() -> Result<()> {
-            let stopped = Replica::Stopped {
-                since_ms: 5_000,
-                until_ms: 1_000,
-            };
-            let loss = Outage {
-                returns_empty: true,
-                ..outage(Exit::Kill, 0, 9_000)
-            };
-            is_no_worse(&plan(
-                Persistence::AofAlways,
-                &[stopped, Replica::Syncing],
-                &[(0, Event::Outage(loss))],
-            ))
-        }
-
-        fn is_no_worse(plan: &Plan) -> Result<()> {
-            let comparison = compare(plan, &Program::from_environment()?)?;
+            let plan = Plan::draw(1);
+            let comparison = compare(&plan, &Program::from_environment()?)?;
             ensure!(
                 comparison.is_acceptable(),
                 "{plan}: {comparison}{}",

@@ -55,6 +55,14 @@ impl RunResult {
         self.writes.iter().filter(|(_, fate)| *fate != Fate::Kept).count()
     }
 
+    /// Whether writes were acknowledged between these times, and the last master has all of them.
+    pub fn keeps_writes_between(&self, from_ms: i64, to_ms: i64) -> bool {
+        let mut fates = self
+            .fates_around(from_ms.midpoint(to_ms), (to_ms - from_ms) / 2)
+            .peekable();
+        fates.peek().is_some() && fates.all(|fate| fate == Fate::Kept)
+    }
+
     fn destroyed(&self) -> impl Iterator<Item = i64> {
         let destroyed = self.writes.iter().filter(|(_, fate)| *fate == Fate::Destroyed);
         destroyed.map(|(at, _)| *at)
