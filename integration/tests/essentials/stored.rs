@@ -3,7 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
+use anyhow::ensure;
 use integration::harness::sentinel::Program;
+use integration::harness::wait::wait_for;
+
+use crate::TIMEOUT;
 
 #[test]
 fn the_directory_of_each_release_is_exported() {
@@ -26,17 +30,21 @@ fn the_directory_of_each_release_is_exported() {
             .arg(&copy)
             .status();
         assert!(copied.unwrap().success());
-        let export = Command::new(Program::ours().unwrap())
-            .args(["export", "--dir"])
-            .arg(folder.path())
-            .output()
-            .unwrap();
-        let text = String::from_utf8_lossy(&export.stdout);
+        // A process that another test has just started may still share the directory's lock.
+        let text = wait_for("the export succeeds", TIMEOUT, || {
+            let export = Command::new(Program::ours()?)
+                .args(["export", "--dir"])
+                .arg(folder.path())
+                .output()?;
+            ensure!(export.status.success(), "{release}: {export:?}");
+            Ok(String::from_utf8(export.stdout)?)
+        })
+        .unwrap();
         for line in [
             format!("sentinel monitor m 127.0.0.1 {port} "),
             "sentinel parallel-syncs m 7".to_owned(),
         ] {
-            assert!(text.contains(&line), "{release}: {export:?}");
+            assert!(text.contains(&line), "{release}: {text}");
         }
     }
 }

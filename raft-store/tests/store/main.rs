@@ -9,7 +9,6 @@
 mod chaos;
 mod cluster;
 mod common;
-mod crash;
 mod damage;
 mod generations;
 mod identity;
