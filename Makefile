@@ -9,6 +9,8 @@ MASTERS ?= 10,100,500,1000,2000
 UNDER = $(foreach set,$(CONDITIONS),--conditions $(set))
 
 export CARGO
+# Where tools/install-deps.sh puts redis-server for a user without sudo.
+export PATH := $(PATH):$(CURDIR)/target/servers/unpacked/bin
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 # One cargo command for the node and its driver, so that their dependencies are compiled once.
 BUILD = $(CARGO) build -p sentinel-node -p integration --bin sentinel-node

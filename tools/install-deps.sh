@@ -2,8 +2,11 @@
 # Installs the system packages that a make target lacks: install-deps.sh GROUP...
 #
 # It lists the packages first, leaves alone what is there, and neither starts nor enables a service. Test prerequisites that cannot
-# be installed are not an error, because tools/run-tests skips their tests.
+# be installed are not an error, because tools/run-tests skips their tests. Without root or sudo, it can only unpack Debian's or
+# Ubuntu's redis-server under target/.
 set -euo pipefail
+unpacked=$(cd "$(dirname "$0")/.." && pwd)/target/servers/unpacked
+PATH=$PATH:$unpacked/bin
 
 say() { printf 'install-deps: %s\n' "$*" >&2; }
 have() { command -v "$1" >/dev/null 2>&1; }
@@ -105,6 +108,24 @@ install_packages() {
     esac
 }
 
+# With package lists and a cache of its own, apt needs no rights to download a package and the libraries that this machine lacks.
+unpack_server() {
+    local package apt=(apt-get -qq -o Debug::NoLocking=1 -o "Dir::State::Lists=$unpacked/apt/lists" -o "Dir::Cache=$unpacked/apt")
+    mkdir -p "$unpacked"/{bin,apt/{lists,archives}/partial} || return
+    quietly "${apt[@]}" update || true
+    quietly "${apt[@]}" install -y --download-only --reinstall --no-install-recommends redis-server redis-tools || return
+    for package in "$unpacked"/apt/archives/*.deb; do dpkg-deb --extract "$package" "$unpacked" || return; done
+    rm -rf "$unpacked/apt"
+    install -m 755 /dev/stdin "$unpacked/bin/redis-server" <<'EOF'
+#!/bin/sh
+root=${0%/*}/..
+for libraries in "$root"/lib/*-linux-* "$root"/usr/lib/*-linux-*; do
+    export LD_LIBRARY_PATH="$libraries${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}"
+done
+exec "$root/usr/bin/redis-server" "$@"
+EOF
+}
+
 for group; do
     grep -q "^$group|" <<<"$table" || { say "unknown group: $group. Choose from: $(cut -d'|' -f1 <<<"$table" | uniq | xargs)" && exit 2; }
 done
@@ -116,6 +137,10 @@ if [ -z "$manager" ]; then
     say "there is no apt-get, dnf or apk to install them with"
 elif ! as_root true 2>/dev/null; then
     say "only root can install them, and sudo is not available"
+    if [ $manager = apt-get ] && grep -qx redis-server <<<"$wanted"; then
+        say "unpacking redis-server and its libraries into $unpacked instead"
+        unpack_server || true
+    fi
 else
     say "installing them with $manager, without starting or enabling their services"
     [ $manager != apt-get ] || prepare_apt
