@@ -66,6 +66,12 @@ fn all_sentinels_have_the_same_audit_log() {
         ensure!(answer.status == 0, "{answer:?}");
         let paused = cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?;
         ensure!(paused.is_ok(), "{paused}");
+        // `resume` does nothing on a sentinel that has not applied the pause yet.
+        wait_for("sentinel 1 knows of the pause", TIMEOUT, || {
+            let master = get_json(cluster.node(1)?.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+            ensure!(master["paused"] == true, "{master}");
+            Ok(())
+        })?;
         let answer = cli(cluster, 1, &["resume", GROUP], "")?;
         ensure!(answer.status == 0, "{answer:?}");
         // A command that changes nothing adds no entry.

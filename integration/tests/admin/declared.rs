@@ -49,6 +49,9 @@ fn apply_configures_the_masters_and_can_be_undone() {
             let done = cli(cluster, 1, &["apply", file], "")?;
             ensure!(done.status == 0, "{done:?}");
             expect_option(cluster, "failover-timeout", "77777")?;
+            for node in &cluster.nodes {
+                wait_for("it knows the added master", TIMEOUT, || node.master_of("other"))?;
+            }
             let again = cli(cluster, 2, &["apply", file, "--dry-run"], "")?;
             ensure!(again.status == 0, "{again:?}");
 

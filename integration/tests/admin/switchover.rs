@@ -2,16 +2,33 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Result, ensure};
 use integration::harness::cli::{cli, options};
-use integration::harness::scenario;
+use integration::harness::http::get_json;
 use integration::harness::sentinel::GROUP;
 use integration::harness::wait::wait_for;
+use integration::harness::{Cluster, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn address(port: u16) -> String {
     format!("127.0.0.1:{port}")
+}
+
+/// Waits until every sentinel has seen the switchover to `port` end. The command waits only for the sentinel that it asks.
+fn wait_switched(cluster: &Cluster, port: u16) -> Result<()> {
+    wait_for(&format!("all sentinels have switched to {port}"), TIMEOUT, || {
+        for node in &cluster.nodes {
+            let master = get_json(node.admin_port(), &format!("/v1/masters/{GROUP}"))?;
+            ensure!(
+                master["address"] == address(port) && master["plan"].is_null(),
+                "{master}"
+            );
+            let tree = cli(cluster, node.index(), &["topology"], "")?;
+            ensure!(tree.status == 0, "{tree:?}");
+        }
+        Ok(())
+    })
 }
 
 #[test]
@@ -45,14 +62,16 @@ fn a_switchover_shows_its_effect_and_asks_first() {
                 address(new)
             );
             ensure!(done.text.contains(&effect), "{done:?}");
-            ensure!(cluster.master_port()? == new, "another one");
+            ensure!(cluster.node(1)?.master_port()? == new, "another one");
+            wait_switched(cluster, new)?;
             let (_, after) = done.text.rsplit_once(GROUP).unwrap();
             ensure!(after.contains(&format!("{}  master", address(new))), "{after}");
             ensure!(after.matches("behind").count() == 2, "{after}");
 
             let back = ["switchover", GROUP, "--yes", "--to", &address(old)];
             ensure!(cli(cluster, 2, &back, "")?.status == 0, "back");
-            ensure!(cluster.master_port()? == old, "not back");
+            ensure!(cluster.node(2)?.master_port()? == old, "not back");
+            wait_switched(cluster, old)?;
             // Accepting the suggested replica sends a command that names it explicitly.
             ensure!(
                 cli(cluster, 0, &["switchover"], "\nyes\n")?.status == 0,

@@ -124,14 +124,9 @@ fn one_switch(cluster: &mut Cluster) -> Result<()> {
         );
         for replica in cluster.ports_except(new) {
             let payload = format!("slave 127.0.0.1:{replica} 127.0.0.1 {replica} @ {GROUP} 127.0.0.1 {new}");
-            ensure!(
-                events
-                    .first(|event| {
-                        event.node == index && event.name == "+slave" && event.payload == payload
-                    })
-                    .is_some(),
-                "no +slave {payload} of node {index}"
-            );
+            events.wait(&format!("+slave {payload} of node {index}"), TIMEOUT, |event| {
+                event.node == index && event.name == "+slave" && event.payload == payload
+            })?;
         }
     }
     Ok(())

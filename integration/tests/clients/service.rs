@@ -378,12 +378,15 @@ fn a_low_limit_of_open_files_lowers_maxclients() {
             "maxclients {}",
             node.info("maxclients")?
         );
-        node.expect_logged(&[
+        let warnings = [
             "# You requested maxclients of 10000 requiring at least 10264 max file descriptors.",
             "# Server can't set maximum open files to 10264 because of OS error: Operation not permitted.",
             "# Current maximum open files is 400. maxclients has been reduced to 200 to compensate for low ulimit. If you \
              need higher maxclients increase 'ulimit -n'.",
-        ])?;
+        ];
+        wait_for("the reduction is logged", TIMEOUT, || {
+            node.expect_logged(&warnings)
+        })?;
         let mut node = start_with_file_limit(25, MONITOR_LINE)?;
         let status = node.wait_exit()?;
         ensure!(status.code() == Some(1), "it ended with {status}");

@@ -211,7 +211,11 @@ mod needs_root {
             let port = deployment.port;
             ensure!(deployment.nodes[0].master_address(GROUP)? == format!("127.0.0.11 {port}"));
             for node in 0..3 {
-                ensure!(deployment.replicas(node, "ip")? == ["127.0.0.12", "127.0.0.13"]);
+                wait_for("the names of the replicas are looked up", TIMEOUT, || {
+                    let shown = deployment.replicas(node, "ip")?;
+                    ensure!(shown == ["127.0.0.12", "127.0.0.13"], "{shown:?}");
+                    Ok(())
+                })?;
             }
             ensure!(
                 deployment.replicas(0, "name")?

@@ -43,6 +43,13 @@ fn lines(node: &Daemon, file: &str) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
+fn wait_logged(node: &Daemon, message: &str) -> Result<()> {
+    wait_for(&format!("node {} logs {message}", node.index()), TIMEOUT, || {
+        ensure!(node.log_count(message)? >= 1, "it is not in the log");
+        Ok(())
+    })
+}
+
 #[test]
 fn both_scripts_are_called_on_each_sentinel_through_a_failover() {
     let folder = tempfile::tempdir().unwrap();
@@ -77,6 +84,8 @@ fn each_is_reconfigured_once(cluster: &Cluster, old: u16, new: u16) -> Result<us
         let call = |role: &str| format!("{GROUP}|{role}|start|127.0.0.1|{old}|127.0.0.1|{new}|");
         ensure!(calls.len() == 1, "{what}: {calls:?}");
         let first = calls.first().context("no call")?;
+        // The log is written by another thread, and has the promotion before the switch.
+        wait_logged(node, "+switch-master")?;
         let promoted = node.log_count("+promoted-slave")? == 1;
         let role = if promoted { "leader" } else { "observer" };
         ensure!(*first == call(role), "{what}: {first}, not {}", call(role));
@@ -114,10 +123,7 @@ fn notified_as_logged(node: &Daemon, old: u16, new: u16) -> Result<()> {
         );
         let (name, payload) = call.split_once('|').context("no payload")?;
         let message = format!("{name} {}", payload.trim_end_matches('|'));
-        ensure!(
-            node.log_count(&message)? >= 1,
-            "{what}: {message} is not in the log"
-        );
+        wait_logged(node, &message)?;
     }
     Ok(())
 }
