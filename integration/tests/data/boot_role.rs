@@ -109,6 +109,7 @@ fn no_replica_copies_an_empty_master() {
         write(cluster, master, "key", 100)?;
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         for port in &ports {
+            wait_keys(cluster, *port, 100)?;
             save(cluster, *port)?;
         }
         expect_recorded_keys(cluster)?;
