@@ -124,6 +124,13 @@ impl Attackers {
 
 /// Checks that the attacks change nothing, that a failover during them is on time, and that the membership stays the same.
 fn withstands(world: &mut Deployment, nodes: &[usize], attacks: Vec<(&'static str, Attack)>) -> Result<()> {
+    // Failover can be enabled while a node is still a learner, whose promotion would count as a change.
+    wait_for("all are voters", TIMEOUT, || {
+        for status in world.members(nodes)? {
+            ensure!(status.count("voter") == nodes.len(), "{status:?}");
+        }
+        Ok(())
+    })?;
     let target = target(world, nodes)?;
     let before: Vec<ClusterState> = nodes
         .iter()
@@ -527,6 +534,7 @@ fn without_a_password(world: &mut Deployment) -> Result<()> {
 /// A removed member restarts with its key and data directory, and must be kept out.
 fn a_removed_member(world: &mut Deployment) -> Result<()> {
     let nodes = files::start_cluster(world, 3)?;
+    files::wait_all_voters(world, &nodes)?;
     let (pair, third) = ([nodes[0], nodes[1]], nodes[2]);
     let id = world.nodes[third].myid()?;
     world.nodes[third].kill()?;

@@ -246,11 +246,14 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
         std::fs::write(&file, template.replace("10000", "12000"))?;
         d.start_sentinel(0)?;
         is_rewritten(d, &format!("parallel-syncs {GROUP} 8"))?;
-        let options = d.network.ask(1, "MASTER", &[])?.pairs()?;
-        ensure!(
-            options["down-after-milliseconds"] == "2500" && options["failover-timeout"] == "12000",
-            "{options:?}"
-        );
+        d.wait("another sentinel has the edit", || {
+            let options = d.network.ask(1, "MASTER", &[])?.pairs()?;
+            ensure!(
+                options["down-after-milliseconds"] == "2500" && options["failover-timeout"] == "12000",
+                "{options:?}"
+            );
+            Ok(())
+        })?;
         ensure!(text(d, 1)? == plain, "a file without a myid was rewritten");
         Ok(())
     })
