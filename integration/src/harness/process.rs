@@ -5,10 +5,26 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::time::{now, pause_ms};
+use super::wait::wait_for_every;
+
+/// Waits until SIGSTOP has stopped every thread of a process. On a busy machine, they can run for a while after the signal.
+pub fn wait_stopped(pid: u32) -> Result<()> {
+    let (interval, deadline) = (Duration::from_millis(1), Duration::from_secs(30));
+    wait_for_every(interval, "the process has stopped", deadline, || {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let status = std::fs::read_to_string(thread?.path().join("status"))?;
+            ensure!(
+                status.contains("State:\tT") || status.contains("State:\tZ"),
+                "{status}"
+            );
+        }
+        Ok(())
+    })
+}
 
 /// A running (or ended) child.
 #[derive(Debug)]
@@ -81,7 +97,8 @@ impl Process {
 
     /// Sends SIGSTOP. The process hangs, but its connections stay open.
     pub fn freeze(&mut self) -> Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        wait_stopped(self.id())
     }
 
     /// Sends SIGCONT.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use integration::harness::ports::Port;
+use integration::harness::process::wait_stopped;
 use integration::harness::resp::Client;
 use integration::harness::sentinel::{GROUP, Program};
 use integration::harness::wait::wait_for;
@@ -206,6 +207,7 @@ fn a_second_signal_exits_at_once() {
         let mut node = Unjoined::plain(MONITOR_LINE)?;
         // Stop the process, so that both signals are pending when it resumes.
         node.signal(Signal::STOP)?;
+        wait_stopped(node.child.id())?;
         node.signal(Signal::TERM)?;
         node.signal(Signal::INT)?;
         node.signal(Signal::CONT)?;
@@ -329,6 +331,7 @@ fn it_runs_as_debians_service_and_pets_the_watchdog_while_it_lives() {
             )?;
             wait_notification(&systemd, "WATCHDOG=1")?;
             node.signal(Signal::STOP)?;
+            wait_stopped(node.child.id())?;
             // Discard the earlier messages, then expect silence for several watchdog periods.
             systemd.set_nonblocking(true)?;
             let mut bytes = [0; 1024];

@@ -3,7 +3,10 @@
 use std::process::{Command, Output};
 
 fn run(args: &[&str]) -> Output {
+    // A sentinel creates its data directory in the working directory.
+    let folder = tempfile::tempdir().unwrap();
     Command::new(env!("CARGO_BIN_EXE_sentinel-node"))
+        .current_dir(&folder)
         .args(args)
         .output()
         .unwrap()

@@ -81,7 +81,7 @@ async fn client_pause_blocks_clients_until_unpause() {
 async fn a_write_pause_blocks_only_publish_and_expires() {
     let server = start(|_| {});
     let mut client = Client::connect(&server).await;
-    assert_eq!(client.text("CLIENT PAUSE 100 WRITE").await, "OK");
+    assert_eq!(client.text("CLIENT PAUSE 3000 WRITE").await, "OK");
     let mut publisher = Client::connect(&server).await;
     publisher.send(b"PUBLISH __sentinel__:hello x\r\n").await;
     eventually("it waits", || blocked(&server) == 1).await;
