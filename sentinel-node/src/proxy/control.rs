@@ -224,7 +224,7 @@ impl Control<'_> {
         if std::mem::replace(&mut self.scripts_version, version) == version {
             return Ok(self.has_scripts);
         }
-        let load = |body: &[u8]| encode_command(&[b"SCRIPT", &b"LOAD"[..], body], &mut requests);
+        let load = |body: &[u8]| encode_command::<&[u8]>(&[b"SCRIPT", b"LOAD", body], &mut requests);
         let count = memory.borrow().scripts().map(load).count();
         self.server.queue_encoded(&requests);
         self.has_scripts = true;
