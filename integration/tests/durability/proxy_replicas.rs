@@ -1,8 +1,11 @@
 //! Tests the proxy's `--replica-listen` port, which spreads clients over the replicas and falls back to the master.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use integration::harness::proxy::Proxy;
 use integration::harness::resp::{Client, Value};
+use integration::harness::wait::holds_for;
 
 use crate::group::{Group, with_async, with_each_durability, with_servers};
 use crate::plain_clients::start_drivers_at;
@@ -72,6 +75,23 @@ fn clients_leave_replicas_that_stop_qualifying_and_spread_out_again() {
         proxy.await_metric("replica_fallbacks_total 6")?;
         ensure!(proxy.total("replica_connections")? == 6);
         Ok(())
+    });
+}
+
+#[test]
+fn replicas_that_keep_up_with_a_busy_master_stay_in_use() {
+    with_async(|group| {
+        let (proxy, port) = start(group, "--replica-max-lag 300000")?;
+        let mut clients = connect(port, 2)?;
+        await_spread(group, &mut clients, [0, 1, 1])?;
+        let (mut master, value) = (group.world.servers[0].client()?, "x".repeat(200_000));
+        master.set_read_timeout(Some(TIMEOUT))?;
+        holds_for("no client is moved", Duration::from_secs(10), || {
+            master.command(&["SET", "large", &value])?.text()?;
+            ensure!(master.command(&["WAIT", "2", "0"])? == Value::Int(2));
+            ensure!(proxy.total("moved_total")? == 0, "{}", proxy.log());
+            Ok(())
+        })
     });
 }
 

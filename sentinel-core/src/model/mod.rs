@@ -5,4 +5,5 @@ pub mod fitness;
 pub mod history;
 pub mod hostnames;
 pub mod instance;
+pub mod lag;
 pub(crate) mod small_map;

@@ -83,7 +83,7 @@ impl fmt::Display for Drained {
 
 /// A replica that lags by no more than this has caught up.
 const MIN_LAG_LIMIT_BYTES: u64 = 1024 * 1024;
-/// A lag of this many seconds of writes is tolerated too, because replica and master are not probed at the same moment.
+/// A lag of this many seconds of writes is tolerated too, so that a busy master has a successor.
 const LAG_S: u64 = 2;
 /// A mark lasts at least this long after the last request.
 const MARK_MS: u64 = 60_000;

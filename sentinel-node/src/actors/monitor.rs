@@ -168,7 +168,11 @@ impl Monitor {
             self.snapshot.store(Arc::new(view));
             self.is_snapshot_stale = false;
         }
-        let offset = facts.report.as_ref().map_or(0, |report| report.offset);
+        let offset = facts
+            .report
+            .as_ref()
+            .map(|report| (report.offset, report.offset_at))
+            .unwrap_or_default();
         self.last_answer
             .set(sent.map(|sent| (sent, facts.last_ok)), offset);
     }

@@ -232,7 +232,7 @@ fn config_files(group: &Group) -> Vec<String> {
 
 fn instances(reader: &Reader<'_>, group: &Group) -> Vec<model::Instance> {
     let master = reader.instance(group, &group.address);
-    let master_offset = master.as_ref().map(|view| view.offset());
+
     let flags = reader.master(group).summary.flags.to_string();
     let mut all = vec![instance(
         reader,
@@ -249,7 +249,7 @@ fn instances(reader: &Reader<'_>, group: &Group) -> Vec<model::Instance> {
             replica.link_up = Some(view.master_link_up);
             replica.follows = view.follows.as_ref().map(ToString::to_string);
             replica.priority = Some(view.priority);
-            replica.lag_bytes = master_offset.map(|offset| offset.saturating_sub(view.offset()));
+            replica.lag_bytes = master.as_ref().map(|master| view.lag_behind(master));
         }
         all.push(replica);
     }

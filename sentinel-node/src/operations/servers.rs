@@ -124,7 +124,7 @@ impl Operations {
 fn observe_group(reader: &Reader<'_>, group: &Group) -> DrainFacts {
     let names = &reader.view.resolver;
     let master = reader.instance(group, &group.address);
-    let written = master.as_ref().map_or(0, |view| view.offset());
+
     // A replication link that drops packets is still reported as up for a minute. Under `sync`, that replica confirms nothing.
     let report = master
         .as_ref()
@@ -142,13 +142,13 @@ fn observe_group(reader: &Reader<'_>, group: &Group) -> DrainFacts {
         let follows = follows.is_some_and(|master| names.same(master, &group.address));
         let answers = view.connected && view.sdown_since.is_none();
         let is_linked = follows && view.master_link_up && view.role == ReportedRole::Replica;
-        let lag = written.saturating_sub(view.offset());
+        let lag = master.as_ref().map_or(0, |master| view.lag_behind(master));
         (answers && is_linked && view.priority > 0 && !is_silent(replica)).then(|| (replica.clone(), lag))
     };
     let process = |server: &HostPort| Some((server.clone(), reader.instance(group, server)?.run_id.clone()));
     DrainFacts {
         rate: master.as_ref().map_or(0, |view| view.rate),
-        master_answers: master.is_some_and(|view| {
+        master_answers: master.as_ref().is_some_and(|view| {
             view.connected && view.sdown_since.is_none() && view.role == ReportedRole::Master
         }),
         replicas: group.replicas.keys().filter_map(follower).collect(),

@@ -36,7 +36,7 @@ impl Reader<'_> {
             is_attached: view.master_link_up && view.follows.as_ref().is_some_and(is_master),
             lag: self
                 .instance(group, &group.address)
-                .map(|master| master.offset().saturating_sub(view.offset())),
+                .map(|master| view.lag_behind(&master)),
         }
     }
 

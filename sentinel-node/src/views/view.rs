@@ -23,6 +23,7 @@ use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{Executing, Timeline};
 use sentinel_core::membership::ClusterSnapshot;
 pub use sentinel_core::model::instance::ReportedRole;
+use sentinel_core::model::lag::Offsets;
 use sentinel_core::observe::odown::Opinions;
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, SentinelId, SmolStr};
@@ -221,7 +222,7 @@ impl NodeView {
 pub struct LastAnswer {
     /// When the probe was sent, shifted left by `BITS`, and its round trip, both in milliseconds; 0 = not set.
     times: AtomicU64,
-    offset: AtomicU64,
+    offsets: ArcSwap<Offsets>,
 }
 
 impl LastAnswer {
@@ -229,8 +230,12 @@ impl LastAnswer {
     const BITS: u32 = 16;
 
     /// Called by the monitor. With `None`, readers use the times in the snapshot.
-    pub fn set(&self, sent_and_answered: Option<(MonoTime, MonoTime)>, offset: u64) {
-        self.offset.store(offset, Ordering::Release);
+    pub fn set(&self, sent_and_answered: Option<(MonoTime, MonoTime)>, (offset, offset_at): (u64, MonoTime)) {
+        let asked_at = sent_and_answered.map_or(offset_at, |(sent, _)| sent);
+        let offsets = self.offsets.load().after(offset, asked_at, offset_at);
+        offsets
+            .into_iter()
+            .for_each(|offsets| self.offsets.store(Arc::new(offsets)));
         let packed = sent_and_answered.map_or(0, |(sent, answered)| {
             let longest = (1 << Self::BITS) - 1;
             (sent.0 << Self::BITS) | answered.ms_since(sent).min(longest)
@@ -340,8 +345,20 @@ impl InstanceView {
     /// Replication offset (a replica's `slave_repl_offset`, a master's `master_repl_offset`).
     #[must_use]
     pub fn offset(&self) -> u64 {
-        let newest = self.last_answer.offset.load(Ordering::Acquire);
-        if newest == 0 { self.offset } else { newest }
+        self.offsets().latest()
+    }
+
+    /// How many bytes this replica is behind its master. See [`sentinel_core::model::lag`].
+    #[must_use]
+    pub fn lag_behind(&self, master: &Self) -> u64 {
+        self.offsets().lag_behind(&master.offsets())
+    }
+
+    fn offsets(&self) -> Offsets {
+        match **self.last_answer.offsets.load() {
+            offsets if offsets.latest() == 0 && self.offset > 0 => Offsets::only(self.offset),
+            offsets => offsets,
+        }
     }
 
     /// When the oldest unanswered probe was sent, and the number of requests without a reply; `None` = all were answered.

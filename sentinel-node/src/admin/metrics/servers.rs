@@ -31,7 +31,7 @@ fn servers<'a>(reader: &Reader<'_>, group: &'a Group) -> Vec<Server<'a>> {
         Some(Server {
             group,
             address: address.to_string(),
-            lag: master.map(|master| master.offset().saturating_sub(view.offset())),
+            lag: master.map(|master| view.lag_behind(master)),
             view,
         })
     };
