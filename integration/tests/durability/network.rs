@@ -3,11 +3,12 @@
 //! A relay recognises a sender by its IP, `127.0.0.<host>`. Like a real partition, a cut delays bytes and closes nothing.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 
 use anyhow::Result;
 use integration::harness::relay::{Relay, Verdict};
 use integration::harness::resp::encode;
+use integration::harness::time::pause_ms;
 
 // The last byte of the source IP of each kind of process.
 pub(crate) const CLIENTS: usize = 1;
@@ -31,6 +32,8 @@ pub(crate) struct Delay {
     kind: AtomicUsize,
     /// The last byte of the IP that first sent it, or 0 if none has yet.
     sender: AtomicUsize,
+    /// How long each reply to a client or a proxy is under way.
+    pub(crate) client_replies_ms: AtomicU64,
 }
 
 impl Delay {
@@ -80,6 +83,9 @@ impl Delay {
 pub(crate) fn relay(target: String, delay: &Arc<Delay>) -> Result<Relay> {
     let delay = Arc::clone(delay);
     Relay::start(target, move |link, bytes| {
+        if link.host == CLIENTS && !link.is_request {
+            pause_ms(delay.client_replies_ms.load(SeqCst));
+        }
         match delay.should_delay(link.host, bytes) {
             true => Verdict::Delay,
             false => Verdict::Forward(bytes.len()),

@@ -23,7 +23,7 @@ use crate::{contains, wait};
 /// The IP of the servers and sentinels. Applications and proxies use 127.0.0.1.
 const IP: &str = "127.0.0.2";
 /// The proxy's ACL user, as given in the manual.
-const PROXY_USER: &str = "user proxy on >proxy-secret resetchannels &__sentinel__:barrier +spublish +wait +role +client|unblock +script|load";
+const PROXY_USER: &str = "user proxy on >proxy-secret resetchannels &__sentinel__:barrier +spublish +wait +role +client|unblock +script|load +script|exists";
 
 /// Starts three servers and three sentinels, which use TLS among each other. Returns the sentinels' TLS addresses.
 fn deploy(world: &mut Deployment, tls: &World, durability: &str) -> Result<Vec<String>> {

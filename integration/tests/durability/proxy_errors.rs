@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::harness::resp::{Client, Value, encode};
 
-use crate::group::{Group, installed, with_async, with_program};
+use crate::group::{Group, installed, with_async, with_each_durability, with_program};
 use crate::proxy_moves::{await_blocked, blocked_client, client_after, start_proxy};
 use crate::{contains, expect_closed, words};
 
@@ -66,6 +66,22 @@ fn an_unknown_script_does_not_cause_a_partial_transaction() {
             .try_for_each(expect_closed)?;
         contains(group.server_cmd(master, "EXISTS b")?, "0")?;
         proxy.await_metric("dropped_total{reason=\"scripts\"} 3")
+    });
+}
+
+#[test]
+fn a_script_that_another_proxy_has_loaded_moves_too() {
+    with_each_durability(|group| {
+        let [loader, proxy] = [start_proxy(group, "")?, start_proxy(group, "")?];
+        (group.world.nodes.iter()).try_for_each(|node| proxy.await_hold_polling(node, 2))?;
+        let digest = loader.session()?.command(&["SCRIPT", "LOAD", SCRIPT])?.text()?;
+        let mut client = client_after(&proxy, &format!("EVALSHA {digest} 1 a"))?;
+        for count in ["2", "3", "4"] {
+            group.switch_over()?;
+            contains(client.command(&["EVALSHA", &digest, "1", "a"])?, count)?;
+        }
+        ensure!(proxy.dropped()?.is_empty(), "{:?}", proxy.dropped());
+        Ok(())
     });
 }
 

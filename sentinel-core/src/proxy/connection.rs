@@ -85,7 +85,8 @@ impl Connection {
         }
     }
 
-    /// Why it cannot leave its server now. `has_scripts` says whether the next server has all remembered scripts.
+    /// Why it cannot leave its server now. `has_scripts` says whether the next server has all remembered scripts, and
+    /// [`Self::unloadable_scripts`].
     #[must_use]
     pub fn obstacle(&self, memory: &Memory, has_scripts: bool) -> Option<Reason> {
         self.pinned
@@ -100,12 +101,19 @@ impl Connection {
             .or(self.state_lost_by_move(memory, has_scripts))
             .is_none()
             && self.server.cursor.is_none()
+            && self.scripts.unloadable(memory).next().is_none()
     }
 
     /// Whether its next server needs the remembered scripts.
     #[must_use]
     pub fn uses_scripts(&self) -> bool {
         self.scripts.are_used
+    }
+
+    /// The digests of the scripts that it has used, and that the proxy cannot load on its next server.
+    #[must_use]
+    pub fn unloadable_scripts(&self, memory: &Memory) -> Vec<String> {
+        self.scripts.unloadable(memory).map(ToString::to_string).collect()
     }
 
     /// The server-side state that a move would lose: a tracking redirect to this connection, or cached scripts.
@@ -116,7 +124,7 @@ impl Connection {
             ..
         } = self.server;
         let is_target = client_id.is_some_and(|id| memory.is_redirect_target(config_epoch, id));
-        let lacks_scripts = self.scripts.are_used && !(has_scripts && self.scripts.are_loadable(memory));
+        let lacks_scripts = self.scripts.are_used && (!has_scripts || self.scripts.has_overflowed);
         is_target
             .then_some(Reason::Tracking)
             .or(lacks_scripts.then_some(Reason::Scripts))

@@ -1,7 +1,7 @@
 //! Tracks the scripts that one connection has used and that are not in the proxy's shared cache.
 //!
 //! A reply does not always show whether the server has cached a script: it may have failed, or only been queued. The proxy then
-//! asks with `SCRIPT EXISTS`. A cached script that the proxy cannot load elsewhere ties the connection to its server.
+//! asks with `SCRIPT EXISTS`. A connection with a script that the proxy cannot load moves only to a server that has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +48,8 @@ pub(super) struct Scripts {
     uncertain: BTreeMap<Digest, Script>,
     /// The server has these, or refused `SCRIPT EXISTS` for them.
     unloadable: BTreeSet<Digest>,
-    has_overflowed: bool,
+    /// It has used more scripts than can be tracked.
+    pub(super) has_overflowed: bool,
 }
 
 impl Scripts {
@@ -97,12 +98,10 @@ impl Scripts {
         Some(script)
     }
 
-    /// Whether the next server would have every script that this one is known to have. Another connection may have supplied its text.
-    pub(super) fn are_loadable(&self, memory: &Memory) -> bool {
-        !self.has_overflowed
-            && self
-                .unloadable
-                .iter()
-                .all(|digest| memory.has_script(&Script::Digest(*digest)))
+    /// The scripts that this server is known to have, and whose text no connection has supplied.
+    pub(super) fn unloadable(&self, memory: &Memory) -> impl Iterator<Item = &Digest> {
+        self.unloadable
+            .iter()
+            .filter(|digest| !memory.has_script(&Script::Digest(**digest)))
     }
 }

@@ -302,8 +302,10 @@ impl Scripted {
         scripted
     }
 
+    /// For a server that has only the scripts which the proxy loads.
     fn obstacle(&self) -> Option<Reason> {
-        self.connection.obstacle(&self.memory, true)
+        let has_scripts = self.connection.unloadable_scripts(&self.memory).is_empty();
+        self.connection.obstacle(&self.memory, has_scripts)
     }
 
     fn moved(&mut self) -> String {

@@ -89,9 +89,7 @@ impl Frontend {
                 .write_all(b"-ERR max number of clients reached\r\n")
                 .await
                 .ok()?;
-            stream.shutdown().await.ok()?;
-            // Closing with unread requests would reset the connection, and could discard the answer.
-            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.ok()
+            close_gently(&mut stream).await
         };
         let _ = timeout(STEP, answer).await;
     }
@@ -121,6 +119,10 @@ impl Frontend {
             let obstacle = match client.relay(server, &target, self).await {
                 End::ClientGone => return Ok(()),
                 End::Moving => continue,
+                End::Drained => {
+                    close_gently(&mut client.stream).await;
+                    return Ok(());
+                }
                 End::Closed(reason) => return Err(reason),
                 End::ServerLost(None) if client.connection.has_quit() => return Ok(()),
                 End::ServerLost(_) if session.has_changed_mode() => return Err(Reason::InFlight.name()),
@@ -225,8 +227,11 @@ impl Frontend {
                 )
                 .await;
             }
+            let digests = client
+                .connection
+                .unloadable_scripts(&self.servers.memory.borrow());
             let has_scripts = match client.connection.uses_scripts() {
-                true => session.load_scripts().await,
+                true => session.provide_scripts(&digests).await,
                 false => Some(true),
             };
             let Some(has_scripts) = has_scripts else {
@@ -281,4 +286,10 @@ impl Frontend {
             Ok(Ok(_))
         )
     }
+}
+
+/// Waits for the client's own close. Closing with unread requests would reset the connection, and could discard the last replies.
+async fn close_gently(stream: &mut Stream) -> Option<u64> {
+    stream.shutdown().await.ok()?;
+    tokio::io::copy(stream, &mut tokio::io::sink()).await.ok()
 }

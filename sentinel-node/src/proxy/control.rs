@@ -36,6 +36,8 @@ pub(super) enum Request {
     Unblock(u64, oneshot::Sender<bool>),
     /// Loads the remembered scripts. The answer says whether the server has them all.
     Scripts(oneshot::Sender<bool>),
+    /// `SCRIPT EXISTS`. The answer says whether the server has the scripts with all these digests.
+    ScriptsExist(Vec<String>, oneshot::Sender<bool>),
 }
 
 pub(super) fn down_after(routes: &watch::Receiver<Option<Route>>) -> Duration {
@@ -51,8 +53,8 @@ pub(super) struct Servers {
     /// The proxy listens beyond loopback.
     pub(super) is_exposed: bool,
     pub(super) require_sync: bool,
-    /// Whether a refusal of `CLIENT UNBLOCK`, and of `SCRIPT LOAD`, has been logged.
-    pub(super) has_warned: [Cell<bool>; 2],
+    /// Whether a refusal of `CLIENT UNBLOCK`, of `SCRIPT LOAD`, and of `SCRIPT EXISTS`, has been logged.
+    pub(super) has_warned: [Cell<bool>; 3],
 }
 
 impl Servers {
@@ -129,6 +131,9 @@ impl Control<'_> {
                     Request::Check(done) => checks.push(done),
                     Request::Unblock(id, done) => unblocks.push((id, done)),
                     Request::Scripts(done) => drop(done.send(self.load_scripts().await?)),
+                    Request::ScriptsExist(digests, done) => {
+                        done.send(self.scripts_exist(&digests).await?).unwrap_or(())
+                    }
                 }
             }
             self.unblock(std::mem::take(&mut unblocks)).await?;
@@ -241,6 +246,20 @@ impl Control<'_> {
             }
         }
         Ok(self.has_scripts)
+    }
+
+    async fn scripts_exist(&mut self, digests: &[String]) -> Result<bool> {
+        let words = ["SCRIPT", "EXISTS"]
+            .into_iter()
+            .chain(digests.iter().map(String::as_str));
+        self.server.queue(&words.collect::<Vec<_>>());
+        let reply = self.reply().await?;
+        let Some(answers) = reply.elements() else {
+            let clients = "clients whose scripts another proxy has loaded";
+            warn_once(&self.servers.has_warned[2], &reply, clients, "+script|exists");
+            return Ok(false);
+        };
+        Ok(answers.iter().all(|answer| answer.as_i64() == Some(1)))
     }
 
     async fn reply(&mut self) -> Result<Frame> {

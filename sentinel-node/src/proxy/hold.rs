@@ -32,6 +32,7 @@ pub(super) struct Gate {
     /// The number of sentinels whose hold is in force.
     holds: Cell<usize>,
     is_stopping: Cell<bool>,
+    is_closing: Cell<bool>,
     changed: Notify,
     /// The number of connections with unfinished commands. A hold is drained when this is zero.
     draining: Cell<usize>,
@@ -50,6 +51,16 @@ impl Gate {
 
     pub(super) fn stop(&self) {
         self.is_stopping.set(true);
+        self.changed.notify_waiters();
+    }
+
+    /// The shutdown's grace period is over. Each client is held, and closed once it has its replies.
+    pub(super) fn is_closing(&self) -> bool {
+        self.is_closing.get()
+    }
+
+    pub(super) fn close(&self) {
+        self.is_closing.set(true);
         self.changed.notify_waiters();
     }
 

@@ -28,9 +28,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use sentinel_core::deadlines::LONGEST_DRAIN_MS;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{JoinSet, LocalSet, spawn_local};
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::clients::{OpenFiles, raise_open_files};
@@ -125,13 +127,15 @@ async fn serve(args: &ProxyArgs, mut inherited: Vec<std::net::TcpListener>) -> a
     }
     stop.cancelled().await;
     drop((accepting, listeners));
+    let all_closed = || slots.acquire_many(limit);
     front.gate.stop();
-    let grace = Duration::from_secs(args.grace.into());
-    if tokio::time::timeout(grace, slots.acquire_many(limit))
+    if timeout(Duration::from_secs(args.grace.into()), all_closed())
         .await
         .is_err()
     {
-        tracing::info!("Closing the remaining clients");
+        tracing::info!("Closing the remaining clients once they have their replies");
+        front.gate.close();
+        let _ = timeout(Duration::from_millis(LONGEST_DRAIN_MS), all_closed()).await;
     }
     Ok(())
 }

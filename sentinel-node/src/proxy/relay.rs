@@ -53,6 +53,8 @@ pub(super) enum End {
     ClientGone,
     /// Nothing is in flight, and the client should move to another server.
     Moving,
+    /// The proxy is exiting, and the client has the reply to every request that has run.
+    Drained,
     /// The client must be closed, for the reason that the metric shows.
     Closed(&'static str),
     /// The server connection ended, or the master was replaced. Holds a reason if that interrupted a reply.
@@ -197,6 +199,9 @@ impl Relay<'_> {
         let connection = &self.client.connection;
         // A hold also waits for replies behind a barrier, unless this connection's bytes are only copied, so that it cannot move.
         let is_draining = connection.is_draining() || self.barrier.is_some() && connection.is_counting();
+        if gate.is_closing() && !is_draining && self.client.replies.bytes.is_empty() {
+            return Poll::Ready(End::Drained);
+        }
         if is_draining != self.draining.is_some() {
             self.draining = is_draining.then(|| gate.draining());
         }
@@ -212,7 +217,7 @@ impl Relay<'_> {
     /// Decides whether new requests wait. Returns whether a client of the replica address is ready for another server.
     fn update_hold(&mut self) -> bool {
         let (client, memory) = (&mut *self.client, self.front.servers.memory.borrow());
-        let is_switching = self.front.gate.is_held();
+        let is_switching = self.front.gate.is_held() || self.front.gate.is_closing();
         // A client may send its whole pipeline before it reads, so it is held only while it takes its replies.
         let is_leaving = client.is_reader
             && self.sending == Sending::Open

@@ -134,7 +134,7 @@ impl Replicas {
         loop {
             let mut answer = pin!(async {
                 replica.session.check().await?;
-                replica.session.load_scripts().await
+                replica.session.provide_scripts(&[]).await
             });
             let has_scripts = match timeout(Duration::from_millis(ANSWERING_MS), &mut answer).await {
                 Ok(has_scripts) => has_scripts,

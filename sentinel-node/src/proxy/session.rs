@@ -1,12 +1,19 @@
 //! A session is a client's handle to a usable server. It sends requests, such as role checks and replication barriers, to
 //! that server's control connection (see `control`).
 
+use std::time::Duration;
+
 use sentinel_core::proxy::route::Route;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::control::{Request, down_after};
+use crate::clock::Moment;
+
+use super::control::{RETRY, Request, down_after};
+
+/// The proxy that knows a script's text loads it on a new master at about the time when this one needs it.
+const OTHER_PROXIES_LOAD_WITHIN: Duration = Duration::from_millis(500);
 
 /// A session, or the reason why there is none.
 pub(super) type Offer = Result<Session, String>;
@@ -51,9 +58,23 @@ impl Session {
         self.request(Request::Check).await
     }
 
-    /// Loads the scripts that the proxy remembers, and returns whether the server has accepted them all.
-    pub(super) async fn load_scripts(&self) -> Option<bool> {
-        self.request(Request::Scripts).await
+    /// Loads the scripts that the proxy remembers. Returns whether the server has them all, and those with these digests.
+    pub(super) async fn provide_scripts(&self, digests: &[String]) -> Option<bool> {
+        if !self.request(Request::Scripts).await? {
+            return Some(false);
+        }
+        let began = Moment::now();
+        while !digests.is_empty()
+            && !self
+                .request(|done| Request::ScriptsExist(digests.to_vec(), done))
+                .await?
+        {
+            if began.elapsed() >= OTHER_PROXIES_LOAD_WITHIN {
+                return Some(false);
+            }
+            sleep(RETRY).await;
+        }
+        Some(true)
     }
 
     /// Sends `CLIENT UNBLOCK`. Returns whether that client was blocked, or `None` if the command failed.

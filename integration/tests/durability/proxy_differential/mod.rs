@@ -1,6 +1,7 @@
 //! Compares the proxy with Redis itself. Each generated session runs against a control server, and through the proxy while the
 //! master changes. The replies must be equal up to a close. Without a close, the data must be equal too.
 
+mod handover;
 mod player;
 mod session;
 
