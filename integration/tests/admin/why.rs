@@ -258,6 +258,8 @@ fn why_says_what_rules_out_an_early_failover() {
         expect_delay(cluster, Some("was replaced less than a minute ago"))?;
         cluster.servers[0].restart()?;
         expect_delay(cluster, None)?;
+        // Once it is down again, only the log shows that it was attached.
+        cluster.wait_recorded()?;
         cluster.servers[0].kill()?;
         expect_delay(cluster, Some("is the only current replica"))
     });
