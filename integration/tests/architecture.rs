@@ -68,7 +68,7 @@ const LAYERS: [(&str, &str); 8] = [
     ),
     (
         "sentinel-core/src/clients/",
-        "acl credentials scripts stale_reads address_wait events boot_role",
+        "acl credentials scripts stale_reads late_address address_wait events boot_role",
     ),
     ("sentinel-core/src/decide/", "data groups quorum"),
     (

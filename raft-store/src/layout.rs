@@ -46,6 +46,8 @@ const DRAINING: u32 = 8;
 const STAMPS: u32 = 9;
 /// Which other clusters' changes the state contains.
 const PROVENANCE: u32 = 10;
+/// [`State::files`].
+const FILES: u32 = 11;
 
 type Groups = MasterMap<Arc<Group>>;
 
@@ -80,6 +82,7 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
         audit,
         recovery,
         provenance,
+        files,
         unknown,
     } = state;
     let mut bytes = codec::encode(&BaseFields {
@@ -102,6 +105,9 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
     encode_groups(groups, &mut parts)?;
     if **provenance != Provenance::default() {
         parts.insert(PROVENANCE, codec::encode(&**provenance)?);
+    }
+    if !files.is_empty() {
+        parts.insert(FILES, codec::encode(&**files)?);
     }
     if *recovery != sentinel_core::commit::Recovery::default() {
         parts.insert(RECOVERY, codec::encode(recovery)?);
@@ -214,6 +220,7 @@ pub fn decode(bytes: &[u8]) -> Result<State, CodecError> {
         audit: Arc::new(audit),
         recovery: take(&mut unknown, RECOVERY)?,
         provenance: Arc::new(take(&mut unknown, PROVENANCE)?),
+        files: Arc::new(take(&mut unknown, FILES)?),
         unknown: Arc::new(unknown),
     })
 }
@@ -320,6 +327,20 @@ mod tests {
         let hand_over = Some((group.address.clone(), HostPort::new("10.0.0.2", 6379)));
         group.draining.get_or_insert_default().hand_over = hand_over;
         assert_eq!(group.stamps.len(), 1);
+        assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
+    }
+
+    #[test]
+    fn the_records_of_the_files_are_stored() {
+        use sentinel_core::commit::{OptionChange, files::RecordFile};
+        let mut state = with(&monitor());
+        let record = RecordFile {
+            myid: sentinel_proto::SentinelId::new("a".repeat(40)).unwrap(),
+            predecessors: Vec::new(),
+            masters: [(MasterName::new("m").unwrap(), vec![OptionChange::DownAfterMs(5)])].into(),
+        };
+        apply(&mut state, 2, &Command::RecordFile(Box::new(record)));
+        assert_eq!(state.files.len(), 1);
         assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
     }
 

@@ -1,6 +1,6 @@
 //! Computes [`RaftStatus`] from openraft's metrics, and pauses the sending of a Raft leader that no majority acknowledges.
 //!
-//! Such a leader alternates between silence and sending, each for `QUORUM_ACK_TIMEOUT`, so that followers that still hear it can
+//! Such a leader alternates between silence and sending, each for a few seconds, so that followers that still hear it can
 //! elect another. openraft's own rule would begin when the lease expires, which on a slow disk is before the first
 //! acknowledgement can arrive.
 
@@ -20,7 +20,7 @@ use sentinel_proto::types::NodeId;
 use tokio::sync::watch;
 
 use crate::clock::{Instant, now};
-use crate::deadlines::QUORUM_ACK_TIMEOUT;
+
 use crate::disk::Disk;
 use crate::generation::Generation;
 use crate::machine::View;
@@ -270,7 +270,7 @@ impl Observer {
         if metrics.state != ServerState::Leader || self.is_alone(&metrics) || ack != acknowledged.0 {
             *acknowledged = (ack, now());
         }
-        let turn = millis(now() - acknowledged.1) / millis(QUORUM_ACK_TIMEOUT);
+        let turn = millis(now() - acknowledged.1) / millis(self.settings.sending_turn());
         self.peers.set_appends_paused(turn % 2 == 1);
     }
 

@@ -9,6 +9,8 @@ use crate::error::OpenError;
 
 /// The maximum number of entries in one AppendEntries request.
 const MAX_PAYLOAD_ENTRIES: u64 = 256;
+/// The lease that every voter promises, whatever its release and its settings.
+const READ_LEASE: Duration = Duration::from_millis(400);
 /// The capacity of openraft's request queue. Callers wait while it is full.
 const API_QUEUE: u64 = 1024;
 
@@ -44,9 +46,14 @@ impl RaftSettings {
         Duration::from_millis(self.lease_ms)
     }
 
-    /// The part of the lease on which reads may rely. Voters of earlier releases promise no more.
+    /// The part of the lease on which reads may rely.
     pub(crate) fn read_lease(&self) -> Duration {
-        self.lease() / 2
+        READ_LEASE.min(self.lease() / 2)
+    }
+
+    /// How long a Raft leader without acknowledgements keeps sending, and then stays silent. Its followers need time to elect another.
+    pub(crate) fn sending_turn(&self) -> Duration {
+        crate::deadlines::QUORUM_ACK_TIMEOUT.max(self.lease() * 3)
     }
 
     /// A node considers the majority lost after this long without contact. This outlasts an ordinary election.

@@ -7,6 +7,8 @@
 /// Covers a stall of 3 s, as in a fork, followed by a new TLS connection over a round trip of 300 ms.
 pub(crate) const LONGEST_SILENCE_MS: u64 = 5_000;
 
+/// The longest timeout of a monitor's attempt to connect.
+pub(crate) const LONGEST_CONNECT_MS: u64 = 2_000;
 /// A server that has been silent for longer than this is not relied on to be serving.
 pub const ANSWERING_MS: u64 = 1_000;
 

@@ -54,6 +54,8 @@ pub struct InstanceReport {
     pub version: Option<String>,
     /// `valkey_version`.
     pub valkey_version: Option<String>,
+    /// `kvrocks_version`.
+    pub kvrocks_version: Option<String>,
     /// `uptime_in_seconds`.
     pub uptime_s: Option<u64>,
     /// `role`.
@@ -120,7 +122,7 @@ pub struct InstanceReport {
     pub unexpected_error_replies: Option<u64>,
     /// `redis_mode` or `server_mode` (`standalone`, `cluster`, `sentinel`).
     pub mode: Option<String>,
-    /// Keys in all databases; `None` = the text has no `# Keyspace` section.
+    /// Keys in all databases; `None` = the text has no `# Keyspace` section, or the server does not count them.
     pub keys: Option<u64>,
 }
 
@@ -155,6 +157,8 @@ impl InstanceReport {
                 lines.for_each(|line| report.parse_line(line));
             }
         }
+        // Kvrocks shows the result of its last scan, which is 0 until a client requests one.
+        report.keys.take_if(|_| report.kvrocks_version.is_some());
         report
     }
 
@@ -219,6 +223,7 @@ impl InstanceReport {
             "executable" => self.executable = text(value),
             "redis_version" => self.version = text(value),
             "valkey_version" => self.valkey_version = text(value),
+            "kvrocks_version" => self.kvrocks_version = text(value),
             "uptime_in_seconds" => self.uptime_s = value.parse().ok(),
             "role" => self.role = role(value),
             "connected_slaves" => self.connected_replicas = value.parse().ok(),

@@ -67,6 +67,7 @@ impl TestLink {
             address: HostPort::new("127.0.0.1", port),
             user: user.map(str::to_owned),
             password: user.map(|_| "pw".to_owned()),
+            fallback: None,
             renamed: renamed.collect::<BTreeMap<_, _>>(),
             short_id: "12345678".to_owned(),
             outgoing: Outgoing::default(),

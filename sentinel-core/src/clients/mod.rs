@@ -5,5 +5,6 @@ pub mod address_wait;
 pub mod boot_role;
 pub mod credentials;
 pub mod events;
+pub mod late_address;
 pub mod scripts;
 pub mod stale_reads;

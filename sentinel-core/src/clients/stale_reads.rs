@@ -18,6 +18,7 @@ const MIN_PROBE_VALIDITY_MS: u64 = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StaleReads {
     /// The last committed master, dead or alive, unless the servers show that it was replaced. Start scripts depend on an answer.
+    /// Only under this rule is the new master served before the log has it: see [`super::late_address`].
     #[default]
     Known,
     /// Only what this node can itself verify.
@@ -90,16 +91,25 @@ fn is_verified(master: ServerObservation<'_>, down_after_ms: u64, now: MonoTime)
 /// Whether the servers show that a failover has replaced the master. A server that restarts as a master, or as a replica of a dead
 /// server, only obeys its file. If that counted, the other servers' start scripts could wait for an address forever.
 fn is_replaced<'a>(group: &Group, observe: impl Fn(&HostPort) -> Option<ServerObservation<'a>>) -> bool {
-    let was_promoted = |replica: &HostPort| {
-        let recorded = group
-            .lineage
-            .servers
-            .get(replica)
-            .filter(|record| !record.was_master);
-        recorded.zip(observe(replica)).is_some_and(|(record, observed)| {
-            observed.role == Some(ReportedRole::Master) && record.run_id == observed.run_id
-        })
-    };
     observe(&group.address).is_some_and(|master| master.follows_another(&group.address) && master.is_linked)
-        || group.replicas.keys().any(was_promoted)
+        || group
+            .replicas
+            .keys()
+            .any(|replica| was_promoted(group, replica, &observe))
+}
+
+/// Whether the process that is recorded as a replica now reports the master role.
+pub(super) fn was_promoted<'a>(
+    group: &Group,
+    replica: &HostPort,
+    observe: &impl Fn(&HostPort) -> Option<ServerObservation<'a>>,
+) -> bool {
+    let recorded = group
+        .lineage
+        .servers
+        .get(replica)
+        .filter(|record| !record.was_master);
+    recorded.zip(observe(replica)).is_some_and(|(record, observed)| {
+        observed.role == Some(ReportedRole::Master) && record.run_id == observed.run_id
+    })
 }

@@ -35,6 +35,9 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
     if let (Ok(changes), false) = (&applied, matches!(command, Command::Merge(_))) {
         super::provenance::stamp(state, index, changes);
     }
+    if let Ok(changes) = &applied {
+        super::files::clear_marks(state, changes);
+    }
     match applied {
         Ok(changes) => (Outcome::Done, changes),
         Err(rejection) => (Outcome::Rejected(rejection), Vec::new()),
@@ -109,6 +112,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::Conclude(command) => conclude(state, command),
         Command::SetDowntime(command) => super::downtime::set_downtime(state, command),
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
+        Command::RecordFile(entry) => super::files::record(state, entry),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
     }

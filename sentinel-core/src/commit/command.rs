@@ -304,6 +304,8 @@ pub enum Command {
     Drain(MasterName, Box<super::Drain>),
     /// A step of merging another cluster's state. Needs [`sentinel_proto::peer::MERGE_SINCE`].
     Merge(Box<super::merge::MergeStep>),
+    /// Records the options in a member's file. Needs [`sentinel_proto::peer::FILE_RECORDS_SINCE`].
+    RecordFile(Box<super::files::RecordFile>),
 }
 
 impl Command {

@@ -106,6 +106,9 @@ pub fn check(command: &Command) -> Result<(), Rejection> {
             check_len("A reason", &downtime.reason, MAX_REASON_BYTES)
         }
         Command::Drain(_, drain) => check_len("A run ID", &drain.run_id, MAX_VALUE_BYTES),
+        Command::RecordFile(entry) => entry.masters.iter().try_for_each(|(master, lines)| {
+            check_name(master).and_then(|()| lines.iter().try_for_each(check_change))
+        }),
         Command::Attributed { command, .. } => check(command),
         _ => Ok(()),
     }

@@ -35,6 +35,7 @@ pub mod command;
 pub mod disabled;
 pub mod downtime;
 mod draining;
+pub mod files;
 pub mod limits;
 mod master_map;
 pub mod merge;

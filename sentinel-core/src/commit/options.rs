@@ -422,6 +422,22 @@ impl OptionChange {
         }
     }
 
+    /// The option as arguments of `SENTINEL SET` in `redis-cli`, with `placeholder` instead of a password.
+    #[must_use]
+    pub fn arguments(&self, placeholder: &str) -> String {
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"'\\".contains(&byte);
+        let word = |text: &str| match !text.is_empty() && text.bytes().all(is_plain) {
+            true => text.to_owned(),
+            false => sentinel_proto::conf::quoted(text),
+        };
+        match (self, self.row()) {
+            (Self::RenameCommand(old, new), _) => format!("rename-command {} {}", word(old), word(new)),
+            (_, Some(row)) if self.is_secret() => format!("{} {placeholder}", row.name),
+            (_, Some(row)) => format!("{} {}", row.name, word(&self.value())),
+            (_, None) => self.event_text(),
+        }
+    }
+
     /// Applies the change to `options`.
     pub fn apply_to(&self, options: &mut GroupOptions) {
         match self.clone() {

@@ -47,6 +47,8 @@ pub struct State {
     pub recovery: Recovery,
     /// Which other clusters' changes this state contains.
     pub provenance: Arc<Provenance>,
+    /// The options in each member's file.
+    pub files: Arc<super::files::Files>,
     /// Fields from later releases, by field number, preserved as they were encoded.
     pub unknown: Arc<BTreeMap<u32, Vec<u8>>>,
 }
@@ -147,6 +149,12 @@ impl State {
     #[must_use]
     pub fn supports_durability(&self) -> bool {
         self.is_unjoined() || self.log_version >= sentinel_proto::peer::DURABILITY_SINCE
+    }
+
+    /// Whether every member can read the records of the members' files.
+    #[must_use]
+    pub fn supports_file_records(&self) -> bool {
+        !self.is_unjoined() && self.log_version >= sentinel_proto::peer::FILE_RECORDS_SINCE
     }
 
     /// Whether a `Reset` entry leaves the replicas alone. Every member must apply an entry in the same way, so it forgets them

@@ -328,6 +328,18 @@ impl MembershipCore {
         statement::build(&self.known, now)
     }
 
+    /// The statements of the trusted peers that monitor the same servers.
+    #[must_use]
+    pub fn related_statements(&self, now: MonoTime) -> Vec<std::sync::Arc<Statement>> {
+        let known = &self.known;
+        let related = known.trusted(now).filter(|(key, peer)| {
+            known.is_related(*key, peer) && !known.is_other_deployment(&peer.statement, now)
+        });
+        related
+            .map(|(_, peer)| std::sync::Arc::clone(&peer.statement))
+            .collect()
+    }
+
     /// Whether a merge needs [`Input::Roles`].
     #[must_use]
     pub fn wants_roles(&self) -> bool {

@@ -27,7 +27,8 @@ use crate::time::MonoTime;
 const ECHO_MS: u64 = 1_000;
 
 /// The versions that changed the log, newest first.
-const LOG_VERSIONS: [u32; 8] = [
+const LOG_VERSIONS: [u32; 9] = [
+    sentinel_proto::peer::FILE_RECORDS_SINCE,
     sentinel_proto::peer::RESET_KEEPS_SINCE,
     sentinel_proto::peer::STRAYS_SINCE,
     RECOVERY_SINCE,

@@ -261,7 +261,7 @@ fn seat_newcomer<'a>(seats: &mut Vec<Seat<'a>>, newcomer: Seat<'a>) {
     }
 }
 
-/// The seats of the committed members. A member counts as a newcomer until its promotion is complete.
+/// The seats of the committed members. A member counts as a newcomer until its promotion is complete, even if it is absent too.
 fn member_seats(known: &Knowledge) -> Vec<Seat<'_>> {
     let config = &known.raft.config;
     let is_newcomer = |node: &NodeId| !config.old.as_ref().unwrap_or(&config.new).contains(node);
@@ -279,7 +279,7 @@ fn member_seats(known: &Knowledge) -> Vec<Seat<'_>> {
             None if !config.is_voter(*node) => {}
             // A key has two records while it replaces its former Raft ID.
             Some(_) if seats.iter().any(|other| other.holder == seat.holder) => {}
-            Some(_) if is_newcomer(node) => seat_newcomer(&mut seats, seat),
+            _ if is_newcomer(node) => seat_newcomer(&mut seats, seat),
             _ => seats.push(seat),
         }
     }

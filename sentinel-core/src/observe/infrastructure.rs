@@ -53,7 +53,8 @@ impl Trouble {
         match self {
             Self::StalledDisks(_) => "check the disk that holds its 'dir', or replace the sentinel",
             Self::SlowLink(_) => {
-                "place a majority of the sentinels within 300 ms of each other; 'sentinel-node members' shows the round trips"
+                "give the sentinels more CPU if they wait for it, or place a majority within 300 ms of each other. If neither is possible, raise \
+                 'sentinel election-timeout'; 'sentinel-node members' shows the round trips"
             }
             Self::SlowDisk(_) => {
                 "move 'dir' to a disk that syncs within 500 ms; 'sentinel-node members' shows each sentinel's time"
@@ -73,7 +74,10 @@ impl fmt::Display for Trouble {
                     at.join(" and of ")
                 )
             }
-            Self::SlowLink(ms) => write!(f, "a round trip between the sentinels takes {ms} ms"),
+            Self::SlowLink(ms) => write!(
+                f,
+                "a round trip between the sentinels takes {ms} ms, including any wait for the CPU"
+            ),
             Self::SlowDisk(ms) => write!(f, "an fsync on a sentinel takes {ms} ms"),
         }
     }

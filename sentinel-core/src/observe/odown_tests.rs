@@ -113,6 +113,7 @@ fn replica(link: ReplicationLink, last_io_s: Option<u64>, at: MonoTime) -> Insta
     let mut facts = InstanceFacts::new(HostPort::new("127.0.0.1", 6380), NOW);
     facts.connected = true;
     facts.report = Some(Report {
+        written_after: crate::time::MonoTime::default(),
         role: ReportedRole::Replica,
         role_since: MonoTime(0),
         follows: Some(master()),

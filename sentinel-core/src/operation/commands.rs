@@ -4,6 +4,9 @@ use sentinel_proto::types::HostPort;
 
 use super::Operation;
 
+/// Redis 6.0 closes its replicas' connections when it steps down. In a pause of this length, it first sends them its last writes.
+const FLUSH_MS: u64 = 20;
+
 /// One command to a Redis server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RedisCommand<'a> {
@@ -19,7 +22,7 @@ pub enum RedisCommand<'a> {
     InfoReplication,
     /// `ROLE`.
     Role,
-    /// `CLIENT KILL TYPE normal`.
+    /// `CLIENT KILL TYPE normal SKIPME yes`. Without the last two words, Kvrocks closes the sender too.
     KillClients,
     /// `CLIENT KILL TYPE pubsub`.
     KillSubscribers,
@@ -27,6 +30,8 @@ pub enum RedisCommand<'a> {
     KillReplicas,
     /// `CLIENT PAUSE ms WRITE`.
     Pause(u64),
+    /// `CLIENT PAUSE ms`, which delays every command, including the sender's next one.
+    PauseAll(u64),
     /// `CLIENT UNPAUSE`.
     Unpause,
     /// `CONFIG REWRITE`.
@@ -51,10 +56,11 @@ impl RedisCommand<'_> {
             Self::Info => owned(&["INFO"]),
             Self::InfoReplication => owned(&["INFO", "replication"]),
             Self::Role => owned(&["ROLE"]),
-            Self::KillClients => owned(&["CLIENT", "KILL", "TYPE", "normal"]),
+            Self::KillClients => owned(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]),
             Self::KillSubscribers => owned(&["CLIENT", "KILL", "TYPE", "pubsub"]),
             Self::KillReplicas => owned(&["CLIENT", "KILL", "TYPE", "slave"]),
             Self::Pause(ms) => owned(&["CLIENT", "PAUSE", &ms.to_string(), "WRITE"]),
+            Self::PauseAll(ms) => owned(&["CLIENT", "PAUSE", &ms.to_string()]),
             Self::Unpause => owned(&["CLIENT", "UNPAUSE"]),
             Self::RewriteConfig => owned(&["CONFIG", "REWRITE"]),
             Self::KillScript => owned(&["SCRIPT", "KILL"]),
@@ -99,6 +105,7 @@ impl Operation {
             Self::RewriteFile => vec![RewriteConfig],
             Self::ResumeWrites => vec![Unpause],
             Self::KillScript => vec![KillScript],
+            Self::CloseClients => vec![KillClients],
             Self::ReadRole => vec![Role],
             Self::ReadReplication => vec![InfoReplication],
             Self::ReadAll => vec![Info],
@@ -120,6 +127,20 @@ impl Operation {
                 let role = ReplicaOf(Some(master));
                 vec![InfoReplication, role, KillClients, KillSubscribers, RewriteConfig]
             }
+            // Clients can write until the role has changed, so the offset is read afterwards.
+            Self::StepDown {
+                parking,
+                is_paused: false,
+                ..
+            } => {
+                vec![
+                    PauseAll(FLUSH_MS),
+                    KillClients,
+                    KillSubscribers,
+                    ReplicaOf(Some(parking)),
+                    Info,
+                ]
+            }
             Self::StepDown { parking, .. } => {
                 vec![KillClients, KillSubscribers, Info, ReplicaOf(Some(parking))]
             }
@@ -133,6 +154,13 @@ impl Operation {
     #[must_use]
     pub fn is_transaction(&self) -> bool {
         self.recheck().is_some() || matches!(self, Self::HandOver { .. } | Self::Release { .. })
+    }
+
+    /// Whether the commands of this transaction are sent without `MULTI`. Redis 6.0 replicates one that contains `INFO`, and the
+    /// replicas of a master that steps down would never receive those bytes.
+    #[must_use]
+    pub fn omits_multi(&self) -> bool {
+        matches!(self, Self::StepDown { is_paused: false, .. })
     }
 
     /// When `CONFIG REWRITE` follows an operation that leaves it out because clients are waiting.

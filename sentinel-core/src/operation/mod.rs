@@ -59,6 +59,8 @@ pub enum Operation {
     RewriteFile,
     /// Ends a write pause.
     ResumeWrites,
+    /// Closes the normal clients of a demoted master, so that they ask for the master again.
+    CloseClients,
     /// Ends a script that has not written anything yet.
     KillScript,
     /// Reads the server's role and offset.
@@ -104,6 +106,8 @@ pub enum Operation {
     StepDown {
         /// See [`State::parking_address`].
         parking: HostPort,
+        /// It has accepted `CLIENT PAUSE WRITE`.
+        is_paused: bool,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -380,6 +384,11 @@ pub enum NoChoice {
     /// Redis's own hand-over bypasses the ledger.
     #[error("COORDINATED is not possible under durability sync: use a plain failover")]
     Coordinated,
+    /// The master does not report that it has Redis's `FAILOVER` command.
+    #[error(
+        "COORDINATED needs the FAILOVER command of Redis 6.2 or later on the master: use a plain failover"
+    )]
+    NoHandOver,
     /// The master is serving and nothing is blocked, so `ACCEPT-LOSS` could only do harm.
     #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
     NothingHeld,

@@ -451,6 +451,7 @@ impl World {
             facts.sdown_since = stopped.then_some(now);
             let is_master = server.follows.is_none();
             facts.report = Some(Report {
+                written_after: crate::time::MonoTime::default(),
                 role: if is_master {
                     ReportedRole::Master
                 } else {

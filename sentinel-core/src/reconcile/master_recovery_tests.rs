@@ -107,6 +107,7 @@ fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
         world.now = world.now.plus(1_000);
         let now = world.now;
         let report = |follows: Option<u16>| Report {
+            written_after: crate::time::MonoTime::default(),
             role: if follows.is_some() {
                 ReportedRole::Replica
             } else {

@@ -67,6 +67,7 @@ impl World {
                 server.paused &= !resume_writes;
                 format!("SLAVEOF {} {}", master.host, master.port)
             }
+            Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
             Operation::PauseWrites { .. } => {
                 server.paused = true;
                 "CLIENT PAUSE".to_owned()

@@ -119,6 +119,7 @@ impl Reconciler {
         expire_commands(&mut cx, procedure);
         request::answer_pending(&mut cx);
         act(&mut cx, procedure);
+        repair::stragglers::step(&mut cx);
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
         let executing = plan.map(|plan| executing(plan, &cx.work.term));

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! * The swap precedes the event, so a client that queries after `+switch-master` gets the new address.
+//! * Without a majority, clients may be served a late address, which the log does not have yet. Each change of the served address
+//!   is published once, whichever source it comes from.
 //! * No entry is lost or reordered. The forwarder sends a batch after both actors have handled the previous one, and
 //!   raft-store waits when the channel is full.
 //! * Every entry is published, but notifications to the actors are merged, unless a group would skip a transition (a new master,
@@ -19,7 +21,7 @@
 //! * A node that has not joined is reported as a Raft leader with a majority, so that it records discoveries in its local
 //!   settings. It cannot act, because failover is disabled without a cluster.
 //!
-//! The mailbox cannot overflow: each of the two forwarders has at most one message in flight. The hop to this thread costs some
+//! The mailbox cannot overflow: each forwarder has at most one message in flight. The hop to this thread costs some
 //! tens of microseconds per entry. Proposals bypass this actor; see `crate::changes::proposals`.
 
 use std::collections::BTreeSet;
@@ -31,14 +33,15 @@ use raft_store::{Applied, RaftHandle, RaftRole, RaftStatus};
 use sentinel_core::clients::events::{NodeState, of_entry, startup_events};
 use sentinel_core::commit::{Change, State};
 use sentinel_core::decide::groups::GroupsInput;
+use sentinel_proto::event::EventName;
 use sentinel_proto::{Event, MasterName, NodeId};
 use tokio::runtime;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::messages::{EventSink, StateApplied, ToQuorum};
-use crate::scripts::{ReconfigSink, client_reconfigs};
+use crate::scripts::{ClientReconfig, ReconfigSink, client_reconfigs};
 use crate::views::counters;
-use crate::views::view::NodeView;
+use crate::views::view::{LateAddresses, NodeView};
 
 /// Mailbox capacity.
 pub const MAILBOX: usize = 16;
@@ -79,6 +82,11 @@ struct Notice {
 #[rtype(result = "()")]
 struct Status(RaftStatus);
 
+/// The late addresses that the membership task has found.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+struct Found(LateAddresses);
+
 /// The actor that publishes applied entries.
 pub struct Gateway {
     view: Arc<NodeView>,
@@ -102,6 +110,7 @@ impl Gateway {
         recovered: Arc<State>,
         applied: mpsc::Receiver<Applied>,
     ) {
+        let found = view.found_addresses.subscribe();
         let gateway = Self {
             published_as: view.node(),
             view,
@@ -117,6 +126,7 @@ impl Gateway {
             }
         };
         main.spawn(forward_entries(applied, raft_id_in, address.clone().recipient()));
+        main.spawn(forward_found(found, address.clone().recipient()));
         main.spawn(forward_status(raft.clone(), address.recipient()));
     }
 }
@@ -184,7 +194,36 @@ impl Handler<Status> for Gateway {
     }
 }
 
+impl Handler<Found> for Gateway {
+    type Result = ();
+
+    fn handle(&mut self, Found(found): Found, _: &mut Self::Context) {
+        self.serve_late(found);
+    }
+}
+
 impl Gateway {
+    /// Serves those of `addresses` that the published state has not reached, and announces each change.
+    fn serve_late(&self, mut addresses: LateAddresses) {
+        let groups = &self.published.groups;
+        addresses.retain(|name, late| groups.get(name).is_some_and(|group| late.is_ahead_of(group)));
+        let before = self.view.late_addresses.swap(Arc::new(addresses.clone()));
+        let names: BTreeSet<&MasterName> = before.keys().chain(addresses.keys()).collect();
+        for group in names.into_iter().filter_map(|name| groups.get(name)) {
+            let [from, to] = [&*before, &addresses]
+                .map(|late| late.get(&group.name).map_or(&group.address, |late| &late.address));
+            if from != to {
+                (self.ports.events)(Event::switch_master(&group.name, from, to));
+                (self.ports.reconfigured)(ClientReconfig {
+                    master: group.name.clone(),
+                    as_failover_leader: false,
+                    from: from.clone(),
+                    to: to.clone(),
+                });
+            }
+        }
+    }
+
     /// Publishes an entry's state and events. Returns the notification for the actors.
     fn publish(&mut self, entry: Applied, me: Option<NodeId>) -> Notice {
         let identity = me.filter(|me| *me != self.view.node());
@@ -201,10 +240,18 @@ impl Gateway {
             state: &entry.state,
             me,
         };
+        // `serve_late` announces the switches of a master whose clients already have a late address.
+        let late = self.view.late_addresses.load_full();
+        let is_announced = |event: &Event| {
+            event.name == EventName::SwitchMaster
+                && event.master.as_ref().is_some_and(|name| late.contains_key(name))
+        };
         for event in events_of(&entry, self.published_view(), after) {
-            (self.ports.events)(event);
+            if !is_announced(&event) {
+                (self.ports.events)(event);
+            }
         }
-        self.call_scripts(&entry, me);
+        self.call_scripts(&entry, me, &late);
         log_dissolved(&entry.changes);
         if !entry.replayed {
             counters::count_failovers(&entry.changes);
@@ -213,6 +260,9 @@ impl Gateway {
         let changed = changed.map(|group| group.name.clone()).collect();
         self.published = Arc::clone(&entry.state);
         self.published_as = me;
+        if !late.is_empty() {
+            self.serve_late(LateAddresses::clone(&late));
+        }
         Notice {
             identity,
             applied: Some(StateApplied {
@@ -235,12 +285,13 @@ impl Gateway {
         same_cluster || state.is_unjoined() || state.members.contains_key(&self.view.node())
     }
 
-    fn call_scripts(&self, entry: &Applied, me: NodeId) {
+    fn call_scripts(&self, entry: &Applied, me: NodeId, late: &LateAddresses) {
         let same_cluster = entry.state.membership.cluster_id == self.published.membership.cluster_id;
         let changes: &[Change] = if same_cluster { &entry.changes } else { &[] };
         if !entry.replayed || changes.is_empty() {
             client_reconfigs(changes, &self.published, &entry.state, me)
                 .into_iter()
+                .filter(|call| !late.contains_key(&call.master))
                 .for_each(|call| (self.ports.reconfigured)(call));
         }
     }
@@ -313,6 +364,15 @@ async fn forward_entries(
             (entry, me)
         });
         if gateway.send(Entries(entries.collect())).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn forward_found(mut found: watch::Receiver<LateAddresses>, gateway: Recipient<Found>) {
+    loop {
+        let latest = found.borrow_and_update().clone();
+        if gateway.send(Found(latest)).await.is_err() || found.changed().await.is_err() {
             return;
         }
     }

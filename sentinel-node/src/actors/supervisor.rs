@@ -34,7 +34,7 @@ use super::monitor::{Monitor, MonitorPorts, instance_view};
 use crate::clock::SharedClock;
 use crate::net::outgoing::Outgoing;
 use crate::redis::hello::{HelloPort, HelloSink};
-use crate::redis::hello_link::{HelloLink, OnFailure};
+use crate::redis::hello_link::{HelloLink, OnFailure, publish_once};
 use crate::redis::link::{Deliver, LinkHandle, LinkPorts, LinkSettings};
 use crate::views::counters::Mailbox;
 use crate::views::view::{InstanceKey, InstanceView, NodeView};
@@ -96,6 +96,8 @@ pub struct Supervisor {
     hello_counts: BTreeMap<MasterName, usize>,
     /// Dedicated hello subscriptions, for groups whose probe connections cannot receive hellos.
     hello_links: BTreeMap<MasterName, HelloLink>,
+    /// Hello subscriptions at the edited addresses in the file, until there is a majority.
+    file_links: BTreeMap<MasterName, HelloLink>,
     /// This actor's address, for its links. Set when the actor starts.
     me: Option<Recipient<ToSupervisor>>,
 }
@@ -113,6 +115,7 @@ impl Supervisor {
             last_group_number: 0,
             hello_counts: BTreeMap::new(),
             hello_links: BTreeMap::new(),
+            file_links: BTreeMap::new(),
             me: None,
         }
     }
@@ -127,6 +130,8 @@ impl Supervisor {
             true => state.groups.values().cloned().collect(),
             false => state.groups_changed_since(&before).cloned().collect(),
         };
+        let edited = self.parts.view.edited_addresses.load();
+        self.file_links.retain(|name, _| edited.contains_key(name));
         let mut any_started = false;
         for group in &changed {
             self.pause_probes(group, &before);
@@ -326,6 +331,30 @@ impl Supervisor {
         }
     }
 
+    /// Exchanges hellos at the file's edited address too. If all hosts have moved, the sentinels can meet nowhere else.
+    fn publish_at_edited_address(&mut self, group: &Group, payload: Arc<str>) {
+        let edited = self.parts.view.edited_addresses.load();
+        let Some(address) = edited
+            .get(&group.name)
+            .filter(|address| !group.has_server(address))
+        else {
+            self.file_links.remove(&group.name);
+            return;
+        };
+        let (settings, SupervisorParts { runtime, hellos, .. }) =
+            (self.settings(group, address.clone()), &self.parts);
+        self.file_links.entry(group.name.clone()).or_insert_with(|| {
+            HelloLink::start(
+                settings.clone(),
+                group.name.clone(),
+                runtime,
+                Arc::clone(hellos),
+                Arc::new(|_| ()),
+            )
+        });
+        runtime.spawn(publish_once(settings, payload));
+    }
+
     /// The servers of a group, the master first.
     fn hello_servers(&self, group: &Group) -> Vec<HelloServer> {
         let addresses = group.servers();
@@ -388,7 +417,7 @@ impl Supervisor {
 
     fn settings(&self, group: &Group, address: HostPort) -> LinkSettings {
         let SupervisorParts { view, outgoing, .. } = &self.parts;
-        LinkSettings::new(address, &group.options, &view.myid, outgoing)
+        LinkSettings::of(group, address, &view.myid, outgoing)
     }
 
     fn assignment(
@@ -569,6 +598,7 @@ impl Handler<ToSupervisor> for Supervisor {
             } => {
                 if let Some(group) = self.state.groups.get(&master).cloned() {
                     self.publish_hello(&group, &payload, master_as_fallback, (everywhere, on_master));
+                    self.publish_at_edited_address(&group, payload);
                 }
             }
             ToSupervisor::ReplicaFlag(name, address, flag) => {

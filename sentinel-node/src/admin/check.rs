@@ -114,7 +114,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         let servers = group.servers();
         let surveys = servers.map(|address| {
             let myid = &context.view.myid;
-            let settings = LinkSettings::new(address.clone(), &group.options, myid, &busy.0.outgoing);
+            let settings = LinkSettings::of(group, address.clone(), myid, &busy.0.outgoing);
             async move { survey(&settings, || context.clock.wall()).await }
         });
         let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
@@ -173,5 +173,9 @@ fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::observe
         .filter(|warning| warning.about == group.name.as_str());
     let no_token = sentinel_core::observe::preflight::no_recovery_token(&view.state.load(), group)
         .filter(|_| !admin.access.has_admin_token());
-    warnings.cloned().chain(no_token).collect()
+    let file = view.file_lines.load();
+    let own = file.get(&group.name).map(Vec::as_slice).unwrap_or_default();
+    let lines =
+        sentinel_core::observe::preflight::files::findings(&view.state.load(), group, view.node(), own);
+    warnings.cloned().chain(no_token).chain(lines).collect()
 }

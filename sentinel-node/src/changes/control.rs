@@ -45,6 +45,7 @@ impl From<NoChoice> for ControlError {
             | NoChoice::Unreachable(_)
             | NoChoice::Unproven(_)
             | NoChoice::Coordinated
+            | NoChoice::NoHandOver
             | NoChoice::NothingHeld
             | NoChoice::Incomparable(..)
             | NoChoice::NotReported(_)

@@ -9,6 +9,7 @@
 
 pub mod control;
 pub mod credentials;
+pub mod file_records;
 pub mod majority;
 pub mod proposals;
 pub mod reset;

@@ -29,13 +29,7 @@ pub fn gone_replicas_port(view: &Arc<NodeView>, outgoing: &Outgoing) -> GoneRepl
 
 async fn gone_replicas(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoing) -> Vec<HostPort> {
     let ask = async |server: &HostPort| {
-        replication(&LinkSettings::new(
-            server.clone(),
-            &group.options,
-            &view.myid,
-            &outgoing,
-        ))
-        .await
+        replication(&LinkSettings::of(&group, server.clone(), &view.myid, &outgoing)).await
     };
     let Some(master) = ask(&group.address).await else {
         return Vec::new();

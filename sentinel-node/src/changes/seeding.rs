@@ -4,14 +4,17 @@
 //! `config::seed`, and under "Edits" in docs/reference/CONFIGURATION.md.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
+use sentinel_core::commit::files::FileLines;
 use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
 use crate::changes::control::attributed;
+use crate::changes::file_records::lines_of;
 use crate::changes::withheld::{RECHECK_INTERVAL, WithheldEdit, corrected_login, run_bounded, withhold};
 use crate::clock::SharedClock;
 use crate::config::{MasterConfig, seed};
@@ -19,6 +22,7 @@ use crate::dns::Resolver;
 use crate::net::outgoing::Outgoing;
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::is_master;
+use crate::views::view::NodeView;
 
 use crate::config::authorship::{Comparison, compare, nearer};
 
@@ -30,13 +34,22 @@ const PENDING_KEY: &str = "config-lines-next";
 const FIRST_KEY: &str = "config-lines-first";
 /// The lines as the operator wrote them. It exists once this node has rewritten the file.
 const OPERATOR_KEY: &str = "config-lines-operator";
+/// Not empty if the stored operator's lines come from a file that a sentinel had rewritten before this directory existed.
+const INHERITED_KEY: &str = "config-lines-inherited";
 /// The delay after a failed attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 /// How often to check for a log version that supports `durability sync`. A new or upgraded cluster needs a moment to commit it.
 const VERSION_TRIES: u32 = 20;
 
-/// Applies the file, attributed to `by`, and retries while there is no majority. Returns the edits that could disable failover
-/// if applied now, such as a password that the servers reject. `facts` is the data directory's key-value store.
+/// What is left to do once the file is applied.
+pub struct Seeded {
+    /// The edits that could disable failover if applied now, such as a password that the servers reject.
+    pub withheld: Vec<WithheldEdit>,
+    /// The lines that the operator wrote, unless they cannot be told from those that a sentinel wrote.
+    pub operator: Option<FileLines>,
+}
+
+/// Applies the file, attributed to `by`, and retries while there is no majority. `facts` is the data directory's key-value store.
 ///
 /// An edited address is `disputed` if the master has failed over since the line was written. It is applied only if a master
 /// answers there, and none at the committed address.
@@ -44,10 +57,11 @@ pub async fn run(
     config: &crate::config::Config,
     facts: &LocalFacts,
     raft: &RaftHandle,
-    (myid, outgoing): (&SentinelId, &Outgoing),
+    (view, outgoing): (&NodeView, &Outgoing),
     clock: &SharedClock,
     by: impl Fn() -> Attribution,
-) -> Vec<WithheldEdit> {
+) -> Seeded {
+    let myid = &view.myid;
     let (resolver, masters) = (outgoing.resolver(), &config.masters);
     let Comparison {
         before: remembered,
@@ -56,6 +70,9 @@ pub async fn run(
     masters
         .iter()
         .for_each(|master| resolver.prefetch(&master.address.host));
+    view.edited_addresses
+        .store(Arc::new(edited_addresses(masters, remembered.as_deref())));
+    let written = operator_lines(config, facts, (remembered.is_none(), operator.as_deref())).await;
     let mut warned = Vec::new();
     let masters = &mut readable_by_all(masters, raft).await;
     let mut withheld = Vec::new();
@@ -82,7 +99,7 @@ pub async fn run(
         }
         let checks = seeding.disputed.iter().map(|(master, address)| async {
             let group = state.groups.get(master.as_str())?;
-            let link = |server: &HostPort| LinkSettings::new(server.clone(), &group.options, myid, outgoing);
+            let link = |server: &HostPort| LinkSettings::of(group, server.clone(), myid, outgoing);
             let has_moved = is_master(&link(address)).await && !is_master(&link(&group.address)).await;
             has_moved.then(|| Command::SetAddress {
                 master: master.clone(),
@@ -104,7 +121,54 @@ pub async fn run(
     let differences = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
     store_applied(facts, seed::to_lines(masters), operator).await;
-    withheld
+    view.edited_addresses.store(Arc::default());
+    Seeded {
+        withheld,
+        operator: written,
+    }
+}
+
+fn edited_addresses(masters: &[MasterConfig], remembered: Option<&str>) -> BTreeMap<MasterName, HostPort> {
+    let addresses = |masters: &[MasterConfig]| -> BTreeMap<_, _> {
+        masters
+            .iter()
+            .map(|master| (master.name.clone(), master.address.clone()))
+            .collect()
+    };
+    let (before, mut now) = (
+        addresses(&remembered.and_then(seed::from_lines).unwrap_or_default()),
+        addresses(masters),
+    );
+    now.retain(|name, address| before.get(name).is_some_and(|before| before != address));
+    now
+}
+
+/// The operator's lines. `operator` has them if this node has rewritten the file. They are unknown if the file was already
+/// rewritten at the first start, until a template replaces it.
+async fn operator_lines(
+    config: &crate::config::Config,
+    facts: &LocalFacts,
+    (is_first_start, operator): (bool, Option<&str>),
+) -> Option<FileLines> {
+    let (facts, is_rewritten) = (facts.clone(), crate::config::is_rewritten(&config.main_text));
+    let is_inherited = move || {
+        let stored = StoredLines::new(&facts);
+        let was_inherited = stored.get(INHERITED_KEY).is_some_and(|mark| !mark.is_empty());
+        let is_inherited = is_rewritten && (is_first_start || was_inherited);
+        if is_inherited != was_inherited
+            && let Err(why) = stored.put(INHERITED_KEY, if is_inherited { "yes" } else { "" })
+        {
+            tracing::warn!("cannot record the applied configuration: {why}");
+        }
+        is_inherited
+    };
+    if tokio::task::spawn_blocking(is_inherited).await.ok()? {
+        return None;
+    }
+    Some(match operator {
+        Some(text) => lines_of(&seed::from_lines(text)?),
+        None => lines_of(&config.masters),
+    })
 }
 
 /// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
@@ -117,7 +181,7 @@ pub async fn apply_withheld(
 ) {
     if facts.is_none() && !edits.is_empty() {
         tracing::warn!(
-            "The file is rewritten with the values that are in use. If this sentinel restarts while an edit waits, repeat the edit"
+            "If this sentinel restarts while an edit waits, the edit is forgotten. 'sentinel-node check' then shows how to apply a changed option"
         );
     }
     while !edits.is_empty() {
@@ -218,14 +282,19 @@ async fn wait_for_majority(raft: &RaftHandle) {
 }
 
 /// Proposes the commands in order. Returns false if they must be computed again.
-async fn propose_all(commands: Vec<Command>, raft: &RaftHandle, by: impl Fn() -> Attribution) -> bool {
+pub(super) async fn propose_all(
+    commands: Vec<Command>,
+    raft: &RaftHandle,
+    by: impl Fn() -> Attribution,
+) -> bool {
     for command in commands {
         let description = describe(&command);
         let is_import = matches!(command, Command::Import(_));
         // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
         // an operator's change.
         let state = raft.state();
-        let command = match !state.is_unjoined() && state.supports_attribution() {
+        let is_change = !matches!(command, Command::RecordFile(_));
+        let command = match is_change && !state.is_unjoined() && state.supports_attribution() {
             true => attributed(&state, by(), command),
             false => command,
         };
@@ -260,6 +329,7 @@ fn describe(command: &Command) -> String {
             replicas.len()
         ),
         Command::SetOptions { master, .. } => format!("a changed option of '{master}'"),
+        Command::RecordFile(_) => "the record of the options".to_owned(),
         Command::SetAddress { master, .. } => format!("the changed address of '{master}'"),
         _ => "a line".to_owned(),
     }

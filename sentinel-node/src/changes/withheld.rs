@@ -17,7 +17,7 @@ use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
 use sentinel_proto::{HostPort, SentinelId};
 
 use crate::config::{MasterConfig, seed};
-use crate::net::outgoing::Outgoing;
+use crate::net::outgoing::{Login, Outgoing};
 use crate::redis::link::LinkSettings;
 use crate::redis::survey::{accepts_login, is_master};
 
@@ -25,9 +25,6 @@ use crate::redis::survey::{accepts_login, is_master};
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Each server gets two connections. Without a limit, a large file could exhaust the descriptors, or the servers' `maxclients`.
 const GROUPS_AT_ONCE: usize = 16;
-
-/// `auth-user` and `auth-pass`.
-type Login = (Option<String>, Option<String>);
 
 fn login(options: &GroupOptions) -> Login {
     (options.auth_user.clone(), options.auth_pass.clone())
@@ -113,7 +110,7 @@ impl Edit {
                 let is_ambiguous = address.is_loopback()
                     && state.members.values().any(|member| !member.address.is_loopback());
                 (!is_ambiguous || group.address.is_loopback())
-                    && is_master(&LinkSettings::new(address.clone(), &group.options, via.0, via.1)).await
+                    && is_master(&LinkSettings::of(group, address.clone(), via.0, via.1)).await
             }
             Self::OdownQuorum(odown_quorum) => {
                 state.monitoring_members(&group.name).count() >= *odown_quorum as usize
@@ -195,6 +192,33 @@ pub(super) async fn withhold(
         Some(withheld)
     });
     run_bounded(each.collect()).await.into_iter().flatten().collect()
+}
+
+/// Those of `changes` that are safe now. The sentinels' files have changed to them.
+pub(super) async fn safe_changes(
+    mut changes: Vec<OptionChange>,
+    group: &Group,
+    state: &State,
+    via: (&SentinelId, &Outgoing),
+) -> Vec<OptionChange> {
+    let mut options = group.options.clone();
+    changes.iter().for_each(|change| change.apply_to(&mut options));
+    if changes.iter().any(is_login)
+        && !Edit::Login(login(&options))
+            .is_safe(group, state, true, via)
+            .await
+    {
+        changes.retain(|change| !is_login(change));
+    }
+    let is_raised = options.odown_quorum > group.options.odown_quorum;
+    if is_raised
+        && !Edit::OdownQuorum(options.odown_quorum)
+            .is_safe(group, state, true, via)
+            .await
+    {
+        changes.retain(|change| !matches!(change, OptionChange::OdownQuorum(_)));
+    }
+    changes
 }
 
 /// Replaces committed credentials that no server accepts with this file's, because the first sentinel to import its file may

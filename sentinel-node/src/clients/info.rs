@@ -144,14 +144,14 @@ fn sentinel(context: &Context) -> SentinelInfo {
 fn masters(reader: &Reader<'_>) -> Vec<MasterLine> {
     reader
         .monitored_groups()
-        .map(|group| line(reader, group))
+        .map(|group| line(reader, &reader.view.shown(group)))
         .collect()
 }
 
 /// The line of a master; also used for the admin API.
 pub(crate) fn line(reader: &Reader<'_>, group: &Group) -> MasterLine {
     let odown = reader
-        .group_view(group)
+        .master_observations(group)
         .is_some_and(|observations| observations.odown_since.is_some());
     let sdown = || {
         let view = reader.instance(group, &group.address);

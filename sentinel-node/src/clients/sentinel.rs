@@ -68,11 +68,11 @@ fn try_perform(context: &Context, client: u64, request: SentinelRequest) -> Resu
         R::Masters => return Ok(discover(context, None)),
         R::Master(name) => {
             let reader = reader(context);
-            Frame::from(&reader.master(find_group(&reader, &name)?))
+            Frame::from(&reader.shown_master(find_group(&reader, &name)?))
         }
         R::Replicas(name) => {
             let reader = reader(context);
-            let replicas = reader.replicas(find_group(&reader, &name)?);
+            let replicas = reader.replicas(&context.view.shown(find_group(&reader, &name)?));
             Frame::Array(replicas.iter().map(Frame::from).collect())
         }
         R::Sentinels(name) => {
@@ -147,12 +147,17 @@ pub(super) fn discovery_reply(
     let Some(name) = name else {
         let reader = reader(context);
         let groups = reader.monitored_groups();
-        return Frame::Array(groups.map(|group| Frame::from(&reader.master(group))).collect());
+        return Frame::Array(
+            groups
+                .map(|group| Frame::from(&reader.shown_master(group)))
+                .collect(),
+        );
     };
     let (view, rule) = (&*context.view, context.settings.stale_reads);
     let address = state
         .groups
         .get(name)
+        .map(|group| view.shown(group))
         .filter(|group| may_serve_address(view, (is_fresh, state), group, rule, || context.clock.mono()))
         .map(|group| view.resolver.announced(&group.address));
     replies::master_address(address.as_ref())
@@ -205,15 +210,6 @@ pub(super) fn ck_quorum(context: &Context, name: &str) -> Result<Frame, ErrorRep
     )
 }
 
-/// Whether the master supports `FAILOVER` (Redis 6.2 and later), judging by the failover state in its `INFO`.
-fn supports_failover(context: &Context, name: &MasterName) -> bool {
-    let state = context.view.state.load();
-    let group = state.groups.get(name);
-    let master = group.and_then(|group| context.view.instance(name, &group.address));
-    let info = master.and_then(|master| master.info_text.clone());
-    info.is_some_and(|text| text.report().failover_state.is_some())
-}
-
 /// Validates a request that changes something or hands the connection over to the peer transport.
 fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorReply> {
     let operation = match request {
@@ -221,7 +217,7 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         SentinelRequest::Remove(name) => master_write(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
             let (name, kind) = (existing(context, &master)?, kind?);
-            if kind == FailoverKind::Coordinated && !supports_failover(context, &name) {
+            if kind == FailoverKind::Coordinated && !context.view.supports_hand_over(&name) {
                 return Err(ErrorReply::no_good_primary());
             }
             Deferred::Write(Write::Failover(name, kind))

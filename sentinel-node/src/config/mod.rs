@@ -28,7 +28,7 @@ pub use reading::parse::parse;
 pub use reading::text::{MAX_FILE_BYTES, decode, read_limited};
 pub(crate) use reading::text::{read_file, read_text};
 pub(crate) use rewriting::atomic_replace;
-pub use rewriting::compose::{Rewritten, is_regenerated, rewritten, was_edited};
+pub use rewriting::compose::{Rewritten, is_regenerated, is_rewritten, rewritten, was_edited};
 pub use rewriting::export::export;
 pub use rewriting::replace::check_writable;
 pub(crate) use rewriting::replace::replace;

@@ -95,6 +95,18 @@ fn users_are_declared() {
 }
 
 #[test]
+fn the_election_timeout_can_only_be_lengthened() {
+    assert_eq!(
+        ok("sentinel election-timeout 3000").sentinel.election_timeout_ms,
+        Some(3_000)
+    );
+    for value in ["799", "10001", "-1", "3s"] {
+        let (_, reason) = refused(&format!("sentinel election-timeout {value}"));
+        assert!(reason.contains("from 800 to 10000"), "{reason}");
+    }
+}
+
+#[test]
 fn sentinel_lines_may_come_in_any_order() {
     let config = ok(
         "sentinel down-after-milliseconds m 1000\nSentinel Monitor m ::1 6379 2\nsentinel auth-pass m \"a b\"\n\

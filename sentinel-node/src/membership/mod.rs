@@ -17,6 +17,7 @@ mod allowlist;
 mod facts;
 mod handle;
 mod inputs;
+mod late;
 mod merging;
 mod proposing;
 mod task;

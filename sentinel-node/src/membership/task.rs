@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use actix::Recipient;
 use raft_store::{ExchangeError, Generation, LocalFacts, LogContents, RaftHandle};
+use sentinel_core::clients::stale_reads::StaleReads;
 use sentinel_core::commit::bootstrap::{bootstrapped, rebuilt};
 use sentinel_core::commit::{Command, Member, State};
 use sentinel_core::membership::{
@@ -26,7 +27,7 @@ use tokio::task::AbortHandle;
 use super::handle::MembersHandle;
 use super::inputs::{Inbox, Inputs, Notice};
 use super::proposing::propose_all;
-use super::{allowlist, facts, merging};
+use super::{allowlist, facts, late, merging};
 use crate::actors::messages::ToSupervisor;
 use crate::clock::SharedClock;
 use crate::deadlines::{MEMBERSHIP_VISIBLE, NO_MAJORITY, STEP};
@@ -61,6 +62,8 @@ pub struct MembersParts {
     pub facts: LocalFacts,
     /// The addresses in `bind`. Empty means all interfaces.
     pub bound: Vec<IpAddr>,
+    /// `sentinel stale-reads`.
+    pub stale_reads: StaleReads,
 }
 
 /// The membership task before it starts. Its queue must exist first, because its dependencies send to it.
@@ -280,6 +283,14 @@ impl Task {
         }
         self.check_address();
         self.step(Input::Measured(self.parts.view.measured.load_full()));
+        if self.parts.stale_reads == StaleReads::Known {
+            late::update(
+                &self.core,
+                &self.parts.view,
+                self.parts.own.has_sync,
+                self.parts.clock.mono(),
+            );
+        }
         if self.core.is_idle() {
             self.step(Input::HelloTick);
             let (now, snapshot) = (self.parts.clock.mono(), &self.parts.view.members);

@@ -1,5 +1,6 @@
 //! Opens connections to Redis servers and other sentinels, with the configured source address and TLS settings.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -8,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::FutureExt as _;
+use sentinel_proto::MasterName;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -18,13 +20,17 @@ use super::race::race;
 use super::stream::Stream;
 use crate::dns::Resolver;
 
-/// Source address and TLS of all outgoing connections. Cheap to clone.
+/// The local settings of outgoing connections: source address, TLS and logins. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Outgoing {
     source: Option<IpAddr>,
     tls: Option<Arc<ArcSwap<ClientConfig>>>,
     resolver: Resolver,
+    file_logins: Arc<BTreeMap<MasterName, Login>>,
 }
+
+/// `auth-user` and `auth-pass`.
+pub type Login = (Option<String>, Option<String>);
 
 impl fmt::Debug for Outgoing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -57,6 +63,7 @@ impl Outgoing {
             source,
             tls,
             resolver: Resolver::default(),
+            file_logins: Arc::default(),
         }
     }
 
@@ -64,6 +71,21 @@ impl Outgoing {
     #[must_use]
     pub fn with_resolver(self, resolver: Resolver) -> Self {
         Self { resolver, ..self }
+    }
+
+    /// Sets the logins in this sentinel's file.
+    #[must_use]
+    pub fn with_file_logins(self, logins: BTreeMap<MasterName, Login>) -> Self {
+        Self {
+            file_logins: Arc::new(logins),
+            ..self
+        }
+    }
+
+    /// The login that this sentinel's file has for a master's servers.
+    #[must_use]
+    pub fn file_login(&self, master: &MasterName) -> Option<&Login> {
+        self.file_logins.get(master)
     }
 
     /// The host name resolver.

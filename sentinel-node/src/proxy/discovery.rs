@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use sentinel_core::model::durability::Mode;
 use sentinel_core::proxy::route::Route;
 use sentinel_proto::resp::Frame;
@@ -89,17 +89,22 @@ async fn route(sentinel: &mut PipelinedConnection, master: &str) -> Result<Route
     if let Some(error) = reply.as_error() {
         bail!("{error}");
     }
+    // Such an address must never compete with a committed one.
+    ensure!(
+        field(&reply, "address-inferred").is_none(),
+        "it has no majority, and only infers the master from the servers"
+    );
     parse(&reply).context("its answer does not describe a master")
 }
 
-fn parse(reply: &Frame) -> Option<Route> {
+fn field<'a>(reply: &'a Frame, name: &str) -> Option<&'a str> {
     let (pairs, _) = reply.elements()?.as_chunks();
-    let field = |name: &str| {
-        pairs
-            .iter()
-            .find(|[key, _]| key.as_str() == Some(name))
-            .and_then(|[_, value]| value.as_str())
-    };
+    let [_, value] = pairs.iter().find(|[key, _]| key.as_str() == Some(name))?;
+    value.as_str()
+}
+
+fn parse(reply: &Frame) -> Option<Route> {
+    let field = |name| field(reply, name);
     Some(Route {
         address: HostPort::new(field("ip")?, field("port")?.parse().ok()?),
         config_epoch: field("config-epoch")?.parse().ok()?,

@@ -101,8 +101,19 @@ pub(super) async fn connect(
     })
 }
 
-/// A connection that bypasses the `redis` crate, with the `AUTH` error if the server is usable despite one.
-pub(super) type Connected = (PipelinedConnection, Option<String>);
+/// A connection that bypasses the `redis` crate.
+pub(super) type Connected = (PipelinedConnection, LoggedIn);
+
+/// How a server came to accept a connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum LoggedIn {
+    /// With the cluster's login, which may be none.
+    AsConfigured,
+    /// Without a password, after this `AUTH` error.
+    Anonymously(String),
+    /// With the login in this sentinel's file.
+    WithFallback,
+}
 
 /// Connects within `limit`, then authenticates and names the connection within `reply_timeout`. `purpose` ends the name.
 pub(super) async fn connect_pipelined(
@@ -135,20 +146,47 @@ async fn secure(settings: &LinkSettings, stream: TcpStream) -> Result<Stream, Fa
     secured.map_err(|error| (LinkFailure::Protocol, error.to_string()))
 }
 
-/// Authenticates and names the connection. [`HandshakeStep`] decides which errors are fatal.
+/// Logs in, with the fallback if the server rejects the cluster's login.
 async fn handshake(
     settings: &LinkSettings,
     purpose: &str,
     mut connection: PipelinedConnection,
 ) -> Result<Connected, Failure> {
+    let first = log_in(
+        settings,
+        (&settings.user, &settings.password),
+        purpose,
+        &mut connection,
+    )
+    .await;
+    if let Some((user, password)) = settings.fallback.as_deref()
+        && matches!(first, Ok(Some(_)) | Err((LinkFailure::Auth, _)))
+        && log_in(settings, (user, password), purpose, &mut connection).await == Ok(None)
+    {
+        return Ok((connection, LoggedIn::WithFallback));
+    }
+    Ok((
+        connection,
+        first?.map_or(LoggedIn::AsConfigured, LoggedIn::Anonymously),
+    ))
+}
+
+/// Authenticates and names the connection, and returns the `AUTH` error if the server is usable despite one. [`HandshakeStep`]
+/// decides which errors are fatal.
+async fn log_in(
+    settings: &LinkSettings,
+    (user, password): (&Option<String>, &Option<String>),
+    purpose: &str,
+    connection: &mut PipelinedConnection,
+) -> Result<Option<String>, Failure> {
     let mut refused = None;
-    if let Some(password) = &settings.password {
+    if let Some(password) = password {
         let auth = settings.name("AUTH");
         let mut words = vec![auth];
-        words.extend(settings.user.as_deref());
+        words.extend(user.as_deref());
         words.push(password);
         let mut answer = connection.ask(&words).await?;
-        if settings.user.is_some() && has_no_users(answer.as_error().unwrap_or_default()) {
+        if user.is_some() && has_no_users(answer.as_error().unwrap_or_default()) {
             answer = connection.ask(&[auth, password]).await?;
         }
         refused = reply::frame_error(&answer).map(without_arguments);
@@ -171,12 +209,12 @@ async fn handshake(
         .ask(&[settings.name("CLIENT"), "SETNAME", &name])
         .await?;
     let Some(error) = reply::frame_error(&answer) else {
-        return Ok((connection, refused));
+        return Ok(refused);
     };
     match HandshakeStep::Name.failure(error.split(' ').next(), &error) {
         Some(LinkFailure::Auth) => Err((LinkFailure::Auth, refused.unwrap_or(error))),
         Some(failure) => Err((failure, error)),
-        None => Ok((connection, refused)),
+        None => Ok(refused),
     }
 }
 

@@ -49,7 +49,7 @@ impl HelloLink {
                 }));
             };
             loop {
-                let error = listen(&own_settings, on_hello, &mut failing).await;
+                let error = listen(&own_settings, &sink, on_hello, &mut failing).await;
                 let is_refused = error.starts_with("NOPERM");
                 // Report only the first of consecutive failures.
                 if !std::mem::replace(&mut failing, true) {
@@ -83,15 +83,35 @@ impl Drop for HelloLink {
     }
 }
 
+/// Publishes a hello on a server that has no monitor. A failure is ignored, because hellos are repeated.
+pub async fn publish_once(settings: LinkSettings, payload: Arc<str>) {
+    let publish = async {
+        let (mut connection, _) = connect_pipelined(&settings, "cmd", settings.reply_timeout).await?;
+        connection
+            .ask(&[settings.name("PUBLISH"), HELLO_CHANNEL, &payload])
+            .await
+    };
+    let _ = tokio::time::timeout(crate::deadlines::STEP, publish).await;
+}
+
 /// Called with the reason when the connection fails, and not again until it has worked.
 pub type OnFailure = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Runs until the connection ends, and returns the reason.
-async fn listen(settings: &LinkSettings, on_hello: impl Fn(String), failing: &mut bool) -> String {
+async fn listen(
+    settings: &LinkSettings,
+    sink: &HelloSink,
+    on_hello: impl Fn(String),
+    failing: &mut bool,
+) -> String {
     let mut connection = match connect_pipelined(settings, "pubsub", settings.reply_timeout).await {
         Ok((connection, _)) => connection,
         Err((_, why)) => return why,
     };
+    // After a move of all hosts, this is the only connection that shows the new address.
+    if let Some(ip) = connection.local_ip() {
+        sink(HelloEvent::LocalIp(ip));
+    }
     connection.queue(&[settings.name("SUBSCRIBE"), HELLO_CHANNEL]);
     let mut ping_sent = false;
     loop {
@@ -172,6 +192,10 @@ mod tests {
                 server: address.clone(),
                 payload: text,
             };
+            assert_eq!(
+                heard.recv().await,
+                Some(HelloEvent::LocalIp([127, 0, 0, 1].into()))
+            );
             assert_eq!(heard.recv().await, Some(HelloEvent::Received(expected)));
         }
         assert!(failures.recv().await.is_some());

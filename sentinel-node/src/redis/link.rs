@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use futures::future::BoxFuture;
-use sentinel_core::commit::GroupOptions;
+use sentinel_core::commit::{Group, GroupOptions};
 use sentinel_core::observe::monitor::MonitorInput;
 use sentinel_core::operation::{Operation, OperationResult};
 use sentinel_proto::{HostPort, SentinelId};
@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::command::CommandTask;
 use super::hello::{HelloPort, Reception, SharedReception};
 use super::probe::Probe;
-use crate::net::outgoing::Outgoing;
+use crate::net::outgoing::{Login, Outgoing};
 
 /// The maximum number of queued operations.
 const QUEUE: usize = 64;
@@ -29,6 +29,8 @@ pub struct LinkSettings {
     pub user: Option<String>,
     /// `auth-pass`.
     pub password: Option<String>,
+    /// The login in this sentinel's file, if it is another one. It is tried where the server rejects the first.
+    pub fallback: Option<Box<Login>>,
     /// Upper-case command to the name used on this group's servers.
     pub renamed: BTreeMap<String, String>,
     /// First eight characters of `myid`, for connection names.
@@ -49,13 +51,27 @@ impl std::fmt::Debug for LinkSettings {
 }
 
 impl LinkSettings {
-    /// Settings of an instance of a group.
+    /// The settings for a server of a group, with this sentinel's own login as the fallback.
+    #[must_use]
+    pub fn of(group: &Group, address: HostPort, myid: &SentinelId, outgoing: &Outgoing) -> Self {
+        let settings = Self::new(address, &group.options, myid, outgoing);
+        let differs = |(user, password): &&Login| (user, password) != (&settings.user, &settings.password);
+        let fallback = outgoing
+            .file_login(&group.name)
+            .filter(differs)
+            .cloned()
+            .map(Box::new);
+        Self { fallback, ..settings }
+    }
+
+    /// The settings that these options give, without a fallback.
     #[must_use]
     pub fn new(address: HostPort, options: &GroupOptions, myid: &SentinelId, outgoing: &Outgoing) -> Self {
         Self {
             address,
             user: options.auth_user.clone(),
             password: options.auth_pass.clone(),
+            fallback: None,
             renamed: options.rename_commands.clone(),
             short_id: myid.short().to_owned(),
             outgoing: outgoing.clone(),

@@ -326,7 +326,7 @@ async fn follow_returns_a_receipt_unless_info_is_denied() {
         &["MULTI"],
         &["INFO", "replication"],
         &["SLAVEOF", "10.0.0.9", "6379"],
-        &["CLIENT", "KILL", "TYPE", "normal"],
+        &["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"],
         &["CLIENT", "KILL", "TYPE", "pubsub"],
         &["CONFIG", "REWRITE"],
         &["EXEC"],

@@ -83,8 +83,7 @@ fn report_in<'a>(
 async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, operation: &Operation) -> Answer {
     // Under `durability sync` a role change is strict: every command must succeed, and `INFO` must show the new role.
     let strict_role = operation.sync_role_change();
-    let executed =
-        transaction::execute(channel, settings, operation.commands(), strict_role.is_some()).await?;
+    let executed = transaction::execute(channel, settings, operation).await?;
     let Executed { results, role } = match executed {
         Ok(executed) => executed,
         Err(error) => {

@@ -36,8 +36,8 @@ thread_local! {
     static READ: RefCell<[u8; READ_BYTES]> = const { RefCell::new([0; READ_BYTES]) };
 }
 
-/// The prefix of a push message on the hello channel.
-const HELLO_PREFIX: &[u8] = b">3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
+/// The prefix of a message on the hello channel, after its type. That is a push, but an array under RESP2 and on Kvrocks.
+const HELLO_PREFIX: &[u8] = b"3\r\n$7\r\nmessage\r\n$18\r\n__sentinel__:hello\r\n$";
 /// The maximum size of a length field, including its CRLF.
 const MAX_LENGTH_BYTES: usize = 12;
 
@@ -243,6 +243,9 @@ enum Prefix {
 
 impl Prefix {
     fn of(bytes: &[u8]) -> Self {
+        let [b'>' | b'*', bytes @ ..] = bytes else {
+            return Self::Other;
+        };
         let Some(rest) = bytes.strip_prefix(HELLO_PREFIX) else {
             return if HELLO_PREFIX.starts_with(bytes) {
                 Self::Incomplete
@@ -263,7 +266,7 @@ impl Prefix {
             .and_then(|digits| std::str::from_utf8(digits).ok()?.parse().ok());
         match length {
             Some(length) => Self::Hello {
-                header: HELLO_PREFIX.len().saturating_add(end).saturating_add(1),
+                header: HELLO_PREFIX.len().saturating_add(end).saturating_add(2),
                 length,
             },
             None => Self::Other,

@@ -277,9 +277,9 @@ impl Probe {
         result: Result<Connected, Failure>,
     ) -> MonitorInput {
         match result {
-            Ok((connection, refused)) => {
+            Ok((connection, logged_in)) => {
                 self.close();
-                if let Some(warning) = self.warnings.on_login(refused) {
+                if let Some(warning) = self.warnings.on_login(logged_in) {
                     tracing::warn!("{} {warning}", settings.address);
                 }
                 if let Some(ip) = connection.local_ip() {

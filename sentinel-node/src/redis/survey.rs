@@ -9,7 +9,7 @@ use sentinel_core::time::WallTime;
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::resp::Frame;
 
-use super::connect::connect_pipelined;
+use super::connect::{LoggedIn, connect_pipelined};
 use super::link::LinkSettings;
 use super::pipeline::{Failure, PipelinedConnection};
 use super::reply::frame_error;
@@ -55,8 +55,12 @@ const OPTIONS: &[&str] = &[
 pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
-        let (mut connection, _) = connect_pipelined(settings, "check", CONNECT).await?;
-        run_checks(settings, &mut connection, wall).await
+        let (mut connection, logged_in) = connect_pipelined(settings, "check", CONNECT).await?;
+        let surveyed = run_checks(settings, &mut connection, wall).await?;
+        Ok(Surveyed {
+            uses_file_login: logged_in == LoggedIn::WithFallback,
+            ..surveyed
+        })
     };
     let (failure, text) = match tokio::time::timeout(TASK, asked).await {
         Ok(Ok(surveyed)) => return surveyed,

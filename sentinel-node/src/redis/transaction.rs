@@ -1,7 +1,7 @@
 //! Sends an operation's commands between `MULTI` and `EXEC`, and checks every reply.
 
 use redis::{Pipeline, RedisError, Value};
-use sentinel_core::operation::RedisCommand;
+use sentinel_core::operation::{Operation, RedisCommand};
 
 use super::channel::{Channel, send};
 use super::link::LinkSettings;
@@ -16,13 +16,13 @@ pub(super) struct Executed<'a> {
 
 /// Runs the transaction, or returns the server's reason for refusing it.
 ///
-/// A refused command aborts a transaction. The others are then sent again, unless that command is required or `is_strict` is set.
+/// A refused command aborts a transaction. The others are then sent again, unless that command is required or the change is strict.
 pub(super) async fn execute<'a>(
     channel: &mut Channel,
     settings: &LinkSettings,
-    mut commands: Vec<RedisCommand<'a>>,
-    is_strict: bool,
+    operation: &'a Operation,
 ) -> Result<Result<Executed<'a>, String>, RedisError> {
+    let (mut commands, is_strict) = (operation.commands(), operation.sync_role_change().is_some());
     let is_required = |command: &RedisCommand<'_>| is_strict || command.is_required();
     let required_error = |commands: &[RedisCommand<'_>], replies: &[Value]| {
         let mut required = commands
@@ -32,7 +32,10 @@ pub(super) async fn execute<'a>(
         required.find_map(|(_, reply)| error_text(reply))
     };
     loop {
-        let mut replies = send_once(channel, settings, &commands).await?;
+        let mut replies = match operation.omits_multi() {
+            true => send_without_multi(channel, settings, &commands).await?,
+            false => send_once(channel, settings, &commands).await?,
+        };
         let (role, exec) = (replies.pop(), replies.pop());
         if let Some(Value::Array(results)) = exec {
             let error = required_error(&commands, &results);
@@ -61,23 +64,31 @@ pub(super) async fn execute<'a>(
 
 /// Returns the replies to `MULTI`, each command, `EXEC` and `ROLE`.
 ///
-/// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The commands are then sent bare, and their replies are returned
-/// in the same shape. A transaction that ends in `FAILOVER` is not sent again, and fails.
+/// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The commands are then sent bare, unless they end in `FAILOVER`.
 async fn send_once(
     channel: &mut Channel,
     settings: &LinkSettings,
     commands: &[RedisCommand<'_>],
 ) -> Result<Vec<Value>, RedisError> {
-    use RedisCommand::{Failover, KillClients, ReplicaOf, Role};
     let mut pipe = redis::pipe();
     pipe.cmd(settings.name("MULTI"));
     append(&mut pipe, settings, commands);
     pipe.cmd(settings.name("EXEC")).cmd(settings.name("ROLE"));
     let replies = send(channel, &pipe).await?;
     let is_full = first_error_text(&replies).is_some_and(|error| error.starts_with("OOM"));
-    if !is_full || matches!(commands.last(), Some(Failover(..))) {
+    if !is_full || matches!(commands.last(), Some(RedisCommand::Failover(..))) {
         return Ok(replies);
     }
+    send_without_multi(channel, settings, commands).await
+}
+
+/// Returns the replies in the same shape as [`send_once`].
+async fn send_without_multi(
+    channel: &mut Channel,
+    settings: &LinkSettings,
+    commands: &[RedisCommand<'_>],
+) -> Result<Vec<Value>, RedisError> {
+    use RedisCommand::{KillClients, ReplicaOf, Role};
     let mut results = Vec::new();
     for batch in commands.split_inclusive(|command| matches!(command, ReplicaOf(_))) {
         // Without a transaction, blocked clients would get `-UNBLOCKED` before they are closed.

@@ -5,12 +5,14 @@
 
 use sentinel_core::observe::monitor::{LinkFailure, PingAnswer};
 
+use super::connect::LoggedIn;
+
 /// The last warning about a server, kept to suppress repeats until the problem is resolved.
 #[derive(Debug, Default)]
 pub(super) struct Warnings {
     last: Option<Box<str>>,
-    /// The last `AUTH` error of a server that is usable despite it.
-    last_auth_error: Option<Box<str>>,
+    /// The last warning about the login to a server that is usable despite it.
+    last_login: Option<Box<str>>,
 }
 
 impl Warnings {
@@ -40,16 +42,20 @@ impl Warnings {
         self.if_changed(format!("refuses this sentinel: {text}{remedy}"))
     }
 
-    /// Returns the warning for a connection that works despite the `AUTH` error `refused`, unless it is a repeat.
-    pub(super) fn on_login(&mut self, refused: Option<String>) -> Option<String> {
-        let is_change = self.last_auth_error.as_deref() != refused.as_deref();
-        self.last_auth_error = refused.map(Into::into);
-        let text = self.last_auth_error.as_deref().filter(|_| is_change)?;
-        let first = text.split(". ").next().unwrap_or_default();
-        Some(format!(
-            "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
-            first.trim_end_matches('.')
-        ))
+    /// Returns the warning for a connection that works without the cluster's login, unless it is a repeat.
+    pub(super) fn on_login(&mut self, logged_in: LoggedIn) -> Option<String> {
+        let warning = match logged_in {
+            LoggedIn::AsConfigured => None,
+            LoggedIn::Anonymously(error) => Some(format!(
+                "does not accept 'sentinel auth-pass', and is monitored without a password: {}",
+                error.split(". ").next().unwrap_or_default().trim_end_matches('.')
+            )),
+            LoggedIn::WithFallback => Some(
+                "rejects the cluster's auth-user or auth-pass, and is monitored with those in this sentinel's file".to_owned(),
+            ),
+        };
+        let last = std::mem::replace(&mut self.last_login, warning.as_deref().map(Into::into));
+        warning.filter(|warning| last.as_deref() != Some(warning))
     }
 
     /// Returns the warning for a PING reply, unless it is a repeat. Transient errors such as BUSY and LOADING are ignored.
@@ -106,7 +112,9 @@ mod tests {
     #[test]
     fn rejected_credentials_are_reported_once_until_accepted() {
         let mut warnings = Warnings::default();
-        let refused = || Some("ERR AUTH <password> called without any password. Are you sure?".to_owned());
+        let refused = || {
+            LoggedIn::Anonymously("ERR AUTH <password> called without any password. Are you sure?".to_owned())
+        };
         let warning = warnings.on_login(refused());
         assert_eq!(
             warning.as_deref(),
@@ -116,7 +124,7 @@ mod tests {
         );
         assert_eq!(warnings.on_ping(&Ok("PONG".into())), None);
         assert_eq!(warnings.on_login(refused()), None);
-        assert_eq!(warnings.on_login(None), None);
+        assert_eq!(warnings.on_login(LoggedIn::AsConfigured), None);
         assert!(warnings.on_login(refused()).is_some());
     }
 

@@ -247,7 +247,9 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
         requested.target = requested
             .target
             .map(|target| canonical_if_known(&view, &requested.master, target));
+        let can_run = !requested.coordinated || view.supports_hand_over(&requested.master);
         let checked = request::check(&view.state.load(), &requested.master);
+        let checked = checked.and(can_run.then_some(()).ok_or(NoChoice::NoHandOver));
         let asked = checked.map(|()| quorum_actor.send(AskFailover(requested.clone())));
         async move {
             let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;
@@ -287,7 +289,7 @@ pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock)
     Arc::new(move |group| {
         let each = group.servers().map(|address| {
             let (settings, clock) = (
-                LinkSettings::new(address.clone(), &group.options, &myid, &outgoing),
+                LinkSettings::of(&group, address.clone(), &myid, &outgoing),
                 Arc::clone(&clock),
             );
             async move { survey(&settings, || clock.wall()).await }

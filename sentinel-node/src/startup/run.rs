@@ -24,6 +24,7 @@ use super::listeners::{Listeners, PidFile};
 use super::ports;
 use crate::actors::peers::PeerBridge;
 use crate::changes::credentials::CredentialStore;
+use crate::changes::file_records;
 use crate::changes::majority::MajorityCheck;
 use crate::changes::proposals::{MembersPort, Proposals, propose_port};
 use crate::changes::rewriter::{Requests, Rewriter};
@@ -94,7 +95,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let base = unjoined_settings(&config, clock.wall());
     let local = local_facts(&config, &dir, &base).await?;
     let (applied_in, applied) = mpsc::channel(APPLIED_QUEUE);
-    let (raft, recovered) = open_log(dir, &peers, applied_in, base).await?;
+    let (raft, recovered) = open_log(&config, dir, &peers, applied_in, base).await?;
     view.state.store(Arc::clone(&recovered));
 
     let majority = MajorityCheck::new(raft.clone());
@@ -192,18 +193,22 @@ fn members_parts(
         supervisor: actors.supervisor.clone(),
         facts: facts.clone(),
         bound: bound_ips(config),
+        stale_reads: config.sentinel.stale_reads,
     }
 }
 
 /// Also returns the state at startup. `base` is the state built from the file, for a node that has not joined a cluster.
 async fn open_log(
+    config: &Config,
     dir: DataDir,
     peers: &Peers,
     applied: mpsc::Sender<Applied>,
     base: State,
 ) -> anyhow::Result<(RaftHandle, Arc<State>)> {
     let transport = Arc::new(peers.transport());
-    let opened = RaftHandle::open(dir, RaftSettings::default(), transport, applied, base).await;
+    let mut settings = RaftSettings::default();
+    settings.lease_ms = config.sentinel.election_timeout_ms.unwrap_or(settings.lease_ms);
+    let opened = RaftHandle::open(dir, settings, transport, applied, base).await;
     opened.map_err(anyhow::Error::from)
 }
 
@@ -331,7 +336,17 @@ fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> any
     if let Some(tls) = tls {
         tls.watch(stop).context("cannot watch for SIGHUP")?;
     }
-    Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)))
+    let logins = config
+        .masters
+        .iter()
+        .filter(|master| master.options.auth_pass.is_some())
+        .map(|master| {
+            (
+                master.name.clone(),
+                (master.options.auth_user.clone(), master.options.auth_pass.clone()),
+            )
+        });
+    Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)).with_file_logins(logins.collect()))
 }
 
 pub(super) fn peer_secret(config: &Config) -> PeerSecret {
@@ -464,7 +479,19 @@ async fn import_config(
         at: clock.wall(),
     };
     let via = (&myid, &outgoing);
-    let withheld = seeding::run(&source.config, &source.facts, &raft, via, &clock, by).await;
+    let file = Arc::new(file_records::lines_of(&source.config.masters));
+    if requests.is_none() {
+        source.view.file_lines.store(Arc::clone(&file));
+    }
+    let seeded = seeding::run(
+        &source.config,
+        &source.facts,
+        &raft,
+        (&source.view, &outgoing),
+        &clock,
+        by,
+    )
+    .await;
     source
         .view
         .is_config_pending
@@ -475,7 +502,8 @@ async fn import_config(
     tokio::join!(
         rewriting,
         logins,
-        seeding::apply_withheld(withheld, facts, &raft, via, by)
+        seeding::apply_withheld(seeded.withheld, facts, &raft, via, by),
+        file_records::run(file, seeded.operator, &raft, via, by)
     );
 }
 

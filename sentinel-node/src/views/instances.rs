@@ -218,9 +218,30 @@ impl<'a> Reader<'a> {
         paths.path(kind, &group.name, &self.state)
     }
 
+    /// The observations about a group's master. There are none for a late address.
+    pub(crate) fn master_observations(&self, group: &Group) -> Option<Arc<GroupView>> {
+        let is_stored = self
+            .state
+            .groups
+            .get(&group.name)
+            .is_none_or(|stored| stored.address == group.address);
+        self.group_view(group).filter(|_| is_stored)
+    }
+
+    /// The master as clients are shown it.
+    pub(crate) fn shown_master(&self, group: &Group) -> MasterDescription {
+        match self.view.late_address(group) {
+            Some(late) => MasterDescription {
+                is_inferred: late.is_inferred,
+                ..self.master(&late.shown(group))
+            },
+            None => self.master(group),
+        }
+    }
+
     pub(crate) fn master(&self, group: &Group) -> MasterDescription {
         let view = self.instance(group, &group.address);
-        let observations = self.group_view(group).unwrap_or_default();
+        let observations = self.master_observations(group).unwrap_or_default();
         let mut summary = self.summary(
             InstanceKind::Master,
             group.name.to_string(),
@@ -245,6 +266,7 @@ impl<'a> Reader<'a> {
             role_reported_ms,
             config_epoch: group.config_epoch,
             durability: group.mode().field(),
+            is_inferred: false,
             num_replicas: group.replicas.len(),
             num_other_sentinels: self.other_sentinels(group),
             odown_quorum: group.options.odown_quorum,

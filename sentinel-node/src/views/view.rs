@@ -3,22 +3,27 @@
 //! | Snapshot | Writer | Source |
 //! |---|---|---|
 //! | [`NodeView::state`] | gateway, the actor that receives applied Raft entries | applied log |
+//! | [`NodeView::found_addresses`] | membership task | peers and probes, while there is no majority |
+//! | [`NodeView::late_addresses`] | gateway | the found addresses, once their events are due |
 //! | [`NodeView::instances`] | supervisor (the map), each monitor (its entry) | probes |
 //! | [`NodeView::groups`], `NodeView::opinions_confirmed` | quorum actor | opinions, ODOWN, failovers that this node leads |
 //! | [`NodeView::peers`] | peers | connections to the other sentinels |
 //! | [`NodeView::members`] | membership task | the membership core, a few times a second |
 //! | [`NodeView::unjoined_peers`] | membership task | connections to sentinels that are not members yet |
 //! | [`NodeView::scripts`] | the script queue | scripts waiting and running |
-//! | [`NodeView::script_paths`] | startup | the configuration file |
+//! | [`NodeView::script_paths`], [`NodeView::file_lines`], [`NodeView::edited_addresses`] | startup | the configuration file |
 //! | `NodeView::resolver` | DNS task | lookups |
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
+use sentinel_core::clients::late_address::LateAddress;
 use sentinel_core::clients::scripts::ScriptJob;
-use sentinel_core::commit::State;
+use sentinel_core::commit::files::FileLines;
+use sentinel_core::commit::{Group, State};
 use sentinel_core::decide::groups::Reconf;
 use sentinel_core::decide::groups::{Executing, Timeline};
 use sentinel_core::membership::ClusterSnapshot;
@@ -41,6 +46,9 @@ pub type InstanceKey = (MasterName, HostPort);
 /// For each master, the `myid` and address of connected sentinels that are not members yet.
 pub type UnjoinedPeers = BTreeMap<MasterName, Vec<(SentinelId, HostPort)>>;
 
+/// The masters' addresses that this sentinel's log does not have yet.
+pub type LateAddresses = BTreeMap<MasterName, LateAddress>;
+
 /// All snapshots of this process. One exists; it is shared by `Arc`.
 #[derive(Debug)]
 pub struct NodeView {
@@ -50,6 +58,14 @@ pub struct NodeView {
     pub myid: SentinelId,
     /// Applied state.
     pub state: ArcSwap<State>,
+    /// The newer addresses that peers or servers show, while there is no majority.
+    pub found_addresses: watch::Sender<LateAddresses>,
+    /// The addresses that clients get instead of those in [`Self::state`].
+    pub late_addresses: ArcSwap<LateAddresses>,
+    /// The option lines of this sentinel's file. Empty if the file is rewritten, because it then follows the log.
+    pub file_lines: ArcSwap<FileLines>,
+    /// The masters' addresses that were edited in the file, until a majority has applied or refused them.
+    pub edited_addresses: ArcSwap<BTreeMap<MasterName, HostPort>>,
     /// Instances, as their monitors see them.
     pub instances: ArcSwap<BTreeMap<InstanceKey, Arc<ArcSwap<InstanceView>>>>,
     /// Observations per group. The map is swapped when masters are added or removed, and an entry when its group changes.
@@ -138,6 +154,36 @@ impl NodeView {
                 .is_some_and(|view| view.load().unrelated.contains(server))
     }
 
+    /// The address that replaces a group's stored one in answers to clients.
+    #[must_use]
+    pub fn late_address(&self, group: &Group) -> Option<LateAddress> {
+        self.late_addresses
+            .load()
+            .get(&group.name)
+            .filter(|late| late.is_ahead_of(group))
+            .cloned()
+    }
+
+    /// A group as clients are shown it.
+    #[must_use]
+    pub fn shown<'a>(&self, group: &'a Group) -> Cow<'a, Group> {
+        self.late_address(group)
+            .map_or(Cow::Borrowed(group), |late| Cow::Owned(late.shown(group)))
+    }
+
+    /// Whether a master supports `FAILOVER` (Redis 6.2 and later), judging by the failover state in its `INFO`.
+    #[must_use]
+    pub fn supports_hand_over(&self, name: &MasterName) -> bool {
+        let master = self
+            .state
+            .load()
+            .groups
+            .get(name)
+            .and_then(|group| self.instance(name, &group.address));
+        let info = master.and_then(|master| master.info_text.clone());
+        info.is_some_and(|text| text.report().failover_state.is_some())
+    }
+
     /// Whether a member's disk has stalled.
     #[must_use]
     pub fn is_stalled(&self, node: NodeId) -> bool {
@@ -154,6 +200,10 @@ impl NodeView {
             published_index: watch::Sender::new(state.last_applied),
             myid,
             state: ArcSwap::new(state),
+            found_addresses: watch::Sender::default(),
+            late_addresses: ArcSwap::default(),
+            file_lines: ArcSwap::default(),
+            edited_addresses: ArcSwap::default(),
             instances: ArcSwap::default(),
             groups: ArcSwap::default(),
             opinions_confirmed: ArcSwap::default(),

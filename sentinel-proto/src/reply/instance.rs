@@ -155,6 +155,8 @@ pub struct MasterDescription {
     pub client_reconfig_script: Option<String>,
     /// `durability`, unless it is `async`.
     pub durability: Option<&'static str>,
+    /// The address is not committed: a sentinel without a majority has inferred it from the servers' roles.
+    pub is_inferred: bool,
 }
 
 /// One element of `SENTINEL REPLICAS`.
@@ -265,6 +267,7 @@ impl From<&MasterDescription> for Frame {
         fields.optional("notification-script", master.notification_script.as_deref());
         fields.optional("client-reconfig-script", master.client_reconfig_script.as_deref());
         fields.optional("durability", master.durability);
+        fields.optional("address-inferred", master.is_inferred.then_some("yes"));
         Self::Map(fields.0)
     }
 }

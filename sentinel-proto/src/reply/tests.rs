@@ -53,6 +53,7 @@ fn master() -> MasterDescription {
         notification_script: None,
         client_reconfig_script: None,
         durability: None,
+        is_inferred: false,
     }
 }
 

@@ -100,6 +100,7 @@ impl DataCoverage {
             Operation::ReadReplication => "order: read replication",
             Operation::ReadAll => "order: read all",
             Operation::HandOver { .. } => "order: hand over",
+            Operation::CloseClients => "order: close clients",
             Operation::AbortHandOver => "order: call off",
             Operation::Release { .. } => "order: release",
             Operation::Promote { .. } => "order: promote",

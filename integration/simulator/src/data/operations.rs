@@ -185,7 +185,7 @@ impl Servers {
         let class = match command {
             KillClients | KillSubscribers | KillReplicas => return denied.kill.then_some("NOPERM"),
             RewriteConfig => return denied.config.then_some("NOPERM"),
-            AbortFailover => return None,
+            AbortFailover | PauseAll(_) => return None,
             ReplicaOf(_) => CommandClass::ReplicaOf,
             Failover(..) => CommandClass::Failover,
             Info | InfoReplication => CommandClass::Info,
@@ -225,6 +225,8 @@ impl Servers {
             Unpause => self.resume_writes(server),
             RewriteConfig => self.rewrite_config(server),
             KillScript => process.busy_until = now,
+            // The model's replicas keep their connections to a master that steps down, so they need no time to catch up.
+            PauseAll(_) => {}
             // The caller reads reports and closes clients.
             Info | InfoReplication | Role | KillClients | KillSubscribers => {}
         }

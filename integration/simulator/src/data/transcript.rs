@@ -166,6 +166,7 @@ fn command(operation: &Operation) -> Option<String> {
         Operation::HandOver { to, ms } => format!("FAILOVER TO {} {} TIMEOUT {ms}", to.host, to.port),
         Operation::AbortHandOver => "FAILOVER ABORT".to_owned(),
         Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
+        Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
         Operation::KillScript => "SCRIPT KILL".to_owned(),
         _ => return None,
     })

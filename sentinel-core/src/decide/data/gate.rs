@@ -29,7 +29,10 @@ pub(crate) enum RoleChange<'a> {
     /// Under `durability sync`: promotes the parked (fenced) process that reported this position.
     PromoteParked(&'a Receipt),
     TakeBack,
-    StepDown,
+    StepDown {
+        /// It has accepted `CLIENT PAUSE WRITE`.
+        is_paused: bool,
+    },
     StepUp,
     Park,
     Unpark,
@@ -86,8 +89,9 @@ pub(crate) fn build_operation(
             master,
             recheck: unchanged(),
         },
-        RoleChange::StepDown => Operation::StepDown {
+        RoleChange::StepDown { is_paused } => Operation::StepDown {
             parking,
+            is_paused,
             recheck: same_process(),
         },
         RoleChange::StepUp => Operation::StepUp {

@@ -13,6 +13,7 @@ fn replica(port: u16) -> InstanceFacts {
     facts.connected = true;
     facts.run_id = format!("{port}").into();
     facts.report = Some(Report {
+        written_after: crate::time::MonoTime::default(),
         role: ReportedRole::Replica,
         role_since: MonoTime(0),
         follows: Some(at(6379)),

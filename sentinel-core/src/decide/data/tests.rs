@@ -91,6 +91,7 @@ impl World {
             offset: snapshot.offset.unwrap(),
             offset_at: now,
             received_after: None,
+            written_after: MonoTime(0),
             at: now,
         };
         self.instances.insert(Arc::new(InstanceFacts {
@@ -374,7 +375,7 @@ fn an_unrelated_server_gets_no_role_change_even_after_its_restart() {
             },
             RoleChange::Follow { resume_writes: true },
             RoleChange::TakeBack,
-            RoleChange::StepDown,
+            RoleChange::StepDown { is_paused: true },
             RoleChange::StepUp,
             RoleChange::Park,
             RoleChange::Unpark,

@@ -59,6 +59,14 @@ pub(crate) fn is_own_error(class: EvidenceClass) -> bool {
     matches!(class, EvidenceClass::PersistFail | EvidenceClass::ErrorReply)
 }
 
+/// Whether a master accepts connections and answers nothing, as under `CLIENT PAUSE`. Its `PING`s to the replicas then prove nothing.
+///
+/// A master that is out of reach is `Hung` too, but only until the next attempt to connect has timed out.
+pub(crate) fn ignores_clients(master: &InstanceFacts, now: MonoTime) -> bool {
+    let timed_out_ms = crate::deadlines::LONGEST_CONNECT_MS + crate::deadlines::ANSWERING_MS / 2;
+    master.class == EvidenceClass::Hung && now.ms_since(master.class_since) > timed_out_ms
+}
+
 /// Finds a replica that certainly received data after the master stopped replying to this node. The proof is a higher offset, or
 /// the reported age of its last IO. Redis rounds that age down, so `n` seconds means less than `n + 1`.
 ///

@@ -20,7 +20,7 @@ use crate::decide::data::protection::promoted_by_redis_sentinel;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::selection::{Criteria, Selection, select, should_restore_master};
 use crate::decide::data::witness::{
-    evidence_since, find_witness, is_own_error, is_receiving, linked_replica,
+    evidence_since, find_witness, ignores_clients, is_own_error, is_receiving, linked_replica,
 };
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupsCore;
@@ -173,11 +173,20 @@ pub(crate) fn receiving_replica<'a>(
     observations: &'a GroupObservations,
     now: MonoTime,
 ) -> Option<&'a HostPort> {
-    let silent = observations.instances.get(&group.address)?.silent_since?;
-    let silent = evidence_since(silent, group.options.down_after_ms, now);
+    let master = observations.instances.get(&group.address)?;
+    let silent = evidence_since(master.silent_since?, group.options.down_after_ms, now);
     let recent = MonoTime(now.0.saturating_sub(RECENT_REPORT_MS));
+    let mut replicas = observations.replicas(group);
+    if ignores_clients(master, now) {
+        replicas.retain(|replica| {
+            replica
+                .report
+                .as_ref()
+                .is_some_and(|report| report.written_after > silent)
+        });
+    }
     let wanted = witnesses_apply(group, observations, now);
-    wanted.then(|| find_witness(&observations.replicas(group), &group.address, silent, recent))?
+    wanted.then(|| find_witness(&replicas, &group.address, silent, recent))?
 }
 
 /// Whether any sentinel still gets replies from the master.

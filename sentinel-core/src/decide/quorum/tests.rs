@@ -67,6 +67,7 @@ impl World {
             link: ReplicationLink::Down,
             link_down_ms: Some(0),
             received_after: None,
+            written_after: MonoTime(0),
             last_io_s: None,
             last_io_at: self.now,
             offset: 5,

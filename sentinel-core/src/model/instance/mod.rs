@@ -52,8 +52,15 @@ pub struct Report {
     /// Replica: a time after which it certainly received data. A report was requested at this time, and a later report showed
     /// either that the link had come up, or a higher offset with the link up in both.
     pub received_after: Option<MonoTime>,
+    /// Like `received_after`, for data other than the master's periodic `PING`; 0 if there was none.
+    pub written_after: MonoTime,
     /// When role and link were last reported.
     pub at: MonoTime,
+}
+
+/// Whether a replica's offset has grown by anything but one or two of the master's `PING`s, which have 14 bytes each.
+pub(crate) fn has_writes(before: u64, offset: u64) -> bool {
+    !matches!(offset.saturating_sub(before), 0 | 14 | 28)
 }
 
 /// The fields that a probe updates on an otherwise unchanged server. They are sent separately, because copying and comparing all
@@ -65,6 +72,7 @@ pub struct Progress {
     offset: u64,
     offset_at: MonoTime,
     received_after: Option<MonoTime>,
+    written_after: MonoTime,
     reported_at: MonoTime,
 }
 
@@ -85,6 +93,9 @@ impl Progress {
     pub(crate) fn reported(&mut self, offset: u64, asked: Option<MonoTime>, now: MonoTime) {
         if offset > self.offset {
             self.received_after = asked.or(self.received_after);
+        }
+        if has_writes(self.offset, offset) {
+            self.written_after = asked.unwrap_or(self.written_after);
         }
         (self.offset, self.offset_at, self.reported_at) = (offset, now, now);
     }
@@ -247,6 +258,7 @@ impl InstanceFacts {
             offset: report.map_or(0, |r| r.offset),
             offset_at: report.map(|r| r.offset_at).unwrap_or_default(),
             received_after: report.and_then(|r| r.received_after),
+            written_after: report.map(|r| r.written_after).unwrap_or_default(),
             reported_at: report.map(|r| r.at).unwrap_or_default(),
         }
     }
@@ -257,6 +269,7 @@ impl InstanceFacts {
         if let Some(report) = &mut self.report {
             (report.offset, report.offset_at) = (progress.offset, progress.offset_at);
             (report.received_after, report.at) = (progress.received_after, progress.reported_at);
+            report.written_after = progress.written_after;
         }
     }
 

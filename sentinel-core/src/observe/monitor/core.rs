@@ -65,10 +65,17 @@ impl MonitorCore {
             .may_change_facts(&self.server, &input)
             .then(|| self.facts().clone());
         let (evidence, progress) = (self.facts().evidence(), self.facts().progress());
-        if let Some(lost_ms) = self.stalls.step_began(&self.server, is_timer, now) {
+        let lost_ms = self.stalls.step_began(&self.server, is_timer, now);
+        // Only a reply ends SDOWN.
+        if let Some(lost_ms) = lost_ms.filter(|_| self.facts().sdown_since.is_none()) {
             self.silence.discount(&mut self.server.facts, lost_ms, now);
         }
+        let refused_count = self.facts().refused_count;
         self.take(input, before.is_some(), now, effects);
+        // A refusal that is read at the end of a stall may be from before it.
+        if lost_ms.is_none() && self.facts().refused_count > refused_count {
+            self.silence.restore_since_first_refusal(&mut self.server.facts);
+        }
         // Only the timer may conclude that a reply is late, because the caller reads the socket before it.
         let may_judge = is_timer || !self.is_answer_overdue(now);
         if may_judge {
@@ -297,8 +304,14 @@ impl MonitorCore {
     /// `None` in TILT, when SDOWN does not change.
     fn judgement(&self, now: MonoTime) -> Option<Judgement> {
         let Server { facts, assignment } = &self.server;
-        (!assignment.conditions.in_tilt)
-            .then(|| judge(facts, assignment, self.stalls.own_delay_ms(&self.server), now))
+        // No reply can be waiting in this process from a server that refuses connections.
+        let is_certain = facts.class == EvidenceClass::Refused || facts.sdown_since.is_some();
+        let own_delay_ms = if is_certain {
+            0
+        } else {
+            self.stalls.own_delay_ms(&self.server)
+        };
+        (!assignment.conditions.in_tilt).then(|| judge(facts, assignment, own_delay_ms, now))
     }
 
     fn silence_start(&self) -> Option<MonoTime> {

@@ -202,7 +202,7 @@ impl Link {
         self.unanswered.connecting(now);
         self.newest_generation = self.newest_generation.saturating_add(1);
         self.generation = self.newest_generation;
-        let usual_ms = overdue_ms.clamp(100, 2_000);
+        let usual_ms = overdue_ms.clamp(100, crate::deadlines::LONGEST_CONNECT_MS);
         let timeout_ms = self
             .crash
             .connecting(crash_limit(server), now)

@@ -12,7 +12,7 @@ use super::addresses::Addresses;
 use super::schedule::Schedule;
 use super::server::Server;
 use super::types::{MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
-use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
+use crate::model::instance::{ReplicationLink, Report, ServerSnapshot, has_writes};
 use crate::operation::{Operation, OperationResult};
 use crate::time::MonoTime;
 
@@ -38,17 +38,20 @@ impl MonitorInput {
     }
 }
 
+/// Stands for `None` in a field. An `Option` would double the field, and push each monitor into the allocator's next size class.
+const NEVER: MonoTime = MonoTime(u64::MAX);
+
 #[derive(Debug)]
 pub(super) struct Reports {
     pub(super) addresses: Addresses,
     /// The role last reported, or assigned since. In Redis Sentinel too, a switch creates a new instance.
     last_role: ReportedRole,
     /// When the last acceptably answered probe was sent.
-    answered_probe: Option<MonoTime>,
+    answered_probe: MonoTime,
     /// The server made its last report after this time, however much later it was read.
     report_asked: MonoTime,
     /// The last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
-    no_hand_over_after: Option<MonoTime>,
+    no_hand_over_after: MonoTime,
     /// `replica_announced` of the last full `INFO`.
     announced: bool,
 }
@@ -58,19 +61,19 @@ impl Reports {
         Self {
             addresses: Addresses::default(),
             last_role: role,
-            answered_probe: None,
+            answered_probe: NEVER,
             report_asked: now,
-            no_hand_over_after: None,
+            no_hand_over_after: NEVER,
             announced: true,
         }
     }
 
     pub(super) fn answered_probe(&self) -> Option<MonoTime> {
-        self.answered_probe
+        Some(self.answered_probe).filter(|at| *at != NEVER)
     }
 
     pub(super) fn no_hand_over_after(&self) -> Option<MonoTime> {
-        self.no_hand_over_after
+        Some(self.no_hand_over_after).filter(|at| *at != NEVER)
     }
 
     pub(super) fn announced(&self) -> bool {
@@ -78,7 +81,7 @@ impl Reports {
     }
 
     pub(super) fn set_answered_probe(&mut self, sent: Option<MonoTime>) {
-        self.answered_probe = sent;
+        self.answered_probe = sent.unwrap_or(NEVER);
     }
 
     pub(super) fn role_assigned(&mut self, role: ReportedRole) {
@@ -154,7 +157,7 @@ impl Reports {
 
     /// Dates a new report by the last answered probe, which was sent before the report was made. Returns the previous report's date.
     fn next_report(&mut self) -> MonoTime {
-        let asked = self.answered_probe.unwrap_or(self.report_asked);
+        let asked = self.answered_probe().unwrap_or(self.report_asked);
         std::mem::replace(&mut self.report_asked, asked)
     }
 
@@ -316,6 +319,10 @@ impl Reports {
             .or(same.filter(up))
             .map(|_| asked)
             .or_else(|| same.filter(streams).and_then(|r| r.received_after));
+        let written_after = match moved.zip(offset) {
+            Some((r, offset)) if has_writes(r.offset, offset) => asked,
+            _ => same.filter(streams).map(|r| r.written_after).unwrap_or_default(),
+        };
         let offset_at = match (offset, same) {
             (Some(_), _) => now,
             // An offset read while the link was up is not final, so it becomes stale when the link changes.
@@ -331,6 +338,7 @@ impl Reports {
                 .filter(|_| link != ReplicationLink::Up)
                 .map_or(Some(0), |r| r.link_down_ms),
             received_after,
+            written_after,
             last_io_s: before.and_then(|r| r.last_io_s),
             last_io_at: before.map_or(now, |r| r.last_io_at),
             offset: offset.unwrap_or_else(|| same.map_or(0, |r| r.offset)),
@@ -349,7 +357,11 @@ impl Reports {
         now: MonoTime,
     ) {
         let follows = server.facts.report.as_ref().and_then(|r| r.follows.clone());
-        self.no_hand_over_after = self.answered_probe.filter(|_| !info.is_handing_over());
+        self.no_hand_over_after = if info.is_handing_over() {
+            NEVER
+        } else {
+            self.answered_probe
+        };
         if full {
             self.announced = info.replica_announced.unwrap_or(true);
             server.facts.snapshot =

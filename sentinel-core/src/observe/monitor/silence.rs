@@ -16,6 +16,8 @@ pub(super) struct Silence {
     last_reply: MonoTime,
     /// When the server last showed that it exists without an acceptable reply: it refused our credentials, or closed the link.
     last_sign: MonoTime,
+    /// When the present run of refused connections began.
+    refused_since: MonoTime,
 }
 
 impl Silence {
@@ -25,6 +27,7 @@ impl Silence {
             local_fault_since: None,
             last_reply: now,
             last_sign: now,
+            refused_since: now,
         }
     }
 
@@ -87,6 +90,9 @@ impl Silence {
             _ => self.observe(facts, failure.class(), now),
         }
         if failure == LinkFailure::Refused {
+            if facts.refused_count == 0 {
+                self.refused_since = now;
+            }
             facts.refused_count = facts.refused_count.saturating_add(1);
         }
     }
@@ -102,6 +108,14 @@ impl Silence {
     /// An older link still works, so it does not matter that this host cannot make a new one.
     pub(super) fn ignore_local_fault(&mut self) {
         self.local_fault_since = None;
+    }
+
+    /// Another attempt was refused. This node's stalls since the first refusal count as the server's silence after all.
+    pub(super) fn restore_since_first_refusal(&mut self, facts: &mut InstanceFacts) {
+        let restore = |at: MonoTime| at.min(self.refused_since);
+        self.pending_since = self.pending_since.map(restore);
+        (facts.last_ok, facts.class_since) = (restore(facts.last_ok), restore(facts.class_since));
+        facts.silent_since = facts.silent_since.map(restore);
     }
 
     /// Takes `lost_ms` off the silence.

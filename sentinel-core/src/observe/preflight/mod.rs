@@ -7,6 +7,7 @@
 //! Invariants: a finding names its remedy, and never a password; a deployment without a fault has no finding.
 
 mod deployment;
+pub mod files;
 mod sentinels;
 mod servers;
 pub mod sync;
@@ -51,6 +52,8 @@ pub struct Surveyed {
     pub version: String,
     /// It was started with a configuration file, which `CONFIG REWRITE` needs.
     pub has_config_file: bool,
+    /// It rejected the cluster's login, and accepted the one in this sentinel's file.
+    pub uses_file_login: bool,
     /// An estimate of the writes that it receives, in bytes a second.
     pub received_per_s: u64,
     /// How far its clock is ahead of this node's; negative if it is behind.
@@ -87,10 +90,18 @@ impl Surveyed {
             missing_permissions: Vec::new(),
             version: String::new(),
             has_config_file: true,
+            uses_file_login: false,
             received_per_s: 0,
             clock_skew_ms: 0,
             report: Default::default(),
         }
+    }
+
+    /// Whether it is Kvrocks, or a Redis before 6.2. Neither has `CLIENT PAUSE WRITE` or `FAILOVER`.
+    fn is_limited(&self) -> bool {
+        let mut numbers = self.version.split('.').map(str::parse::<u32>);
+        let is_old = matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < (6, 2));
+        is_old || self.report.kvrocks_version.is_some()
     }
 
     fn has_config(&self, option: &str, value: &str) -> bool {
@@ -138,7 +149,15 @@ impl Finding {
 /// Whether a failover works in spite of a finding with this code.
 #[must_use]
 pub fn is_advice(code: &str) -> bool {
-    matches!(code, "not-looked-at" | "small-backlog" | "early-failover")
+    matches!(
+        code,
+        "not-looked-at"
+            | "small-backlog"
+            | "early-failover"
+            | "file-differs"
+            | "file-login"
+            | "limited-server"
+    )
 }
 
 /// Runs all checks on one group. The faults of a server in downtime are ignored.

@@ -46,7 +46,9 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         }
         Access::Open => {}
     }
-    let checks: [Check; 11] = [
+    let checks: [Check; 13] = [
+        is_limited,
+        rejects_the_clusters_login,
         exits_during_a_copy,
         has_skipped_checks,
         forgets_its_role,
@@ -59,9 +61,18 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
         has_clock_skew,
         has_less_memory,
     ];
+    // One finding covers the commands that a limited server lacks.
+    let is_lacking = |command: &str| {
+        server.is_limited()
+            && matches!(
+                command,
+                "CLIENT PAUSE" | "CLIENT UNPAUSE" | "CLIENT LIST" | "SCRIPT KILL"
+            )
+    };
     let refused = server
         .refused
         .iter()
+        .filter(|(command, _)| !is_lacking(command))
         .map(|(command, error)| refused(group, server, command, error));
     let checked = checks.iter().filter_map(|check| check(group, server, all));
     refused.chain(checked).collect()
@@ -112,6 +123,43 @@ fn refused(group: &Group, server: &Surveyed, command: &str, error: &str) -> Find
             group.name
         ),
     )
+}
+
+fn is_limited(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    server.is_limited().then(|| {
+        let (what, remedy) = match &server.report.kvrocks_version {
+            Some(version) => (
+                format!("it runs Kvrocks {version}, which cannot pause writes, and reports no run ID or replication ID"),
+                "nothing, if that is acceptable. Data rules 1 to 5 do not apply to it either",
+            ),
+            None => (
+                format!("it runs Redis {}, which is not supported, and cannot pause writes", server.version),
+                "upgrade it to Redis 6.2 or later",
+            ),
+        };
+        Finding::new(
+            "limited-server",
+            &server.address,
+            what,
+            "writes fail during a planned failover instead of waiting, and COORDINATED and durability sync are refused",
+            remedy,
+        )
+    })
+}
+
+fn rejects_the_clusters_login(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
+    server.uses_file_login.then(|| {
+        Finding::new(
+            "file-login",
+            &server.address,
+            "it rejects the cluster's auth-user or auth-pass, and accepts those in this sentinel's file",
+            "a sentinel whose file lacks them cannot monitor it",
+            format!(
+                "SENTINEL SET {} auth-pass <password>, and auth-user if it uses ACLs",
+                group.name
+            ),
+        )
+    })
 }
 
 /// Reports skipped checks, so that they are not mistaken for passed ones.

@@ -7,6 +7,7 @@ pub(super) mod loss;
 mod master;
 pub(super) mod need;
 pub(super) mod replicas;
+pub(super) mod stragglers;
 pub(super) mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,8 @@ pub(super) struct Repairs {
     data_held: BTreeMap<HostPort, replicas::HeldEvent>,
     /// The failover epoch and the bytes of a loss that the log does not have yet.
     unrecorded_loss: Option<(u64, u64)>,
+    /// The last master that this node demoted, while some sentinel may still name it.
+    demoted: Option<Box<stragglers::Demoted>>,
 }
 
 /// The attempts to reconfigure one server.
@@ -47,6 +50,7 @@ pub(super) struct Attempt {
     not_before: Option<MonoTime>,
     /// Its progress in the open plan.
     pub(super) stage: Option<Reconf>,
+    /// When it was told to replicate or, during a failover, last seen copying the master.
     pub(super) sent_at: MonoTime,
 }
 
@@ -98,6 +102,7 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
 /// Handles every reply whose guard holds, including those during a failover.
 pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     sync::on_reply(cx, reply);
+    stragglers::on_reply(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {
         loss::count(cx, reply);
         replicas::on_reply(cx, reply);

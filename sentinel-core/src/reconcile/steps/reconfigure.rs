@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::EventName;
 use sentinel_proto::types::HostPort;
 
@@ -11,6 +12,7 @@ use crate::commit::{Conclusion, Plan, PlanOutcome, Step};
 use crate::decide::data::protection::is_manually_promoted;
 use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::groups::Reconf;
+use crate::model::instance::ReplicationLink;
 use crate::operation::Operation;
 use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, WAIT};
 use crate::reconcile::repair::need::{Need, needs};
@@ -44,6 +46,7 @@ impl Reconfiguration {
         let needs = needs(cx);
         replicas::announce_held(cx, &needs);
         for (replica, need) in &needs {
+            note_sync(cx, plan, replica, *need);
             announce_progress(cx, replica, *need);
         }
         let is_releasing = self
@@ -162,6 +165,21 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
         }
         Need::AwaitLink => !is_given_up,
         Need::Demotion | Need::Correction => true,
+    }
+}
+
+/// A replica does not time out while it receives or loads a full copy. Nothing waits that long for the old master.
+fn note_sync(cx: &mut Context<'_>, plan: &Plan, replica: &HostPort, need: Need) {
+    let is_copying = cx.facts(replica).is_some_and(|facts| {
+        let link = facts.report.as_ref().map(|report| report.link);
+        link == Some(ReplicationLink::Syncing) || facts.class == EvidenceClass::Loading
+    });
+    if let Some(attempt) = cx.work.repairs.attempts.get_mut(replica)
+        && is_copying
+        && need == Need::AwaitLink
+        && *replica != plan.old_address
+    {
+        attempt.sent_at = cx.now;
     }
 }
 

@@ -271,7 +271,8 @@ impl Revocation {
     fn step_down(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
         if cx.cancel_late_commands(plan, &plan.old_address).is_ok() {
             let not_after = self.valid_until(cx);
-            if cx.change_role(&plan.old_address, RoleChange::StepDown, not_after) {
+            let is_paused = !matches!(self.stage, Stage::NoPause);
+            if cx.change_role(&plan.old_address, RoleChange::StepDown { is_paused }, not_after) {
                 self.demotion = self.demotion.sent();
             }
         }

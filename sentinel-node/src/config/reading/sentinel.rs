@@ -18,6 +18,8 @@ const UNRECOGNIZED: &str = "Unrecognized sentinel configuration statement.";
 const NO_SUCH_MASTER: &str = "No such master with specified name.";
 
 const MAX_PEERS: usize = 256;
+/// The lower limit is the default. The upper one keeps the loss of a Raft leader from delaying a failover for long.
+const ELECTION_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 800..=10_000;
 
 /// The index of each master in [`Config::masters`].
 type MasterIndexes = BTreeMap<MasterName, usize>;
@@ -69,6 +71,7 @@ fn is_global(sub: &str) -> bool {
             | "stale-reads"
             | "rewrite-config"
             | "auto-recover"
+            | "election-timeout"
             | "replay-switch"
             | "alone"
             | "accept-moved-data"
@@ -139,6 +142,7 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
             config.sentinel.rewrite_config = Some(yes_no(line, value, "rewrite-config option")?)
         }
         "auto-recover" => config.sentinel.forbids_auto_recover = !yes_no(line, value, "auto-recover option")?,
+        "election-timeout" => config.sentinel.election_timeout_ms = Some(election_timeout(line, value)?),
         "replay-switch" => {
             config.sentinel.replay_switch = yes_no(line, value, "replay-switch option")?;
         }
@@ -153,6 +157,16 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
         _ => {}
     }
     Ok(())
+}
+
+fn election_timeout(line: &Line, value: &str) -> Result<u64, ConfigError> {
+    let (least, most) = ELECTION_TIMEOUT_MS.into_inner();
+    let ms = value.parse().ok().filter(|ms| ELECTION_TIMEOUT_MS.contains(ms));
+    ms.ok_or_else(|| {
+        line.error(format!(
+            "election-timeout must be a number of milliseconds from {least} to {most}."
+        ))
+    })
 }
 
 fn peer(config: &mut Config, line: &Line) -> Result<(), ConfigError> {

@@ -3,7 +3,7 @@
 
 use sentinel_core::commit::State;
 
-use super::rewrite::{rewrite, words_of};
+use super::rewrite::{key_of, rewrite, words_of};
 use super::wanted::{self, LocalSettings, content};
 use crate::config::reading::load::FileIncludes;
 use crate::config::reading::parse::parse;
@@ -89,6 +89,13 @@ pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_line
                 .iter()
                 .all(|words| is_about_a_master(words) || is_old(words))
     })
+}
+
+/// Whether a sentinel wrote this text. Templates may list replicas and sentinels, but have no reason to give a master's epoch.
+#[must_use]
+pub fn is_rewritten(text: &str) -> bool {
+    let mut keys = text.lines().filter_map(|line| key_of(&words_of(line)?));
+    keys.any(|key| key == "sentinel config-epoch")
 }
 
 /// Whether the two texts differ in a line that this node maintains, which indicates an external edit.

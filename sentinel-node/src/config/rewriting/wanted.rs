@@ -130,13 +130,26 @@ pub(in crate::config) fn content(
     before_masters(own, &mut lines);
     for group in in_file_order(&present, state) {
         if !lines.content.foreign_masters.contains(group.name.as_str()) {
-            for line in master_lines(group, state, own.node, own.scripts) {
+            for line in master_lines(
+                &with_pending_lines(group, state, own.myid),
+                state,
+                own.node,
+                own.scripts,
+            ) {
                 lines.sentinel(line);
             }
         }
     }
     after_masters(own, state, &mut lines);
     lines.content
+}
+
+/// A line to which this sentinel's file has changed stays in it until the option is set.
+fn with_pending_lines(group: &Group, state: &State, myid: &SentinelId) -> Group {
+    let mut written = group.clone();
+    sentinel_core::commit::files::pending(state, myid, group)
+        .for_each(|line| line.apply_to(&mut written.options));
+    written
 }
 
 /// The lines of `text` that this node maintains. A difference from what it last wrote indicates an external edit.

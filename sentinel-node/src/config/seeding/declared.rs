@@ -8,7 +8,6 @@ use sentinel_proto::{HostPort, MasterName};
 
 use super::seed::value_of;
 use crate::config::values::types::MasterConfig;
-use sentinel_proto::conf::quoted;
 
 /// How one master differs from its declaration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -84,7 +83,7 @@ impl Difference {
             format!("{} -> {}", present.event_text(), masked_value(wanted))
         };
         let undo = |(present, _): &(OptionChange, OptionChange)| {
-            format!("SENTINEL SET {master} {}", cli_arguments(present))
+            format!("SENTINEL SET {master} {}", present.arguments("<previous value>"))
         };
         Self {
             master: master.clone(),
@@ -105,24 +104,6 @@ fn masked_value(option: &OptionChange) -> String {
     match option.is_secret() {
         true => "******".to_owned(),
         false => option.value(),
-    }
-}
-
-/// Formats an option as `redis-cli` arguments. An unset value becomes an empty string.
-fn cli_arguments(option: &OptionChange) -> String {
-    let word = |text: &str| match !text.is_empty()
-        && text
-            .bytes()
-            .all(|b| b.is_ascii_graphic() && !b"\"'\\".contains(&b))
-    {
-        true => text.to_owned(),
-        false => quoted(text),
-    };
-    match (option, option.row()) {
-        (OptionChange::RenameCommand(old, new), _) => format!("rename-command {} {}", word(old), word(new)),
-        (_, Some(row)) if option.is_secret() => format!("{} <previous value>", row.name),
-        (_, Some(row)) => format!("{} {}", row.name, word(&option.value())),
-        (_, None) => option.event_text(),
     }
 }
 
@@ -204,9 +185,9 @@ mod tests {
 
     #[test]
     fn undo_commands_are_quoted_for_redis_cli() {
-        let user = |text: &str| cli_arguments(&OptionChange::AuthUser(Some(text.to_owned())));
+        let user = |text: &str| OptionChange::AuthUser(Some(text.to_owned())).arguments("");
         assert_eq!(user("plain"), "auth-user plain");
         assert_eq!(user("a \"b"), "auth-user \"a \\\"b\"");
-        assert_eq!(cli_arguments(&OptionChange::AuthUser(None)), "auth-user \"\"");
+        assert_eq!(OptionChange::AuthUser(None).arguments(""), "auth-user \"\"");
     }
 }

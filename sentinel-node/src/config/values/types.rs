@@ -170,6 +170,8 @@ pub struct SentinelConfig {
     pub is_drop_in: bool,
     /// `auto-recover no`.
     pub forbids_auto_recover: bool,
+    /// `election-timeout` in milliseconds, if it is set.
+    pub election_timeout_ms: Option<u64>,
     /// `replay-switch`: a new `+switch-master` subscriber first receives each master's last switch.
     pub replay_switch: bool,
     /// `alone`: bootstrap a cluster and enable failover without waiting for other sentinels.

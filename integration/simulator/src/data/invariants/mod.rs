@@ -189,7 +189,7 @@ impl Invariants {
 fn changes_state(operation: &Operation) -> bool {
     let harmless = matches!(
         operation,
-        Operation::CutConnections { .. } | Operation::KillScript
+        Operation::CutConnections { .. } | Operation::KillScript | Operation::CloseClients
     );
     !harmless && !operation.is_read()
 }

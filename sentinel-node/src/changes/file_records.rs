@@ -1,0 +1,123 @@
+//! Keeps this sentinel's file recorded in the log. On the Raft leader, it also applies the options that the voters' files have
+//! changed. The rules are in [`sentinel_core::commit::files`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_store::RaftHandle;
+use sentinel_core::commit::files::{self, FileLines, RecordFile};
+use sentinel_core::commit::{Attribution, Command, State};
+use sentinel_core::observe::preflight::files::differing_line;
+use sentinel_proto::SentinelId;
+
+use crate::changes::seeding::propose_all;
+use crate::changes::withheld::{RECHECK_INTERVAL, run_bounded, safe_changes};
+use crate::config::MasterConfig;
+use crate::net::outgoing::Outgoing;
+
+/// A replacement must record its file while its predecessor is still a voter, which lasts at least a second.
+const JOINING_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The option lines of these masters.
+#[must_use]
+pub fn lines_of(masters: &[MasterConfig]) -> FileLines {
+    let lines = |master: &MasterConfig| files::recorded_lines(&master.options, &master.explicit_options);
+    masters
+        .iter()
+        .map(|master| (master.name.clone(), lines(master)))
+        .collect()
+}
+
+/// Runs until the process ends. `file` has the lines that were read, and `operator` those to record, if they are known.
+pub async fn run(
+    file: Arc<FileLines>,
+    mut operator: Option<FileLines>,
+    raft: &RaftHandle,
+    via: (&SentinelId, &Outgoing),
+    by: impl Fn() -> Attribution,
+) {
+    // The lines are compared once in each cluster that this sentinel joins.
+    let (mut recorded_in, mut reported_in) = (0, 0);
+    loop {
+        let (state, status) = (raft.state(), raft.status());
+        let cluster_id = state.membership.cluster_id;
+        let is_member = cluster_id != 0 && state.members.contains_key(&status.node) && status.has_majority;
+        if is_member && std::mem::replace(&mut reported_in, cluster_id) != cluster_id {
+            warn_of_differences(&file, &state);
+        }
+        // Another member's entry drops the record of a sentinel that was not a member at that time.
+        let is_recorded = recorded_in == cluster_id && state.files.contains_key(via.0);
+        if let Some(lines) = operator
+            .as_ref()
+            .filter(|_| is_member && !is_recorded && state.supports_file_records())
+        {
+            let entry = RecordFile::if_needed(&state, status.node, &status.voters, lines);
+            let command = entry.map(|entry| Command::RecordFile(Box::new(entry)));
+            if propose_all(Vec::from_iter(command), raft, &by).await {
+                recorded_in = cluster_id;
+                // A refusal has been logged, and would only be repeated.
+                operator.take_if(|_| !raft.state().files.contains_key(via.0));
+            }
+        }
+        if raft.is_leader() {
+            apply_due(raft, via, &by).await;
+        }
+        let is_joining = operator.is_some() && !is_member;
+        tokio::time::sleep(if is_joining {
+            JOINING_INTERVAL
+        } else {
+            RECHECK_INTERVAL
+        })
+        .await;
+    }
+}
+
+fn warn_of_differences(file: &FileLines, state: &State) {
+    for (group, lines) in file
+        .iter()
+        .filter_map(|(name, lines)| Some((state.groups.get(name)?, lines)))
+    {
+        for finding in lines
+            .iter()
+            .filter_map(|line| differing_line(group, &"this sentinel", line))
+        {
+            tracing::warn!(
+                "{}, {}: {}; {}. To fix it, {}",
+                group.name,
+                finding.about,
+                finding.what,
+                finding.why,
+                finding.remedy
+            );
+        }
+    }
+}
+
+async fn apply_due(raft: &RaftHandle, via: (&SentinelId, &Outgoing), by: impl Fn() -> Attribution) {
+    let (state, voters) = (raft.state(), raft.status().voters);
+    let (state, voters) = (&state, &voters);
+    let all = state
+        .groups
+        .values()
+        .map(|group| (group, files::due(state, voters, group)));
+    let each = all
+        .filter(|(_, due)| !due.is_empty())
+        .map(|(group, due)| async move {
+            let mut changes = safe_changes(due, group, state, via).await;
+            // An operator may have set an option while the servers were asked.
+            let state = raft.state();
+            let due = files::due(&state, voters, state.groups.get(&group.name)?);
+            changes.retain(|change| due.contains(change));
+            (!changes.is_empty()).then(|| Command::SetOptions {
+                master: group.name.clone(),
+                changes,
+            })
+        });
+    let commands = run_bounded(each.collect()).await;
+    propose_all(commands, raft, || {
+        let mut by = by();
+        "a line that changed in the sentinels' files".clone_into(&mut by.author.request);
+        by
+    })
+    .await;
+}
