@@ -21,7 +21,7 @@ SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p*
 .DEFAULT_GOAL := help
 .PHONY: help demo cluster dist deps \
 	test test-all test-rest test-deps check fix reference \
-	parity chaos sim sim-long fuzz soak proxy-test crash-test console-test \
+	parity chaos sim sim-long fuzz soak proxy-test servers-test crash-test console-test \
 	bench bench-proxy bench-scale bench-latency rare-code \
 	release-check upgrade-test dist-test container-test rotation-test msrv-check audit
 
@@ -133,6 +133,11 @@ soak: deps ## The real-process tests with their full repetitions, one at a time,
 proxy-test: deps ## Compare the proxy with Redis itself, in 2,000 generated sessions on each server version
 	@tools/install-servers
 	$(CARGO) test --workspace --tests -- --ignored --nocapture --test-threads=1 proxy_errors:: proxy_differential::
+
+servers-test: deps ## Fail over with Kvrocks, and with Redis 6.0 if REDIS_6_0 is the path of its redis-server
+	@tools/install-servers kvrocks
+	@$(if $(REDIS_6_0),,echo "SKIPPED for lack of REDIS_6_0: Redis 6.0")
+	$(CARGO) test --workspace --test failover -- --ignored other_servers::$(if $(REDIS_6_0),,kvrocks)
 
 crash-test: deps ## Twenty tries of each fault that must not be taken for a crash, and twenty failovers on full disks (needs root)
 	@tools/install-deps.sh network python

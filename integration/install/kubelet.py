@@ -130,6 +130,8 @@ class Pod(threading.Thread):
             claim = volume.get("persistentVolumeClaim", {}).get("claimName")
             path = Path("volumes", claim) if claim else self.folder / "volumes" / volume["name"]
             if volume["name"] not in self.volumes:
+                if claim and "sentinel" in claim and Path("discard-sentinel-volumes").exists():
+                    shell(f"rm -rf {path}")
                 shell(f"install -d -o 999 -g 999 {path}")
                 self.volumes[volume["name"]] = path
             files: dict[str, bytes] = {}

@@ -99,6 +99,11 @@ impl Daemon {
         Ok(())
     }
 
+    /// Sets the address at which the test connects to it. Its file is left alone.
+    pub fn set_address(&mut self, ip: &str, port: u16) {
+        (self.ip, self.port) = (ip.to_owned(), port);
+    }
+
     /// Sets the arguments that follow the configuration file.
     #[must_use]
     pub fn with_args(mut self, args: &[&str]) -> Self {

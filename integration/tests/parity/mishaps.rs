@@ -14,6 +14,8 @@ use integration::parity::mishaps::site::{SENTINEL_PORT, SERVER_PORT, Site};
 use integration::parity::mishaps::steps::StepState;
 use integration::parity::mishaps::{Plan, compare};
 
+mod files;
+mod late;
 mod majority;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -173,9 +175,8 @@ fn replaces_cut_off_master(raft_leader: usize) -> Result<()> {
     })
 }
 
-fn passes(seed: u64) -> Result<()> {
-    let plan = Plan::draw(seed);
-    let comparison = compare(&plan, &Program::from_environment()?)?;
+fn passes(plan: &Plan) -> Result<()> {
+    let comparison = compare(plan, &Program::from_environment()?)?;
     ensure!(
         comparison.verdict.is_acceptable(),
         "{plan}: {comparison}\n{}",
@@ -631,19 +632,19 @@ mod needs_root {
 
         #[test]
         fn seed_1_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-            passes(1)
+            passes(&Plan::draw(1))
         }
 
         /// Two sentinels with the same `myid` enter the cluster at once.
         #[test]
         fn seed_70_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-            passes(70)
+            passes(&Plan::faults(70))
         }
 
         /// Hosts are replaced while the cluster forms, and another deployment takes an address.
         #[test]
         fn seed_134_ends_no_worse_than_under_redis_sentinel() -> Result<()> {
-            passes(134)
+            passes(&Plan::faults(134))
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Compares `sentinel-node` with Redis Sentinel under random mishaps: configuration mistakes, resource shortages, operator
-//! commands, and replaced hosts that return. A seed determines the mishaps, and each run also kills the master. Whenever Redis
-//! Sentinel ends with a working master, `sentinel-node` must too.
+//! commands, changed files, and replaced hosts that return. A seed determines the mishaps, and each run also kills the master.
+//! Whenever Redis Sentinel ends with a working master, `sentinel-node` must too.
 
+mod changes;
+pub mod clients;
 mod dice;
 pub mod plan;
 pub mod restarts;
@@ -9,6 +11,7 @@ pub mod site;
 pub mod steps;
 mod verdict;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -30,6 +33,16 @@ const WORKING: Duration = Duration::from_secs(8);
 /// A longer time without a write is an interruption.
 const GAP: Duration = Duration::from_millis(1_500);
 
+/// How long the small clients get to follow the main one.
+const FOLLOWING: Duration = Duration::from_secs(10);
+/// The options that `SENTINEL MASTER` shows.
+const OPTIONS: [&str; 4] = [
+    "quorum",
+    "down-after-milliseconds",
+    "failover-timeout",
+    "parallel-syncs",
+];
+
 /// Applies a plan, kills the master after `calm`, and waits up to `timeout` for a new one.
 /// Fails only if the steps cannot be carried out.
 fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Result<RunResult> {
@@ -49,6 +62,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         .into_iter()
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     site.start()?;
+    let small_clients = site.small_clients(plan.first_sentinel);
     late.into_iter()
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(FORMING);
@@ -59,7 +73,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         let asked = site.roster.sentinels.iter().filter(|_| program.is_ours());
         asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
     };
-    let (before, master) = (forecasts(&site), site.master());
+    let (before, options, master) = (forecasts(&site), options_in_force(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
     state.killed = site.roster.servers.iter().position(|server| *server == master);
@@ -74,6 +88,24 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         working,
     )
     .ok();
+    let stranded = || {
+        let stranded = small_clients
+            .iter()
+            .filter(|client| since.is_none() || !client.writes_to(site.master()));
+        stranded.map(|client| client.habit).collect::<Vec<_>>()
+    };
+    let have_followed = || {
+        (since.is_none() || stranded().is_empty())
+            .then(stranded)
+            .context("not yet")
+    };
+    let stranded = wait_for_every(
+        Duration::from_millis(200),
+        "the small clients follow",
+        FOLLOWING,
+        have_followed,
+    )
+    .unwrap_or_else(|_| stranded());
     let written = site.client.finish()?;
     let lost = match since {
         Some(_) => written
@@ -93,10 +125,30 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         has_crashed_majority: crashed.count() * 2 > plan.setup.sentinels,
         outage: since.map(|since| since.saturating_duration_since(killed_at)),
         lost,
+        stranded,
+        options,
         before,
         afterwards: forecasts(&site),
         folder: site.deployment.base().to_owned(),
     })
+}
+
+/// The values that the sentinels report for each option.
+fn options_in_force(site: &Site) -> BTreeMap<&'static str, BTreeSet<String>> {
+    let sentinels = site.roster.sentinels.iter();
+    let replies: Vec<_> = sentinels
+        .filter_map(|sentinel| site.deployment.nodes[*sentinel].master().ok())
+        .collect();
+    let values = |option| {
+        replies
+            .iter()
+            .filter_map(|reply| reply.get(option).cloned())
+            .collect()
+    };
+    OPTIONS
+        .into_iter()
+        .map(|option| (option, values(option)))
+        .collect()
 }
 
 /// When the client's current run of writes began. Fails until the run has lasted for `WORKING` after `from`.

@@ -1,4 +1,4 @@
-//! Generates a test plan from a seed: a deployment configuration, and one to three timed mishaps (faults or operator actions).
+//! Generates a test plan from a seed: a deployment configuration, and a few timed mishaps (faults or operator actions).
 
 use std::fmt;
 
@@ -61,6 +61,32 @@ pub enum Shortage {
     ReadOnlyDisk,
     NoDescriptors,
     NoDns,
+    /// It runs for a tenth of each period of this many milliseconds.
+    NoCpu(u64),
+}
+
+/// What changes in the template of all files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change {
+    /// A per-master directive, or `quorum`.
+    Directive(&'static str, u64),
+    Omit(&'static str),
+    /// The servers get a password, or another one. So do the sentinels' `auth-pass` lines.
+    ServerPassword,
+    SentinelPassword,
+    ServerPort,
+    SentinelPort,
+    /// Every host gets a new IP address.
+    Addresses,
+}
+
+/// How the sentinels are restarted for a change. They keep their directories if they have volumes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rollout {
+    AllAtOnce,
+    InTurn,
+    /// This many sentinels get the new file, and then the old one again.
+    RolledBackAfter(usize),
 }
 
 /// Whose port is closed.
@@ -79,7 +105,13 @@ pub enum Step {
     Differ(usize, Mistake),
     /// These sentinels cannot connect to a port.
     ClosePort(Vec<usize>, Target, Block),
+    /// A sentinel and the others cannot connect to each other. It still reaches the servers.
+    CutFromPeers(usize, Block),
+    /// The hosts of a sentinel and of the master lose all others. Clients still reach them.
+    CutOffWithMaster(usize),
+    /// Ends the three faults above.
     OpenPorts,
+    Change(Change, Rollout),
     /// Another deployment starts, with the same master name and passwords.
     SecondDeployment,
     /// A server's host is lost, and a new pod of a second deployment gets its address.
@@ -128,6 +160,8 @@ pub(super) struct Timed {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
     pub setup: Setup,
+    /// The sentinel at which the small clients start.
+    pub(super) first_sentinel: usize,
     pub(super) steps: Vec<Timed>,
 }
 
@@ -219,6 +253,68 @@ impl Dice {
         }
     }
 
+    fn change(&mut self, setup: Setup) -> Step {
+        let directives = [
+            Change::Directive("down-after-milliseconds", self.pick(&[1_500, 5_000])),
+            Change::Directive("failover-timeout", 15_000),
+            Change::Directive("parallel-syncs", 2),
+            Change::Directive("quorum", setup.sentinels as u64 / 2),
+            Change::Directive("master-reboot-down-after-period", 4_000),
+            Change::Omit("failover-timeout"),
+        ];
+        let others = [
+            Change::ServerPassword,
+            Change::ServerPassword,
+            Change::SentinelPassword,
+            Change::ServerPort,
+            Change::SentinelPort,
+            Change::Addresses,
+        ];
+        let change = if self.is_heads() {
+            self.pick(&directives)
+        } else {
+            self.pick(&others)
+        };
+        let halfway = Rollout::RolledBackAfter(setup.sentinels / 2 + self.below(2));
+        let rollout = match change {
+            Change::ServerPort | Change::Addresses => Rollout::AllAtOnce,
+            _ => self.pick(&[Rollout::AllAtOnce, Rollout::InTurn, Rollout::InTurn, halfway]),
+        };
+        Step::Change(change, rollout)
+    }
+
+    /// A changed template, or a fault of the small clients' first sentinel.
+    fn operation(&mut self, setup: Setup, first: usize) -> Vec<Timed> {
+        let step = match self.below(10) {
+            0..5 => self.change(setup),
+            5 => Step::CutFromPeers(first, self.pick(&[Block::Drop, Block::Reject])),
+            6 => Step::Shortage(vec![first], Shortage::ReadOnlyDisk),
+            7 => {
+                let (cut, after_s) = (
+                    self.timed(Stage::Running, Step::CutOffWithMaster(first)),
+                    self.pick(&[5, 6, 9]),
+                );
+                return vec![
+                    cut,
+                    Timed {
+                        stage: Stage::Running,
+                        after_s,
+                        step: Step::OpenPorts,
+                    },
+                ];
+            }
+            _ => {
+                let starved = if self.is_heads() {
+                    vec![first]
+                } else {
+                    (0..setup.sentinels).collect()
+                };
+                Step::Shortage(starved, Shortage::NoCpu(self.pick(&[500, 1_000])))
+            }
+        };
+        vec![self.timed(Stage::Running, step)]
+    }
+
     fn mistake(&mut self, setup: Setup) -> Mistake {
         let odown_quorum = self.pick(&[1, setup.sentinels, setup.sentinels + 2]);
         self.pick(&[
@@ -253,9 +349,24 @@ impl Dice {
 }
 
 impl Plan {
-    /// Generates the plan for `seed`.
+    /// Generates the plan for `seed`: one or two operations, which in half of the plans follow the faults of [`Self::faults`].
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        let (mut plan, mut dice) = (Self::faults(seed), Dice::new(!seed));
+        if dice.is_heads() {
+            plan.steps.clear();
+        }
+        plan.first_sentinel = dice.below(plan.setup.sentinels);
+        for _ in 0..dice.pick(&[1, 1, 2]) {
+            plan.steps.extend(dice.operation(plan.setup, plan.first_sentinel));
+        }
+        plan.steps.sort_by_key(|timed| timed.stage);
+        plan
+    }
+
+    /// Generates the set-up for `seed`, with one to three faults or commands.
+    #[must_use]
+    pub fn faults(seed: u64) -> Self {
         let mut dice = Dice::new(seed);
         let setup = Setup {
             sentinels: dice.pick(&[3, 3, 5]),
@@ -277,7 +388,15 @@ impl Plan {
             }
         }
         steps.sort_by_key(|timed| timed.stage);
-        Self { setup, steps }
+        Self {
+            setup,
+            first_sentinel: 0,
+            steps,
+        }
+    }
+
+    pub(super) fn has(&self, predicate: impl Fn(&Step) -> bool) -> bool {
+        self.steps.iter().any(|timed| predicate(&timed.step))
     }
 
     /// Whether a shortage is still there at the end.
@@ -297,7 +416,7 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.setup.fmt(f)?;
+        write!(f, "{}, clients at {}", self.setup, self.first_sentinel)?;
         self.steps
             .iter()
             .try_for_each(|Timed { stage, after_s, step }| write!(f, "; {stage:?} +{after_s} s: {step:?}"))

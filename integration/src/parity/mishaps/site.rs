@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tokio::sync::watch;
 
+use super::changes::Template;
+use super::clients::{self, Habit, SharedDirectory, SmallClient, named_by};
 use super::plan::{Mistake, Setup};
 use crate::harness::conditions::SlowDisks;
 use crate::harness::hosts::Hosts;
-use crate::harness::redis::{self, role_of};
+use crate::harness::redis;
 use crate::harness::resp::{Client, Credentials};
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::writer::Writer;
@@ -19,7 +20,8 @@ use crate::harness::{Daemon, Deployment, http, sample};
 
 pub const SERVER_PORT: u16 = 6379;
 pub const SENTINEL_PORT: u16 = 26379;
-const ADMIN_PORT: u16 = 27379;
+/// The admin port's default distance from the sentinel's.
+const ADMIN_OFFSET: u16 = 1_000;
 pub(super) const PASSWORD: &str = "site-secret";
 
 /// Limits the total number of sentinels, including replaced ones, because each needs a disk.
@@ -49,11 +51,39 @@ impl Default for Profile {
     }
 }
 
-/// The host and name of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
+/// The address, name and password of a server or a sentinel. Its process is in the [`Deployment`], under the same index.
 #[derive(Debug, Clone)]
 pub struct Placement {
     pub host: usize,
     pub(super) name: String,
+    pub(super) port: u16,
+    pub(super) password: Option<&'static str>,
+}
+
+impl Placement {
+    pub(super) fn ip(&self) -> String {
+        Hosts::ip(self.host)
+    }
+
+    pub(super) fn host_name(&self) -> String {
+        format!("{}.test", self.name)
+    }
+
+    fn credentials(&self) -> Option<Credentials> {
+        self.password.map(|password| Credentials {
+            user: None,
+            password: password.to_owned(),
+        })
+    }
+
+    /// Connects and logs in.
+    pub(super) fn connect(&self, timeout: Duration) -> Result<Client> {
+        let mut client = Client::connect_to(&self.ip(), self.port, timeout)?;
+        if let Some(password) = self.password {
+            client.command(&["AUTH", password])?.text()?;
+        }
+        Ok(client)
+    }
 }
 
 /// The servers and sentinels that an operator considers one deployment, by index.
@@ -61,16 +91,6 @@ pub struct Placement {
 pub struct Roster {
     pub servers: Vec<usize>,
     pub sentinels: Vec<usize>,
-}
-
-/// The addresses that the client knows.
-#[derive(Debug, Default)]
-struct Directory {
-    sentinels: Vec<String>,
-    /// The name and IP of every server.
-    servers: Vec<(String, String)>,
-    /// The IP to which the client last connected.
-    master: Option<String>,
 }
 
 /// The hosts, processes and client of one run. Dropping it kills all processes.
@@ -89,8 +109,9 @@ pub struct Site {
     pub disks: SlowDisks,
     pub hosts: Hosts,
     pub(super) program: Program,
+    pub(super) template: Template,
     profile: Profile,
-    directory: Arc<watch::Sender<Directory>>,
+    directory: SharedDirectory,
 }
 
 /// Creating and starting processes.
@@ -115,6 +136,7 @@ impl Site {
             hosts: Hosts::new(deployment.base(), DISKS)?,
             deployment,
             program: program.clone(),
+            template: Template::new(setup, profile.down_after_ms, profile.failover_timeout_ms),
             profile,
             directory: Arc::default(),
         };
@@ -149,9 +171,15 @@ impl Site {
 
     pub(super) fn add_server(&mut self, host: usize) -> Result<usize> {
         let name = format!("redis-{}", self.servers.len());
-        let daemon = self.daemon(&name, &redis::program()?, host, SERVER_PORT)?;
+        let placement = Placement {
+            host,
+            name,
+            port: self.template.server_port,
+            password: self.template.server_password,
+        };
+        let daemon = self.daemon(&placement, &redis::program()?)?;
         self.deployment.servers.push(daemon);
-        self.servers.push(Placement { host, name });
+        self.servers.push(placement);
         self.publish_names()?;
         Ok(self.servers.len() - 1)
     }
@@ -159,38 +187,58 @@ impl Site {
     pub(super) fn add_sentinel(&mut self, host: usize) -> Result<usize> {
         ensure!(self.sentinels.len() < DISKS, "too many sentinels");
         let name = format!("sentinel-{}", self.sentinels.len());
-        let daemon = self.daemon(&name, &self.program.path()?, host, SENTINEL_PORT)?;
+        let placement = Placement {
+            host,
+            name,
+            port: self.template.sentinel_port,
+            password: self.template.sentinel_password,
+        };
+        let daemon = self.daemon(&placement, &self.program.path()?)?;
         self.deployment.nodes.push(daemon);
-        self.sentinels.push(Placement { host, name });
+        self.sentinels.push(placement);
         self.publish_names()?;
         Ok(self.sentinels.len() - 1)
     }
 
-    fn daemon(&self, name: &str, program: &Path, host: usize, port: u16) -> Result<Daemon> {
-        let daemon = Daemon::prepare(name, self.deployment.base(), program, (&Hosts::ip(host), port))?;
-        Ok(daemon.logging_to_stdout().with_credentials(self.credentials()))
+    fn daemon(&self, process: &Placement, program: &Path) -> Result<Daemon> {
+        Ok(Daemon::prepare(
+            &process.name,
+            self.deployment.base(),
+            program,
+            (&process.ip(), process.port),
+        )?
+        .logging_to_stdout())
     }
 
-    pub(super) fn credentials(&self) -> Option<Credentials> {
-        self.setup.has_passwords.then(|| Credentials {
-            user: None,
-            password: PASSWORD.to_owned(),
-        })
-    }
-
-    /// Updates every `/etc/hosts` and the client's address list with the current servers and sentinels.
-    pub(super) fn publish_names(&self) -> Result<()> {
-        let entry = |process: &Placement| (format!("{}.test", process.name), Hosts::ip(process.host));
-        let all = self.servers.iter().chain(&self.sentinels).map(entry);
-        let text: String = all.map(|(name, ip)| format!("{ip} {name}\n")).collect();
+    /// Gives the current placements to every `/etc/hosts`, to the clients, and to the handles of the processes.
+    pub(super) fn publish_names(&mut self) -> Result<()> {
+        let all = self.servers.iter().chain(&self.sentinels);
+        let text: String = all
+            .clone()
+            .map(|process| format!("{} {}\n", process.ip(), process.host_name()))
+            .collect();
         for host in 0..self.hosts.count() {
             let has_dns = !self.without_dns.contains(&host);
             self.hosts.set_names(host, if has_dns { &text } else { "" })?;
         }
+        for (daemon, process) in self
+            .deployment
+            .servers
+            .iter_mut()
+            .chain(&mut self.deployment.nodes)
+            .zip(all)
+        {
+            daemon.set_address(&process.ip(), process.port);
+            daemon.set_credentials(process.credentials());
+        }
         self.directory.send_modify(|directory| {
-            directory.servers = self.servers.iter().map(entry).collect();
-            let sentinels = self.roster.sentinels.iter();
-            directory.sentinels = sentinels.map(|at| Hosts::ip(self.sentinels[*at].host)).collect();
+            directory.servers.clone_from(&self.servers);
+            directory.sentinels = self
+                .roster
+                .sentinels
+                .iter()
+                .map(|at| self.sentinels[*at].clone())
+                .collect();
         });
         Ok(())
     }
@@ -198,16 +246,22 @@ impl Site {
     /// The host name or IP that configuration files use for a process.
     pub(super) fn address_of(&self, process: &Placement) -> String {
         match self.setup.has_names {
-            true => format!("{}.test", process.name),
-            false => Hosts::ip(process.host),
+            true => process.host_name(),
+            false => process.ip(),
         }
+    }
+
+    /// The host and port, as configuration files have them.
+    pub(super) fn endpoint_of(&self, process: &Placement) -> String {
+        format!("{} {}", self.address_of(process), process.port)
     }
 
     /// Each server has its own priority, so that both implementations promote the same one.
     pub fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
         let daemon = &self.deployment.servers[server];
         let mut text = format!(
-            "dir {}\nprotected-mode no\n{}replica-priority {}\n",
+            "port {}\ndir {}\nprotected-mode no\n{}replica-priority {}\n",
+            self.servers[server].port,
             daemon.dir().display(),
             self.profile.server_lines,
             100 + server
@@ -215,17 +269,14 @@ impl Site {
         if self.setup.has_volumes {
             text += "appendonly yes\n";
         }
-        if self.setup.has_passwords {
-            text += &format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\n");
+        if let Some(password) = self.servers[server].password {
+            text += &format!("requirepass {password}\nmasterauth {password}\n");
         }
         if self.setup.has_names {
             text += &format!("replica-announce-ip {}\n", self.address_of(&self.servers[server]));
         }
         if let Some(master) = master {
-            text += &format!(
-                "replicaof {} {SERVER_PORT}\n",
-                self.address_of(&self.servers[master])
-            );
+            text += &format!("replicaof {}\n", self.endpoint_of(&self.servers[master]));
         }
         daemon.write(&text)
     }
@@ -270,11 +321,17 @@ impl Site {
             }
             _ => self.address_of(&self.servers[master]),
         };
-        let odown_quorum = match mistake {
-            Some(Mistake::Quorum(odown_quorum)) => odown_quorum,
-            _ => self.setup.sentinels / 2 + 1,
+        let mut directives = self.template.directives.clone();
+        let odown_quorum = match (directives.remove("quorum").context("no quorum")?, mistake) {
+            (_, Some(Mistake::Quorum(odown_quorum))) => odown_quorum as u64,
+            (odown_quorum, _) => odown_quorum,
         };
-        let mut text = format!("dir {}\nprotected-mode no\n", self.hosts.disk(sentinel).display());
+        let own = &self.sentinels[sentinel];
+        let mut text = format!(
+            "port {}\ndir {}\nprotected-mode no\n",
+            own.port,
+            self.hosts.disk(sentinel).display()
+        );
         if self.setup.has_names {
             text += &format!(
                 "sentinel resolve-hostnames yes\nsentinel announce-hostnames yes\nsentinel announce-ip {}\n",
@@ -282,29 +339,31 @@ impl Site {
             );
         }
         text += &format!(
-            "sentinel monitor {name} {address} {SERVER_PORT} {odown_quorum}\n\
-             sentinel down-after-milliseconds {name} {}\n",
-            self.profile.down_after_ms
+            "sentinel monitor {name} {address} {} {odown_quorum}\n",
+            self.servers[master].port
         );
-        let timeout = self.profile.failover_timeout_ms;
-        text.extend(timeout.map(|ms| format!("sentinel failover-timeout {name} {ms}\n")));
+        text.extend(
+            directives
+                .iter()
+                .map(|(directive, value)| format!("sentinel {directive} {name} {value}\n")),
+        );
         if self.setup.has_crash_detection && self.program.is_ours() {
             text += &sample::line(sample::CRASH_DOWN_AFTER)?.replace(GROUP, name);
         }
-        let password = |wrong: Mistake| match mistake == Some(wrong) {
-            true => Some("mistyped"),
-            false => self.setup.has_passwords.then_some(PASSWORD),
+        let password = |right: Option<&'static str>, wrong: Mistake| {
+            (mistake == Some(wrong)).then_some("mistyped").or(right)
         };
-        text.extend(password(Mistake::SentinelPassword).map(|secret| format!("requirepass {secret}\n")));
         text.extend(
-            password(Mistake::ServerPassword).map(|secret| format!("sentinel auth-pass {name} {secret}\n")),
+            password(own.password, Mistake::SentinelPassword).map(|secret| format!("requirepass {secret}\n")),
         );
+        let server_password = password(self.template.server_password, Mistake::ServerPassword);
+        text.extend(server_password.map(|secret| format!("sentinel auth-pass {name} {secret}\n")));
         if self.setup.has_peer_lines && self.program.is_ours() {
             let peers = roster
                 .sentinels
                 .iter()
                 .map(|peer| self.address_of(&self.sentinels[*peer]));
-            text.extend(peers.map(|peer| format!("sentinel peer {peer} {SENTINEL_PORT}\n")));
+            text.extend(peers.map(|peer| format!("sentinel peer {peer} {}\n", self.template.sentinel_port)));
         }
         Ok(std::fs::write(self.sentinel_file(sentinel), text)?)
     }
@@ -345,28 +404,15 @@ impl Site {
         Ok(())
     }
 
-    /// Connects as a client library does: each call asks the next sentinel, and uses its answer if that server is a master.
     pub(super) fn connector(&self) -> impl FnMut() -> Result<Client> + Send + use<> {
-        let (directory, credentials, mut turn) = (Arc::clone(&self.directory), self.credentials(), 0);
-        move || {
-            turn += 1;
-            let sentinels = directory.borrow().sentinels.clone();
-            let mut sentinel = log_in(
-                &sentinels[turn % sentinels.len()],
-                SENTINEL_PORT,
-                credentials.as_ref(),
-            )?;
-            let named = named_by(&mut sentinel)?;
-            let servers = directory.borrow().servers.clone();
-            let server = servers
-                .into_iter()
-                .find(|(name, ip)| [name, ip].contains(&&named));
-            let (_, ip) = server.context("an unknown address")?;
-            let mut master = log_in(&ip, SERVER_PORT, credentials.as_ref())?;
-            ensure!(role_of(&mut master)? == "master", "not a master");
-            directory.send_modify(|directory| directory.master = Some(ip));
-            Ok(master)
-        }
+        clients::connector(Arc::clone(&self.directory))
+    }
+
+    /// Starts a small client of each kind. Their list of sentinels begins at the slot `first`.
+    #[must_use]
+    pub fn small_clients(&self, first: usize) -> [SmallClient; 2] {
+        [Habit::AsksFirst, Habit::Subscribes]
+            .map(|habit| SmallClient::start(habit, first, Arc::clone(&self.directory)))
     }
 }
 
@@ -374,13 +420,7 @@ impl Site {
 impl Site {
     /// The server to which the client last connected, or else the first master.
     pub fn master(&self) -> usize {
-        let ip = self.directory.borrow().master.clone();
-        let is_there = |server: &usize| Some(Hosts::ip(self.servers[*server].host)) == ip;
-        let running = |server: &usize| self.deployment.servers[*server].is_started();
-        let mut found: Vec<usize> = (0..self.servers.len()).filter(is_there).collect();
-        // Several servers may have used this address. Prefer the one that runs.
-        found.sort_by_key(running);
-        found.pop().unwrap_or(0)
+        self.directory.borrow().master.unwrap_or(0)
     }
 
     /// The master, then the replicas.
@@ -393,31 +433,16 @@ impl Site {
     /// The server that a sentinel names.
     pub fn named_by(&self, sentinel: usize) -> Result<usize> {
         let named = named_by(&mut self.deployment.nodes[sentinel].client()?)?;
-        let is_named =
-            |process: &Placement| self.address_of(process) == named || Hosts::ip(process.host) == named;
-        self.servers.iter().rposition(is_named).context(named)
+        self.directory.borrow().find(&named)
     }
 
     /// Fetches JSON from a sentinel's admin API.
-    pub(super) fn admin(&self, sentinel: usize, path: &str) -> Result<serde_json::Value> {
-        self.hosts
-            .on(self.sentinels[sentinel].host, || http::get_json(ADMIN_PORT, path))
+    pub fn admin(&self, sentinel: usize, path: &str) -> Result<serde_json::Value> {
+        let Placement { host, port, .. } = self.sentinels[sentinel];
+        self.hosts.on(host, || http::get_json(port + ADMIN_OFFSET, path))
     }
 
     pub fn why(&self, sentinel: usize) -> Result<serde_json::Value> {
         self.admin(sentinel, &format!("/v1/masters/{GROUP}/why"))
     }
-}
-
-pub(super) fn log_in(ip: &str, port: u16, credentials: Option<&Credentials>) -> Result<Client> {
-    let mut client = Client::connect_to(ip, port, Duration::from_millis(500))?;
-    if let Some(credentials) = credentials {
-        client.command(&["AUTH", &credentials.password])?.text()?;
-    }
-    Ok(client)
-}
-
-fn named_by(sentinel: &mut Client) -> Result<String> {
-    let reply = sentinel.command(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP])?;
-    reply.array()?.first().context("no address")?.text()
 }

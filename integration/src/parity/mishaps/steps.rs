@@ -1,18 +1,22 @@
 //! Applies the steps of a mishap plan, such as faults, restarts and operator commands, to a running site.
 //! A slot is a position in the site's roster, which a replacement inherits. A role is 0 for the master, and higher for a replica.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+use rustix::process::{
+    Pid, PidfdFlags, Resource, Rlimit, Signal, getrlimit, pidfd_open, pidfd_send_signal, prlimit,
+};
 
+use super::changes::roll_out;
 use super::plan::{Mistake, Shortage, Step, Target};
-use super::site::{PASSWORD, Roster, SENTINEL_PORT, SERVER_PORT, Site};
-use crate::harness::hosts::{Block, Hosts};
-use crate::harness::resp::Client;
+use super::site::{Placement, Roster, Site};
+use crate::harness::hosts::Block;
 use crate::harness::sentinel::GROUP;
+use crate::harness::time::pause;
 use crate::harness::wait::wait_for;
 
 /// The interval at which an `on_timer` command is repeated.
@@ -34,6 +38,8 @@ pub struct StepState {
     pub(super) killed: Option<usize>,
     /// Each timer runs until its sender is dropped.
     timers: Vec<Sender<()>>,
+    /// Each of these sentinels is starved until its sender is dropped, or it is restarted.
+    starved: BTreeMap<usize, Sender<()>>,
 }
 
 impl StepState {
@@ -53,7 +59,7 @@ impl Step {
     pub(super) fn needs_no_process(&self) -> bool {
         match self {
             Self::Differ(..) | Self::ClosePort(..) | Self::SecondDeployment => true,
-            Self::Shortage(_, shortage) => *shortage != Shortage::NoDescriptors,
+            Self::Shortage(_, shortage) => !matches!(shortage, Shortage::NoDescriptors | Shortage::NoCpu(_)),
             _ => false,
         }
     }
@@ -67,6 +73,20 @@ impl Step {
             Self::ClosePort(slots, target, block) => {
                 close_port(site, &roles, &sentinels(slots), *target, *block)
             }
+            Self::CutFromPeers(slot, block) => {
+                let own = roster.sentinels[*slot];
+                close_port(site, &roles, &[own], Target::AllSentinels, *block)?;
+                close_port(site, &roles, &roster.sentinels, Target::Sentinel(*slot), *block)
+            }
+            Self::CutOffWithMaster(slot) => {
+                let inside = [
+                    site.sentinels[roster.sentinels[*slot]].host,
+                    site.servers[roles[0]].host,
+                ];
+                let mut outside = (0..site.hosts.count()).filter(|host| !inside.contains(host));
+                outside.try_for_each(|other| inside.iter().try_for_each(|host| site.hosts.cut(*host, other)))
+            }
+            Self::Change(change, rollout) => roll_out(site, state, *change, *rollout),
             Self::OpenPorts => site.hosts.open_all(),
             Self::SecondDeployment => second_deployment(site, state).map(drop),
             Self::ReuseAddress(role) => reuse_address(site, state, roles[*role]),
@@ -97,7 +117,7 @@ impl Step {
 }
 
 /// An operator or a start script can write a file only on a working disk, so its fault is suspended meanwhile.
-fn with_disk(
+pub(super) fn with_disk(
     site: &mut Site,
     state: &StepState,
     sentinel: usize,
@@ -109,7 +129,7 @@ fn with_disk(
     site.hosts.set_full(sentinel, state.full.contains(&sentinel))
 }
 
-fn wipe(folder: PathBuf) -> Result<()> {
+pub(super) fn wipe(folder: PathBuf) -> Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_dir() {
@@ -160,19 +180,19 @@ fn close_port(
     block: Block,
 ) -> Result<()> {
     let all = site.roster.sentinels.clone();
-    let (processes, indices, port) = match target {
-        Target::Sentinel(slot) => (&site.sentinels, &all[slot..=slot], SENTINEL_PORT),
-        Target::AllSentinels => (&site.sentinels, &all[..], SENTINEL_PORT),
-        Target::Master => (&site.servers, &roles[..1], SERVER_PORT),
-        Target::Replicas => (&site.servers, &roles[1..], SERVER_PORT),
+    let (processes, indices) = match target {
+        Target::Sentinel(slot) => (&site.sentinels, &all[slot..=slot]),
+        Target::AllSentinels => (&site.sentinels, &all[..]),
+        Target::Master => (&site.servers, &roles[..1]),
+        Target::Replicas => (&site.servers, &roles[1..]),
     };
     for from in sentinels.iter().map(|sentinel| site.sentinels[*sentinel].host) {
         for to in indices
             .iter()
-            .map(|index| processes[*index].host)
-            .filter(|to| *to != from)
+            .map(|index| &processes[*index])
+            .filter(|to| to.host != from)
         {
-            site.hosts.close_port(from, to, port, block)?;
+            site.hosts.close_port(from, to.host, to.port, block)?;
         }
     }
     Ok(())
@@ -242,12 +262,18 @@ fn set_shortage(
             site.publish_names()?;
         }
         Shortage::NoDescriptors if site.deployment.nodes[sentinel].is_running() => {
-            let pid = site.deployment.nodes[sentinel].process()?.id();
-            let pid = Pid::from_raw(i32::try_from(pid)?).context("no process ID")?;
+            let pid = pid_of(site, sentinel)?;
             let maximum = getrlimit(Resource::Nofile).maximum;
             let current = if is_on { Some(3) } else { maximum };
             prlimit(Some(pid), Resource::Nofile, Rlimit { current, maximum })?;
         }
+        Shortage::NoCpu(period_ms) if is_on && site.deployment.nodes[sentinel].is_running() => {
+            state.starved.insert(
+                sentinel,
+                starve(pid_of(site, sentinel)?, Duration::from_millis(period_ms))?,
+            );
+        }
+        Shortage::NoCpu(_) => drop(state.starved.remove(&sentinel)),
         Shortage::NoDescriptors => {}
     }
     // A service manager keeps starting a sentinel that has refused to run.
@@ -257,35 +283,47 @@ fn set_shortage(
     Ok(())
 }
 
+fn pid_of(site: &mut Site, sentinel: usize) -> Result<Pid> {
+    let pid = site.deployment.nodes[sentinel].process()?.id();
+    Pid::from_raw(i32::try_from(pid)?).context("no process ID")
+}
+
+/// Lets a process run for a tenth of each period, until the result is dropped.
+fn starve(pid: Pid, period: Duration) -> Result<Sender<()>> {
+    // Unlike the ID, the descriptor cannot come to mean another process.
+    let (process, (running, stopped)) = (pidfd_open(pid, PidfdFlags::empty())?, channel());
+    std::thread::spawn(move || -> Result<()> {
+        while stopped.recv_timeout(period / 10) == Err(RecvTimeoutError::Timeout) {
+            pidfd_send_signal(&process, Signal::STOP)?;
+            pause(period * 9 / 10);
+            pidfd_send_signal(&process, Signal::CONT)?;
+        }
+        Ok(())
+    });
+    Ok(running)
+}
+
 /// Sends the `SENTINEL` subcommands in `line` to these sentinels. Errors are ignored, as in many scripts.
 fn command(site: &Site, state: &mut StepState, sentinels: &[usize], line: &str, on_timer: bool) {
-    let has_password = site.setup.has_passwords;
-    let login = if has_password {
-        format!("SET $m auth-pass {PASSWORD}")
-    } else {
-        "MYID".to_owned()
-    };
-    let address = format!("{} {SERVER_PORT}", site.address_of(&site.servers[site.master()]));
+    let login = site.template.server_password.map_or_else(
+        || "MYID".to_owned(),
+        |password| format!("SET $m auth-pass {password}"),
+    );
+    let address = site.endpoint_of(&site.servers[site.master()]);
     let line = line
         .replace("$login", &login)
         .replace("$m", GROUP)
         .replace("$address", &address);
-    let ips: Vec<String> = sentinels
-        .iter()
-        .map(|at| Hosts::ip(site.sentinels[*at].host))
-        .collect();
-    let send = move |ip: &String| -> Result<()> {
-        let connect = || Client::connect_to(ip, SENTINEL_PORT, Duration::from_secs(10));
+    let receivers: Vec<Placement> = sentinels.iter().map(|at| site.sentinels[*at].clone()).collect();
+    let send = move |sentinel: &Placement| -> Result<()> {
+        let connect = || sentinel.connect(Duration::from_secs(10));
         let mut client = wait_for("the sentinel listens", Duration::from_secs(1), connect)?;
-        if has_password {
-            client.command(&["AUTH", PASSWORD])?;
-        }
         line.split(';').try_for_each(|part| {
             let words: Vec<&str> = ["SENTINEL"].into_iter().chain(part.split_whitespace()).collect();
             client.command(&words).map(drop)
         })
     };
-    let send_all = move || ips.iter().for_each(|ip| drop(send(ip)));
+    let send_all = move || receivers.iter().for_each(|sentinel| drop(send(sentinel)));
     send_all();
     if on_timer {
         let (stop, stopped) = channel();

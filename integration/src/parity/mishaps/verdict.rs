@@ -1,12 +1,14 @@
-//! Runs a mishap plan under `sentinel-node` and Redis Sentinel, and compares the outages and lost writes. Also checks that `why`
-//! predicted the outcome.
+//! Runs a mishap plan under `sentinel-node` and Redis Sentinel, and compares the outages, lost writes, options and clients. Also
+//! checks that `why` predicted the outcome.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 
+use super::clients::Habit;
 use super::plan::{Mistake, Plan, Shortage, Stage, Step, Timed};
 use super::run;
 use crate::harness::sentinel::Program;
@@ -52,6 +54,10 @@ pub(super) struct RunResult {
     pub(super) outage: Option<Duration>,
     /// Acknowledged writes that this master lacks.
     pub(super) lost: usize,
+    /// The small clients that do not write to this master.
+    pub(super) stranded: Vec<Habit>,
+    /// The values that the sentinels report for each option, before the kill.
+    pub(super) options: BTreeMap<&'static str, BTreeSet<String>>,
     /// Each sentinel's forecast before the kill, and at the end. Empty for Redis Sentinel.
     pub(super) before: Vec<Forecast>,
     pub(super) afterwards: Vec<Forecast>,
@@ -84,7 +90,12 @@ impl RunResult {
 impl fmt::Display for RunResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.outage {
-            Some(outage) => write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost),
+            Some(outage) => {
+                write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost)?;
+                self.stranded
+                    .iter()
+                    .try_for_each(|habit| write!(f, ", {habit:?} stranded"))
+            }
             None => f.write_str("no master"),
         }
     }
@@ -103,6 +114,10 @@ pub enum Verdict {
     Late,
     /// We lost more writes.
     Lossy,
+    /// A small client found the master only under Redis Sentinel.
+    Stranded,
+    /// After a change of the files, this option has another value than under Redis Sentinel.
+    WrongValue(&'static str),
     /// `why` did not predict the outcome.
     WrongForecast,
 }
@@ -130,7 +145,8 @@ impl Comparison {
     pub fn details(&self) -> String {
         let Self { ours, stock, .. } = self;
         format!(
-            "why before the kill: {:?}\nwhy at the end: {:?}\nours in {}, Redis Sentinel in {}",
+            "options: {:?}\nwhy before the kill: {:?}\nwhy at the end: {:?}\nours in {}, Redis Sentinel in {}",
+            ours.options,
             ours.before,
             ours.afterwards,
             ours.folder.display(),
@@ -150,7 +166,16 @@ pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
     let mut comparison = compare_once(plan, program, CALM)?;
     for _ in 1..REPEATS {
         let was_unlucky = comparison.verdict == Verdict::NoMaster && comparison.ours.has_crashed_majority;
-        if was_unlucky || matches!(comparison.verdict, Verdict::Late | Verdict::Lossy) {
+        // A starved sentinel's forecast depends on the moment at which it is asked.
+        let is_momentary = comparison.verdict == Verdict::WrongForecast
+            && plan.has(|step| matches!(step, Step::Shortage(_, Shortage::NoCpu(_))));
+        if was_unlucky
+            || is_momentary
+            || matches!(
+                comparison.verdict,
+                Verdict::Late | Verdict::Lossy | Verdict::Stranded
+            )
+        {
             comparison = compare_once(plan, program, CALM)?;
         }
     }
@@ -181,7 +206,10 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         (None, Some(_)) => exception(plan, ours).map_or(Verdict::NoMaster, Verdict::Exception),
         (Some(own), Some(other)) if own > other + MAX_EXTRA_OUTAGE => Verdict::Late,
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
-        _ => Verdict::Ok,
+        (Some(_), Some(_)) if ours.stranded.iter().any(|habit| !stock.stranded.contains(habit)) => {
+            Verdict::Stranded
+        }
+        _ => wrong_value(plan, ours, stock).map_or(Verdict::Ok, Verdict::WrongValue),
     };
     // A timer keeps removing the master during the outage, when its replicas cannot be rediscovered.
     let keeps_removing = |timed: &Timed| matches!(timed.step, Step::Command { line, on_timer: true, .. } if line.starts_with("REMOVE"));
@@ -194,13 +222,27 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     }
 }
 
+/// An option on which all Redis Sentinels agree after a change of the files, and ours do not. A value from `SENTINEL SET` outlasts
+/// an unchanged line, so plans that set options are not compared.
+fn wrong_value(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Option<&'static str> {
+    let is_compared = plan.has(|step| matches!(step, Step::Change(..)))
+        && !plan.has(|step| matches!(step, Step::Command { line, .. } if line.contains("SET $m")));
+    let mut agreed = stock
+        .options
+        .iter()
+        .filter(|(_, values)| is_compared && values.len() == 1);
+    agreed
+        .find(|(option, values)| !ours.options[*option].is_subset(values))
+        .map(|(option, _)| *option)
+}
+
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
     let is_blocked_by = |wanted: &str| {
         let mut answers = ours.afterwards.iter();
         answers.any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
     };
-    let has = |predicate: &dyn Fn(&Step) -> bool| plan.steps.iter().any(|timed| predicate(&timed.step));
+
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),
         Step::Differ(_, Mistake::Quorum(odown_quorum)) => {
@@ -209,7 +251,7 @@ fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
         _ => false,
     };
     let is_joining = |step: &Step| match step {
-        Step::RestartSentinels(_) | Step::Differ(..) => !plan.setup.has_volumes,
+        Step::RestartSentinels(_) | Step::Differ(..) | Step::Change(..) => !plan.setup.has_volumes,
         _ => false,
     };
     let is_full_early = plan
@@ -221,14 +263,14 @@ fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
         (
             loses_majority
                 && is_blocked_by("no-majority")
-                && has(&|step| matches!(step, Step::ReuseAddress(_))),
+                && plan.has(|step| matches!(step, Step::ReuseAddress(_))),
             "another deployment's sentinels do not vote",
         ),
         (is_blocked_by("replica-witness"), "a replica still receives data"),
-        (has(&is_harmful), "an order to one sentinel applies to all"),
+        (plan.has(is_harmful), "an order to one sentinel applies to all"),
         (plan.lasts(Shortage::ReadOnlyDisk), "disks are read-only"),
         (
-            plan.lasts(Shortage::FullDisk) && (is_full_early || has(&is_joining)),
+            plan.lasts(Shortage::FullDisk) && (is_full_early || plan.has(is_joining)),
             "disks are full before the log exists",
         ),
     ]

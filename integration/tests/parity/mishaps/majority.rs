@@ -52,6 +52,42 @@ mod needs_root {
         )
     }
 
+    /// A hung disk holds the promotion of a replacement in its joint configuration, in which one seat has two voters.
+    #[test]
+    fn a_seat_counts_once_when_a_replacement_returns_empty_during_its_promotion() -> Result<()> {
+        running(
+            Setup {
+                has_volumes: false,
+                ..APART
+            },
+            |case| {
+                let raft_leader = case.raft_leader()?;
+                let [replaced, second] = [1, 2].map(|step| (raft_leader + step) % 3);
+                let has = |case: &Case, count: usize, role: fn(&str) -> bool| {
+                    wait_for_every(
+                        Duration::from_millis(10),
+                        "the members have changed",
+                        TIMEOUT,
+                        || {
+                            let members = case.site.deployment.nodes[raft_leader].members()?.members;
+                            Ok(ensure!(
+                                members.iter().filter(|member| role(&member.role)).count() == count,
+                                "{members:?}"
+                            ))
+                        },
+                    )
+                };
+                case.apply(&Step::RestartSentinels(vec![replaced]))?;
+                has(case, 1, |role| role == "learner")?;
+                case.site.disks.set_hung(second, true)?;
+                has(case, 4, |role| role != "learner")?;
+                case.site.deployment.nodes[second].discard();
+                case.apply(&Step::RestartSentinels(vec![replaced]))?;
+                case.fail_over().map(drop)
+            },
+        )
+    }
+
     #[test]
     fn a_learner_and_the_raft_leader_fail_over() -> Result<()> {
         fails_over_with_a_learner(false)

@@ -12,13 +12,12 @@ use rand::distr::{Alphanumeric, SampleString as _};
 use rustix::process::Signal;
 
 use super::plan::{Event, Exit, Outage, Plan, Replica, Scope};
-use crate::harness::hosts::Hosts;
 use crate::harness::process::Process;
 use crate::harness::resp::Client;
 use crate::harness::sentinel::GROUP;
 use crate::harness::time::{now, pause_ms};
 use crate::harness::wait::wait_for;
-use crate::parity::mishaps::site::{PASSWORD, SENTINEL_PORT, SERVER_PORT, Site, log_in};
+use crate::parity::mishaps::site::{PASSWORD, SERVER_PORT, Site};
 
 const SLOW_LINK_MBIT: u64 = 8;
 /// A burst is 4 MB, which takes the slow link four seconds and overflows the replication backlog.
@@ -379,15 +378,14 @@ impl Timeline<'_> {
 
     /// An operator sends it once, to a sentinel that accepts the connection. It may be refused.
     fn request_failover(&self) {
-        let (site, credentials) = (&self.site, self.site.credentials());
-        let sentinels = site.roster.sentinels.iter().rev();
-        let ips: Vec<String> = sentinels
-            .map(|sentinel| Hosts::ip(site.sentinels[*sentinel].host))
+        let sentinels = self.site.roster.sentinels.iter().rev();
+        let sentinels: Vec<_> = sentinels
+            .map(|sentinel| self.site.sentinels[*sentinel].clone())
             .collect();
         std::thread::spawn(move || {
-            let mut sentinel = ips
+            let mut sentinel = sentinels
                 .iter()
-                .find_map(|ip| log_in(ip, SENTINEL_PORT, credentials.as_ref()).ok())?;
+                .find_map(|sentinel| sentinel.connect(Duration::from_millis(500)).ok())?;
             sentinel.command(&["SENTINEL", "FAILOVER", GROUP]).ok()
         });
     }
