@@ -57,26 +57,27 @@ impl Template {
 
 /// Applies a change to all files. A change of the servers' ports or of the addresses always stops everything first.
 pub(super) fn roll_out(site: &mut Site, state: &StepState, change: Change, rollout: Rollout) -> Result<()> {
-    let (before, all) = (site.template.clone(), site.roster.sentinels.clone());
+    let (before, mut all) = (site.template.clone(), site.roster.sentinels.clone());
+    // A careful rollout leaves the master's host to the end.
+    all.sort_by_key(|sentinel| site.sentinels[*sentinel].host == site.servers[site.master()].host);
     site.template.edit(change);
     if matches!(change, Change::ServerPort | Change::Addresses) {
         move_everything(site, change == Change::Addresses)?;
         return restart(site, state, &all);
     }
-    set_server_passwords(site)?;
-    let in_turn = |site: &mut Site, sentinels: &[usize]| {
-        sentinels
-            .iter()
-            .try_for_each(|sentinel| restart(site, state, &[*sentinel]).map(|()| pause(PACE)))
+    let in_turn = |site: &mut Site, order: &[usize], count: usize| {
+        (0..count).try_for_each(|turn| {
+            set_server_passwords(site, &order[turn + 1..])?;
+            restart(site, state, &order[turn..=turn]).map(|()| pause(PACE))
+        })
     };
     match rollout {
-        Rollout::AllAtOnce => restart(site, state, &all),
-        Rollout::InTurn => in_turn(site, &all),
+        Rollout::AllAtOnce => set_server_passwords(site, &[]).and_then(|()| restart(site, state, &all)),
+        Rollout::InTurn => in_turn(site, &all, all.len()),
         Rollout::RolledBackAfter(count) => {
-            in_turn(site, &all[..count])?;
+            in_turn(site, &all, count)?;
             site.template = before;
-            set_server_passwords(site)?;
-            in_turn(site, &all[..count])
+            in_turn(site, &all[..count], count)
         }
     }
 }
@@ -101,11 +102,15 @@ fn restart(site: &mut Site, state: &StepState, sentinels: &[usize]) -> Result<()
     site.start_sentinels(sentinels)
 }
 
-/// Gives the running servers the template's password, and closes the connections that logged in with the old one.
-fn set_server_passwords(site: &mut Site) -> Result<()> {
+/// Gives the running servers the template's password, and closes the connections that logged in with the old one. A server
+/// that shares its host with one of the sentinels in `later` waits for that one's turn.
+fn set_server_passwords(site: &mut Site, later: &[usize]) -> Result<()> {
     let password = site.template.server_password;
     for server in site.roster.servers.clone() {
-        if site.servers[server].password != password {
+        let waits = later
+            .iter()
+            .any(|sentinel| site.sentinels[*sentinel].host == site.servers[server].host);
+        if site.servers[server].password != password && !waits {
             let (mut client, text) = (
                 site.deployment.servers[server].client()?,
                 password.unwrap_or_default(),
