@@ -69,11 +69,17 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
     plan.during(Stage::Running)
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(calm);
-    let forecasts = |site: &Site| -> Vec<Forecast> {
-        let asked = site.roster.sentinels.iter().filter(|_| program.is_ours());
-        asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
+        let forecasts = |site: &Site, state: &StepState| -> Vec<Forecast> {
+        let ask = |sentinels: &[usize]| -> Vec<Forecast> {
+            let asked = sentinels.iter().filter(|_| program.is_ours());
+            asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
+        };
+        // A suspended cluster refers to the one that manages the master, which the returned sentinels form.
+        let own = ask(&site.roster.sentinels);
+        let refers = !state.returned.is_empty() && own.iter().all(|forecast| forecast.is_blocked_by("suspended"));
+        if refers { ask(&state.returned) } else { own }
     };
-    let (before, options, master) = (forecasts(&site), options_in_force(&site), site.master());
+        let (before, options, master) = (forecasts(&site, &state), options_in_force(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
     state.killed = site.roster.servers.iter().position(|server| *server == master);
@@ -128,14 +134,15 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         stranded,
         options,
         before,
-        afterwards: forecasts(&site),
+        afterwards: forecasts(&site, &state),
         folder: site.deployment.base().to_owned(),
     })
 }
 
-/// The values that the sentinels report for each option.
+/// The values that the sentinels report for each option. One of ours that has no majority cannot learn a change, nor act on it.
 fn options_in_force(site: &Site) -> BTreeMap<&'static str, BTreeSet<String>> {
-    let sentinels = site.roster.sentinels.iter();
+        let is_cut_off = |sentinel: usize| site.program.is_ours() && Forecast::of(site.why(sentinel)).is_blocked_by("no-majority");
+    let sentinels = site.roster.sentinels.iter().filter(|sentinel| !is_cut_off(**sentinel));
     let replies: Vec<_> = sentinels
         .filter_map(|sentinel| site.deployment.nodes[*sentinel].master().ok())
         .collect();

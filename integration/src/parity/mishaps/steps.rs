@@ -29,7 +29,9 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct StepState {
     /// The servers and sentinels that were replaced.
     retired: Roster,
-    /// The second deployment on the same network, once it has started.
+        /// The replaced sentinels that run again.
+    pub(super) returned: Vec<usize>,
+/// The second deployment on the same network, once it has started.
     pub second: Option<Roster>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,
@@ -455,6 +457,7 @@ fn bring_back(site: &mut Site, state: &mut StepState) -> Result<()> {
         .chain(sentinels)
         .try_for_each(|host| site.hosts.set_plugged(host, true))?;
     site.start_sentinels(&retired.sentinels)?;
+    state.returned.extend(&retired.sentinels);
     retired
         .servers
         .iter()

@@ -34,6 +34,10 @@ pub(super) enum Forecast {
 }
 
 impl Forecast {
+    pub(super) fn is_blocked_by(&self, wanted: &str) -> bool {
+        matches!(self, Self::Blocked(reason, _) if reason == wanted)
+    }
+
     /// An obstacle with a time limit only delays the failover.
     pub(super) fn of(why: Result<serde_json::Value>) -> Self {
         let Ok(why) = why else { return Self::NoAnswer };
@@ -238,10 +242,7 @@ fn wrong_value(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Option<&'sta
 
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
-    let is_blocked_by = |wanted: &str| {
-        let mut answers = ours.afterwards.iter();
-        answers.any(|forecast| matches!(forecast, Forecast::Blocked(reason, _) if reason == wanted))
-    };
+        let is_blocked_by = |wanted: &str| ours.afterwards.iter().any(|forecast| forecast.is_blocked_by(wanted));
 
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),
