@@ -109,6 +109,8 @@ sim: ## The simulator: 20,000 histories of data under each durability and of evi
 	$(CARGO) run --profile soak --quiet -p simulator -- --known-mutants
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --histories 20000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --sync --histories 20000
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --safeguard --histories 3000
+	$(CARGO) run --profile soak --quiet -p simulator -- --data --sync --safeguard --histories 3000
 	$(CARGO) run --profile soak --quiet -p simulator -- --data --known-mutants
 	for world in "" --data "--data --sync"; do \
 		$(CARGO) run --profile soak --quiet -p simulator -- $$world --from 1000000000 --histories 3000 || exit; \

@@ -11,6 +11,10 @@ dnsCacheSeconds: 30
 
 # async or sync. With sync, no write acknowledged through the proxy is lost in a failover. Read docs/DURABILITY.md first.
 durability: async
+# Under async, a master that is cut off stops taking writes. Add "min-replicas-max-lag 3" to redis.config to stop it sooner.
+fenceIsolatedMaster: false
+# Under sync, resume by itself after all servers have restarted. Add "appendfsync always" to redis.config.
+trustAof: false
 
 auth:
   # A Secret with the keys redis-password, sentinel-password, admin-token, operator-token and, for the ServiceMonitor, reader-token.

@@ -1,4 +1,4 @@
-"""Runs the same random faults against Redis Sentinel, async and sync, and checks the clients' histories.
+"""Runs the same random faults against Redis Sentinel, async (also fenced) and sync, and checks the clients' histories.
 
 Each shard is a group of three servers, three sentinels and two proxies in its own network namespaces. The
 seed fixes the faults, but not the timing of the processes. All shards share the disk of TMPDIR.

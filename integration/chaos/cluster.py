@@ -107,6 +107,8 @@ class Cluster:
             lines.append("enable-debug-command yes")
             if self.conditions.aof:
                 lines += ["appendonly yes", "shutdown-on-sigterm save now force"]
+            if self.mode == "fence":
+                lines.append(f"min-replicas-max-lag {3 * self.conditions.scale}")
             if host != SERVERS[0]:
                 lines.append(f"replicaof {first}")
         else:
@@ -115,7 +117,8 @@ class Cluster:
             if self.mode == "sentinel":
                 lines.append(f"sentinel myid {host[-1] * 40}")
             else:
-                lines += [f"admin-port {ADMIN_PORT}", f"sentinel durability {NAME} {self.mode}"]
+                option = f"fence-isolated-master {NAME} yes" if self.mode == "fence" else f"durability {NAME} {self.mode}"
+                lines += [f"admin-port {ADMIN_PORT}", f"sentinel {option}"]
                 # A stale restart replaces the data directory with a copy, which is refused by default.
                 lines.append("sentinel accept-moved-data yes")
         Path(host, "host.conf").write_text("\n".join(lines) + "\n")

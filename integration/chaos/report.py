@@ -7,7 +7,7 @@ from pathlib import Path
 
 from checker import check, load
 
-TITLES = {"sentinel": "Redis Sentinel", "async": "async", "sync": "sync"}
+TITLES = {"sentinel": "Redis Sentinel", "async": "async", "fence": "async, fenced", "sync": "sync"}
 # A longer gap between acknowledged writes, over all clients, is an outage.
 OUTAGE_SECONDS = 0.5
 ROWS: dict[str, Callable[[Counter[str]], str]] = {

@@ -48,6 +48,10 @@ const STAMPS: u32 = 9;
 const PROVENANCE: u32 = 10;
 /// [`State::files`].
 const FILES: u32 = 11;
+/// [`Group::left_fenced`].
+const LEFT_FENCED: u32 = 12;
+/// The groups whose ledger trusts the master's AOF.
+const TRUSTED_AOFS: u32 = 13;
 
 type Groups = MasterMap<Arc<Group>>;
 
@@ -139,6 +143,10 @@ fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
         group.ledger.as_ref()?.strays.as_ref()
     })?;
     put_each(parts, DRAINING, groups, |group| group.draining.as_ref())?;
+    put_each(parts, LEFT_FENCED, groups, |group| non_empty(&group.left_fenced))?;
+    put_each(parts, TRUSTED_AOFS, groups, |group| {
+        Some(&group.ledger.as_ref()?.is_aof_trusted).filter(|is_trusted| **is_trusted)
+    })?;
     put_each(parts, STAMPS, groups, |group| non_empty(&group.stamps))
 }
 
@@ -155,6 +163,15 @@ fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecErro
     })?;
     take_each(parts, DRAINING, groups, |group, found| {
         group.draining = Some(found)
+    })?;
+    take_each(parts, LEFT_FENCED, groups, |group, found| {
+        group.left_fenced = found
+    })?;
+    take_each(parts, TRUSTED_AOFS, groups, |group, found| {
+        group
+            .ledger
+            .iter_mut()
+            .for_each(|ledger| ledger.is_aof_trusted = found)
     })?;
     take_each(parts, STAMPS, groups, |group, found| group.stamps = found)
 }
@@ -310,6 +327,9 @@ mod tests {
         let group = Arc::make_mut(state.groups.get_mut(&MasterName::new("m").unwrap()).unwrap());
         group.options.is_sync = true;
         group.ledger.get_or_insert_default().strays = Some(BTreeMap::new());
+        group.ledger.get_or_insert_default().is_aof_trusted = true;
+        group.options.trusts_aof = true;
+        group.left_fenced.insert(group.address.clone(), ());
         group.ledger.get_or_insert_default().alarm = Some(HostPort::new("10.0.0.2", 6379));
         assert_eq!(decode(&encode(&state).unwrap()).unwrap(), state);
     }

@@ -98,6 +98,10 @@ pub struct InstanceReport {
     pub second_repl_offset: Option<i64>,
     /// `master_failover_state` (`no-failover`, `waiting-for-sync`, ...).
     pub failover_state: Option<String>,
+    /// `min_slaves_good_slaves` is present, so `min-replicas-to-write` is in effect.
+    pub has_write_fence: bool,
+    /// A rewrite of the AOF is running or scheduled, or the last one has failed.
+    pub has_unfinished_aof_rewrite: bool,
     /// `repl_backlog_active`.
     pub repl_backlog_active: Option<bool>,
     /// `loading`.
@@ -247,6 +251,10 @@ impl InstanceReport {
             "master_failover_state" => self.failover_state = text(value),
             "repl_backlog_active" => self.repl_backlog_active = flag(value),
             "loading" => self.loading = flag(value),
+            "min_slaves_good_slaves" => self.has_write_fence = true,
+            "aof_rewrite_in_progress" | "aof_rewrite_scheduled" | "aof_last_bgrewrite_status" => {
+                self.has_unfinished_aof_rewrite |= !matches!(value, "0" | "ok");
+            }
             "rdb_changes_since_last_save" => self.rdb_changes_since_last_save = value.parse().ok(),
             "rdb_last_save_time" => self.rdb_last_save_time = value.parse().ok(),
             "rdb_last_load_keys_loaded" => self.rdb_last_load_keys_loaded = value.parse().ok(),

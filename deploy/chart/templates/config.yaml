@@ -4,6 +4,12 @@
 {{- if and (eq .Values.durability "sync") (lt (int .Values.redis.replicas) 3) }}
 {{- fail "durability sync needs three servers: raise redis.replicas" }}
 {{- end }}
+{{- if and .Values.fenceIsolatedMaster (eq .Values.durability "sync") }}
+{{- fail "fenceIsolatedMaster is for durability async: turn one of them off" }}
+{{- end }}
+{{- if and .Values.trustAof (or (ne .Values.durability "sync") (not .Values.redis.appendonly)) }}
+{{- fail "trustAof needs durability sync and redis.appendonly: set those, or turn it off" }}
+{{- end }}
 {{- if and (.Values.tls).enabled (not .Values.tls.existingSecret) }}
 {{- fail "tls.enabled needs a certificate: set tls.existingSecret to a Secret with tls.crt, tls.key and ca.crt" }}
 {{- end }}
@@ -30,6 +36,12 @@ data:
     sentinel down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.downAfterMilliseconds }}
     sentinel crash-down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.crashDownAfterMilliseconds }}
     sentinel durability {{ .Values.masterName }} {{ .Values.durability }}
+    {{- if .Values.fenceIsolatedMaster }}
+    sentinel fence-isolated-master {{ .Values.masterName }} yes
+    {{- end }}
+    {{- if .Values.trustAof }}
+    sentinel trust-aof {{ .Values.masterName }} yes
+    {{- end }}
     # The servers wait for the sentinels, so the sentinels cannot discover each other through them.
     {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
     sentinel peer {{ . }}.{{ include "sentinel.domain" $sentinel }} 26379

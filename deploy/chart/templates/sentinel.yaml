@@ -8,7 +8,7 @@ spec:
   template:
     metadata:
       {{- /* Scaling in must not restart the remaining sentinels, which are only just a majority. */}}
-      {{- include "sentinel.podMetadata" (append $this (list (omit .Values.sentinel "replicas") .Values.durability)) | nindent 6 }}
+      {{- include "sentinel.podMetadata" (append $this (concat (list (omit .Values.sentinel "replicas") .Values.durability) (compact (list .Values.fenceIsolatedMaster .Values.trustAof)))) | nindent 6 }}
     spec:
       {{- $config := dict "name" "config" "configMap" (dict "name" (include "sentinel.name" (list . "config"))) }}
       {{- include "sentinel.pod" (append $this (list $config)) | nindent 6 }}

@@ -451,6 +451,29 @@ impl Group<'_> {
         })
     }
 
+    /// Waits until `why` and the metrics of all running sentinels show this state of `fence-isolated-master` or `trust-aof`.
+    /// An empty state means that both are off.
+    pub(crate) fn await_safeguard(&mut self, state: &str) -> Result<()> {
+        wait(&format!("the option is {state:?}"), || {
+            self.running_sentinels().into_iter().try_for_each(|node| {
+                let (why, (_, metrics)) = (self.why(node)?, http::get(self.admin_ports[node], "/metrics")?);
+                ensure!(
+                    why["safeguards"][0]["state"].as_str().unwrap_or_default() == state,
+                    "sentinel {node}: {why}"
+                );
+                let sample = metrics
+                    .lines()
+                    .find(|line| line.starts_with("sentinel_safeguard_in_force{"))
+                    .unwrap_or_default();
+                contains(sample, if state == "in-force" { "} 1" } else { state })
+            })
+        })
+    }
+
+    pub(crate) fn admin_json(&self, path: &str) -> Result<serde_json::Value> {
+        http::get_json(self.admin_ports[0], path)
+    }
+
     /// Checks that `cause` blocks the failover (state `held`), and that no server is promoted for `BLOCKED_FOR`.
     pub(crate) fn expect_blocked(&mut self, master: usize, cause: &str) -> Result<()> {
         self.await_state("held")?;

@@ -22,6 +22,7 @@ mod health;
 mod operations;
 mod overrides;
 mod plain_clients;
+mod power_cuts;
 mod proxy_access;
 mod proxy_applications;
 mod proxy_crashes;
@@ -33,6 +34,7 @@ mod proxy_replicas;
 mod proxy_restarts;
 mod proxy_traffic;
 mod server_faults;
+mod write_fence;
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};

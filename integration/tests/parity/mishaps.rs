@@ -14,6 +14,7 @@ use integration::parity::mishaps::site::{SENTINEL_PORT, SERVER_PORT, Site};
 use integration::parity::mishaps::steps::StepState;
 use integration::parity::mishaps::{Plan, compare};
 
+mod fence;
 mod files;
 mod late;
 mod majority;

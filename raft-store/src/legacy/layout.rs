@@ -244,6 +244,7 @@ impl From<OldGroup> for Group {
             downtimes: Default::default(),
             ledger: None,
             draining: None,
+            left_fenced: Default::default(),
             stamps: Default::default(),
         }
     }

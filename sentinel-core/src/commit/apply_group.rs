@@ -94,6 +94,7 @@ fn monitor(
         downtimes: Default::default(),
         ledger: None,
         draining: None,
+        left_fenced: Default::default(),
         stamps: Default::default(),
     });
     state.groups.insert(master.clone(), Arc::clone(&group));
@@ -117,6 +118,7 @@ fn set_options(
     }
     let group = group_mut(state, master)?;
     group.ledger.take_if(|_| !options.is_sync);
+    super::safeguards::follow_options(group, &options);
     group.options = options;
     Ok(changes
         .iter()
@@ -126,6 +128,7 @@ fn set_options(
 
 pub(super) fn check_options(options: &GroupOptions) -> Result<(), Rejection> {
     match OPTIONS.iter().find(|row| row.is_invalid_zero(options)) {
+        None if options.has_conflict() => Err(Rejection::FenceWithSync),
         None => Ok(()),
         Some(row) => Err(Rejection::InvalidOption {
             option: row.name.to_owned(),

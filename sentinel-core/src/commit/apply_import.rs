@@ -122,6 +122,7 @@ pub(super) fn apply_import(
                 downtimes: Default::default(),
                 ledger: None,
                 draining: None,
+                left_fenced: Default::default(),
                 stamps: Default::default(),
             });
             changes.push(Change::Monitored(Arc::clone(&group)));

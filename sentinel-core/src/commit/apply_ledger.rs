@@ -80,6 +80,12 @@ pub(super) fn apply_ledger(
 ) -> Result<Vec<Change>, Rejection> {
     let group = group_mut(state, master)?;
     let current = group.ledger.as_deref().cloned().ok_or_else(stale);
+    // A choice ends the trust in the master's AOF. The ledger in an entry does not carry that bit.
+    let is_aof_trusted = current.as_ref().is_ok_and(|current| current.is_aof_trusted)
+        && !matches!(
+            change,
+            LedgerChange::Choose { .. } | LedgerChange::Conclude { .. }
+        );
     let check_version = |next: &Ledger| match &current {
         Ok(current) if current.version == next.version => Ok(current),
         _ => Err(stale()),
@@ -135,6 +141,7 @@ pub(super) fn apply_ledger(
             (next.without(server), Vec::new())
         }
     };
+    next.is_aof_trusted = is_aof_trusted;
     if strays.is_some() {
         next.strays = strays.cloned();
     }

@@ -306,6 +306,17 @@ pub enum Command {
     Merge(Box<super::merge::MergeStep>),
     /// Records the options in a member's file. Needs [`sentinel_proto::peer::FILE_RECORDS_SINCE`].
     RecordFile(Box<super::files::RecordFile>),
+    /// These servers and their files have `min-replicas-to-write 0` again. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    Unfenced(MasterName, Vec<HostPort>),
+    /// Records whether the master's AOF has every confirmed write. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    TrustAof {
+        /// The master's name.
+        master: MasterName,
+        /// The ledger's version when the master was asked.
+        version: u64,
+        /// The result.
+        is_trusted: bool,
+    },
 }
 
 impl Command {
@@ -417,4 +428,7 @@ pub enum Rejection {
     /// Only a failover may change the master of a `sync` group.
     #[error("not possible under durability sync: use SENTINEL FAILOVER, or change to async first")]
     Sync,
+    /// `durability sync` has its own fence.
+    #[error("fence-isolated-master and durability sync exclude each other: turn one of them off")]
+    FenceWithSync,
 }

@@ -138,8 +138,12 @@ fn is_record_of(record: &BTreeMap<MasterName, Vec<Line>>, file: &FileLines) -> b
         })
 }
 
-/// A master's new record. A line is unchanged if most predecessors have it unmarked.
-fn compared(written: &[OptionChange], predecessors: &[&Vec<Line>]) -> Vec<Line> {
+/// A master's new record. A line is unchanged if most predecessors have it unmarked, and none has another value that is in force.
+fn compared(
+    written: &[OptionChange],
+    predecessors: &[&Vec<Line>],
+    options: Option<&GroupOptions>,
+) -> Vec<Line> {
     let mut values = written.to_vec();
     for line in predecessors.iter().copied().flatten() {
         // An omitted line returns to its default, but never ends `durability sync`.
@@ -156,7 +160,15 @@ fn compared(written: &[OptionChange], predecessors: &[&Vec<Line>]) -> Vec<Line> 
         let same = predecessors
             .iter()
             .filter(|record| line_in(record, &unchanged.value) == unchanged);
-        let is_changed = !predecessors.is_empty() && same.count() <= predecessors.len() / 2;
+        let in_force = options
+            .map(|options| unchanged.value.value_in(options))
+            .filter(|value| *value != unchanged.value);
+        let corrects_one = in_force.is_some_and(|value| {
+            predecessors
+                .iter()
+                .any(|record| line_in(record, &value).value == value)
+        });
+        let is_changed = corrects_one || !predecessors.is_empty() && same.count() <= predecessors.len() / 2;
         Line {
             is_changed,
             ..unchanged
@@ -174,7 +186,11 @@ pub(super) fn record(state: &mut State, entry: &RecordFile) -> Result<Vec<Change
             .predecessors
             .iter()
             .filter_map(|myid| state.files.get(myid)?.get(name));
-        (name.clone(), compared(written, &Vec::from_iter(predecessors)))
+        let options = state.groups.get(name).map(|group| &group.options);
+        (
+            name.clone(),
+            compared(written, &Vec::from_iter(predecessors), options),
+        )
     });
     let mut files = Files::clone(&state.files);
     files.retain(|myid, _| state.members.values().any(|member| member.myid == *myid));

@@ -119,6 +119,16 @@ fn an_unchanged_template_never_undoes_a_runtime_change() {
 }
 
 #[test]
+fn replacing_the_one_file_that_differs_ends_its_value() {
+    for shift in [0, 10] {
+        let mut cluster = Cluster::new(&[]);
+        cluster.replace(1, 0, &[DownAfterMs(5)]);
+        cluster.set(DownAfterMs(5));
+        assert_eq!(cluster.replace(1, shift, &[]).down_after_ms, 30_000);
+    }
+}
+
+#[test]
 fn the_last_file_to_change_applies_when_all_agree() {
     let mut cluster = Cluster::new(&[]);
     (1..=2).for_each(|port| drop(cluster.replace(port, 0, &[DownAfterMs(5)])));

@@ -45,7 +45,8 @@ pub mod plan;
 mod positions;
 pub mod provenance;
 pub mod rollback;
-pub mod sparse_map;
+pub mod safeguards;
+mod sparse_map;
 pub mod state;
 mod stored;
 

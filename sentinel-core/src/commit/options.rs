@@ -54,6 +54,10 @@ pub struct GroupOptions {
     pub forget_replicas_after_ms: u64,
     /// `durability sync` is configured. It takes effect once `Group::ledger` is set.
     pub is_sync: bool,
+    /// `fence-isolated-master`: the sentinels manage the servers' `min-replicas-to-write`.
+    pub fences_master: bool,
+    /// `trust-aof`: under `durability sync`, the master's AOF can prove that it has every confirmed write.
+    pub trusts_aof: bool,
 }
 impl GroupOptions {
     /// Sentinel's defaults with the given quorum argument.
@@ -77,7 +81,15 @@ impl GroupOptions {
             auto_failover: true,
             forget_replicas_after_ms: 0,
             is_sync: false,
+            fences_master: false,
+            trusts_aof: false,
         }
+    }
+
+    /// Whether two options exclude each other.
+    #[must_use]
+    pub fn has_conflict(&self) -> bool {
+        self.fences_master && self.is_sync
     }
 }
 
@@ -132,6 +144,10 @@ pub enum OptionChange {
     ForgetReplicasAfterMs(u64),
     /// `durability`: whether it is `sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
     Durability(bool),
+    /// `fence-isolated-master`. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    FenceMaster(bool),
+    /// `trust-aof`. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    TrustAof(bool),
 }
 /// The type of an option's value, with the constructor of its `OptionChange`.
 #[derive(Debug, Clone, Copy)]
@@ -203,7 +219,7 @@ const fn extension(
 }
 
 /// All options, in the order in which Sentinel writes them.
-pub const OPTIONS: [OptionRow; 16] = [
+pub const OPTIONS: [OptionRow; 18] = [
     row(
         QUORUM,
         "Sentinels that must agree that the master is down",
@@ -303,6 +319,18 @@ pub const OPTIONS: [OptionRow; 16] = [
         ValueKind::SyncAsync(C::Durability),
         |o| C::Durability(o.is_sync),
     ),
+    extension(
+        "fence-isolated-master",
+        "Under `async`, a master that is cut off from its replicas and the sentinels stops taking writes",
+        ValueKind::YesNo(C::FenceMaster),
+        |o| C::FenceMaster(o.fences_master),
+    ),
+    extension(
+        "trust-aof",
+        "Under `sync`, resume from the master's AOF after all servers have restarted",
+        ValueKind::YesNo(C::TrustAof),
+        |o| C::TrustAof(o.trusts_aof),
+    ),
 ];
 
 /// Looks up an option by its lower-case name or alias.
@@ -376,6 +404,12 @@ impl OptionChange {
         }
     }
 
+    /// Whether it is `fence-isolated-master` or `trust-aof`.
+    #[must_use]
+    pub fn is_safeguard(&self) -> bool {
+        matches!(self, Self::FenceMaster(_) | Self::TrustAof(_))
+    }
+
     /// Whether the value must be masked in output.
     #[must_use]
     pub fn is_secret(&self) -> bool {
@@ -400,9 +434,11 @@ impl OptionChange {
             | Self::DataGraceMs(n)
             | Self::ForgetReplicasAfterMs(n)
             | Self::MasterRebootDownAfterMs(n) => n.to_string(),
-            Self::ReplicaWitness(flag) | Self::DataPark(flag) | Self::AutoFailover(flag) => {
-                if *flag { "yes" } else { "no" }.to_owned()
-            }
+            Self::ReplicaWitness(flag)
+            | Self::DataPark(flag)
+            | Self::AutoFailover(flag)
+            | Self::FenceMaster(flag)
+            | Self::TrustAof(flag) => if *flag { "yes" } else { "no" }.to_owned(),
             Self::AuthUser(text)
             | Self::AuthPass(text)
             | Self::NotificationScript(text)
@@ -451,6 +487,8 @@ impl OptionChange {
             Self::ReplicaWitness(flag) => options.replica_witness = flag,
             Self::DataGraceMs(n) => options.data_grace_ms = n,
             Self::Durability(flag) => options.is_sync = flag,
+            Self::FenceMaster(flag) => options.fences_master = flag,
+            Self::TrustAof(flag) => options.trusts_aof = flag,
             Self::DataPark(flag) => options.data_park = flag,
             Self::AutoFailover(flag) => options.auto_failover = flag,
             Self::ForgetReplicasAfterMs(n) => options.forget_replicas_after_ms = n,

@@ -151,6 +151,12 @@ impl State {
         self.is_unjoined() || self.log_version >= sentinel_proto::peer::DURABILITY_SINCE
     }
 
+    /// Whether every member knows `fence-isolated-master` and `trust-aof`.
+    #[must_use]
+    pub fn supports_safeguards(&self) -> bool {
+        self.is_unjoined() || self.log_version >= sentinel_proto::peer::SAFEGUARDS_SINCE
+    }
+
     /// Whether every member can read the records of the members' files.
     #[must_use]
     pub fn supports_file_records(&self) -> bool {
@@ -269,6 +275,9 @@ pub struct Group {
     /// The servers that the `drain` command is preparing for shutdown. Stored apart from the group.
     #[serde(skip)]
     pub draining: Option<Box<Draining>>,
+    /// The servers at the end of `fence-isolated-master` that have not been reset since. Stored apart from the group.
+    #[serde(skip)]
+    pub left_fenced: SparseMap<HostPort, ()>,
     /// Which entry last changed each setting. Stored apart from the group.
     #[serde(skip)]
     pub stamps: Stamps,

@@ -11,7 +11,9 @@ use super::options::GroupOptions;
 
 const AUTO_FAILOVER: &str = "auto-failover";
 const DURABILITY: &str = "durability";
+const FENCE_MASTER: &str = "fence-isolated-master";
 const FORGET_REPLICAS_AFTER: &str = "forget-replicas-after";
+const TRUST_AOF: &str = "trust-aof";
 
 /// The fields are positional: none may be added, moved or left out.
 #[derive(Clone, Serialize, Deserialize)]
@@ -52,6 +54,8 @@ impl From<Stored> for GroupOptions {
             notification_script: stored.notification_script,
             client_reconfig_script: stored.client_reconfig_script,
             master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
+            fences_master: rename_commands.remove(FENCE_MASTER).is_some(),
+            trusts_aof: rename_commands.remove(TRUST_AOF).is_some(),
             rename_commands,
             is_sync,
             auto_failover: auto.is_none_or(|value| value != "no"),
@@ -65,6 +69,12 @@ impl From<GroupOptions> for Stored {
         let mut rename_commands = options.rename_commands;
         if options.is_sync {
             rename_commands.insert(DURABILITY.to_owned(), "sync".to_owned());
+        }
+        for (key, is_on) in [
+            (FENCE_MASTER, options.fences_master),
+            (TRUST_AOF, options.trusts_aof),
+        ] {
+            rename_commands.extend(is_on.then(|| (key.to_owned(), "yes".to_owned())));
         }
         if !options.auto_failover {
             rename_commands.insert(AUTO_FAILOVER.to_owned(), "no".to_owned());

@@ -130,6 +130,17 @@ impl MasterMerge<'_> {
         merged
             .options
             .retain(|change| self.only_they_changed(&Setting::of(change)));
+        let mut combined = own.options.clone();
+        merged
+            .options
+            .iter()
+            .for_each(|change| change.apply_to(&mut combined));
+        let is_conflicting = |change: &OptionChange| {
+            matches!(change, OptionChange::Durability(_) | OptionChange::FenceMaster(_))
+        };
+        merged
+            .options
+            .retain(|change| !(combined.has_conflict() && is_conflicting(change)));
         merged.stamps.extend(
             merged
                 .options

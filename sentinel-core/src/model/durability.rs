@@ -72,6 +72,9 @@ pub struct Ledger {
     /// Serialized separately. `None` until every sentinel supports strays; until then none are created or stored.
     #[serde(skip)]
     pub strays: Option<Strays>,
+    /// Under `trust-aof`: the master's AOF has every confirmed write. Serialized separately.
+    #[serde(skip)]
+    pub is_aof_trusted: bool,
 }
 
 /// Replicas that were released without being parked, each with the address that it replicates from.
@@ -407,6 +410,24 @@ impl Ledger {
         };
         next.release_all(parked, address);
         next
+    }
+
+    /// Under `trust-aof`: the ledger whose floor is the master's position after a power cut. The master and every sync replica must
+    /// have restarted. A replica that kept running might show that the master's files are older than they should be.
+    pub(crate) fn resumed(&self, parked: &Receipts, address: &HostPort) -> Option<Self> {
+        let has_restarted = |server: &HostPort| {
+            parked
+                .get(server)
+                .is_some_and(|receipt| !self.knows(&receipt.run_id))
+        };
+        let applies = self.is_aof_trusted
+            && self.chosen.is_none()
+            && self.alarm.is_none()
+            && self.replicas.keys().chain([address]).all(has_restarted);
+        let master = parked
+            .get(address)
+            .filter(|master| applies && !master.defects.is_empty)?;
+        Some(self.overridden(master, parked, address))
     }
 
     /// Records the server to promote. If it has strays, they can confirm its writes before the switch is committed, so it becomes

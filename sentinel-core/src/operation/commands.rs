@@ -36,6 +36,8 @@ pub enum RedisCommand<'a> {
     Unpause,
     /// `CONFIG REWRITE`.
     RewriteConfig,
+    /// `CONFIG SET min-replicas-to-write count`.
+    MinReplicas(u8),
     /// `SCRIPT KILL`.
     KillScript,
 }
@@ -63,6 +65,9 @@ impl RedisCommand<'_> {
             Self::PauseAll(ms) => owned(&["CLIENT", "PAUSE", &ms.to_string()]),
             Self::Unpause => owned(&["CLIENT", "UNPAUSE"]),
             Self::RewriteConfig => owned(&["CONFIG", "REWRITE"]),
+            Self::MinReplicas(count) => {
+                owned(&["CONFIG", "SET", "min-replicas-to-write", &count.to_string()])
+            }
             Self::KillScript => owned(&["SCRIPT", "KILL"]),
         }
     }
@@ -107,7 +112,9 @@ impl Operation {
             Self::KillScript => vec![KillScript],
             Self::CloseClients => vec![KillClients],
             Self::ReadRole => vec![Role],
-            Self::ReadReplication => vec![InfoReplication],
+            Self::ReadReplication | Self::ReadWriteFence => vec![InfoReplication],
+            Self::SetWriteFence(is_on) => vec![MinReplicas(u8::from(*is_on)), InfoReplication],
+            Self::RemoveWriteFence => vec![MinReplicas(0), RewriteConfig],
             Self::ReadAll => vec![Info],
             // `FAILOVER` pauses writes too, but answers them with an error once the server is a replica.
             Self::HandOver { to, ms } => vec![Pause(*ms), KillClients, Failover(to, *ms)],

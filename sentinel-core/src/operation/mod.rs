@@ -61,6 +61,12 @@ pub enum Operation {
     ResumeWrites,
     /// Closes the normal clients of a demoted master, so that they ask for the master again.
     CloseClients,
+    /// Reads whether the server has the write fence of `fence-isolated-master`, and how far its replicas lag.
+    ReadWriteFence,
+    /// Sets `min-replicas-to-write` to 1 or 0.
+    SetWriteFence(bool),
+    /// Sets it to 0, also in the server's file. See [`OperationResult::has_removed_fence`].
+    RemoveWriteFence,
     /// Ends a script that has not written anything yet.
     KillScript,
     /// Reads the server's role and offset.
@@ -176,7 +182,10 @@ impl Operation {
     /// Whether it leaves the server unchanged, and so needs no lease.
     #[must_use]
     pub fn is_read(&self) -> bool {
-        matches!(self, Self::ReadRole | Self::ReadReplication | Self::ReadAll)
+        matches!(
+            self,
+            Self::ReadRole | Self::ReadReplication | Self::ReadAll | Self::ReadWriteFence
+        )
     }
 }
 
@@ -203,6 +212,22 @@ pub enum OperationResult {
 }
 
 impl OperationResult {
+    /// Whether [`Operation::RemoveWriteFence`] is complete. A file that can never be rewritten has never received the fence.
+    #[must_use]
+    pub fn has_removed_fence(&self) -> bool {
+        const UNWRITABLE: [&str; 5] = [
+            "without a config file",
+            "config|rewrite",
+            "Permission denied",
+            "Read-only",
+            "resource busy",
+        ];
+        match self {
+            Self::Refused(error) => UNWRITABLE.iter().any(|text| error.contains(text)),
+            other => matches!(other, Self::Done { .. }),
+        }
+    }
+
     /// Whether the server replied, with success or not.
     pub(crate) fn is_answer(&self) -> bool {
         match self {

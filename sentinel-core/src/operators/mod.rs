@@ -3,6 +3,7 @@
 mod advice;
 pub mod drain;
 pub mod requests;
+pub mod safeguards;
 mod server_notes;
 mod why;
 

@@ -244,15 +244,18 @@ pub fn after_survey(
     }
 }
 
-/// The findings of a regular survey of a `sync` group, and the entry that puts a pending guarantee in force.
+/// The findings of a regular survey of a group with `sync` or the write fence, and the entry that it calls for.
 #[must_use]
 pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<Finding>, Option<Command>) {
     let name = &group.name;
+    if group.options.fences_master {
+        return (crate::observe::preflight::safeguards::fence_faults(servers), None);
+    }
     let is_pending = state.may_act(name) && state.groups.get(name).is_some_and(|now| now.ledger.is_none());
     match enable_sync(group, servers, 2) {
         _ if group.ledger.is_some() => (
             [sync::faults(group, servers), sync::weaknesses(group, servers)].concat(),
-            None,
+            super::safeguards::review_aof(state, group, servers),
         ),
         Err(found) => (found, None),
         Ok(_) if !state.supports_durability() => (

@@ -112,6 +112,8 @@ pub struct Explanation {
     pub server_notes: Vec<ServerNote>,
     /// The state of `durability sync`; `None` for an `async` master.
     pub sync_health: Option<crate::decide::quorum::sync::SyncHealth>,
+    /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
+    pub safeguards: Vec<crate::decide::quorum::safeguards::Safeguard>,
 }
 
 impl Obstacle {
@@ -211,6 +213,10 @@ impl GroupsCore {
             )
             .filter(|_| monitors_here(&self.state, self.me, name)),
             server_notes: server_notes(group, observations, now, wall),
+            safeguards: match monitors_here(&self.state, self.me, name) {
+                true => crate::decide::quorum::safeguards::safeguards(&self.state, group, observations),
+                false => Vec::new(),
+            },
         })
     }
 

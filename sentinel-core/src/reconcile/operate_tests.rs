@@ -68,6 +68,9 @@ impl World {
                 format!("SLAVEOF {} {}", master.host, master.port)
             }
             Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
+            Operation::ReadWriteFence | Operation::SetWriteFence(_) | Operation::RemoveWriteFence => {
+                unreachable!("the option is off")
+            }
             Operation::PauseWrites { .. } => {
                 server.paused = true;
                 "CLIENT PAUSE".to_owned()

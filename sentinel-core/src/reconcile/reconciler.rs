@@ -120,6 +120,7 @@ impl Reconciler {
         request::answer_pending(&mut cx);
         act(&mut cx, procedure);
         repair::stragglers::step(&mut cx);
+        repair::write_fence::step(&mut cx);
         hold::release(&mut cx, procedure.is_some());
         let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
         let executing = plan.map(|plan| executing(plan, &cx.work.term));

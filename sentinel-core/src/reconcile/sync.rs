@@ -21,6 +21,7 @@
 use std::collections::BTreeSet;
 
 use sentinel_proto::EvidenceClass;
+use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
@@ -35,6 +36,7 @@ use crate::commit::{Conclusion, LedgerChange, Phase, Plan, PlanCause, PlanOutcom
 use crate::deadlines::silence_ms;
 use crate::decide::data::gate::RoleChange;
 use crate::decide::data::sync;
+use crate::decide::groups::GroupsEffect;
 use crate::decide::quorum::sync::is_replicating;
 use crate::decide::quorum::{is_seen_serving, receiving_replica};
 use crate::model::durability::{Ledger, Receipt};
@@ -255,15 +257,22 @@ impl SyncFailover {
             {
                 announce(cx, &server);
             }
-        } else if !awaits_master && let Some(choice) = self.choice(cx, plan, ledger) {
-            repair::propose(cx, choice);
+        } else if !awaits_master && let Some((choice, is_from_aof)) = self.choice(cx, plan, ledger) {
+            if cx.propose(choice.into_command(cx.group.name.clone())) && is_from_aof {
+                let master = InstanceRef::master(&cx.group.name, &cx.group.address);
+                cx.effects.push(GroupsEffect::Event(Event::about(
+                    EventName::ResumedFromAof,
+                    &master,
+                )));
+            }
         } else if age_ms > CHOICE_MS.saturating_add(cx.slack_ms.saturating_mul(3)) {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         WAIT
     }
 
-    fn choice(&self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Option<LedgerChange> {
+    /// Also returns whether only the master's AOF proves the choice.
+    fn choice(&self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Option<(LedgerChange, bool)> {
         let (view, fenced) = (cx.view(), receipts(cx));
         if !accepts_loss(plan) && !is_sealed(cx, ledger) {
             return None;
@@ -289,18 +298,18 @@ impl SyncFailover {
             }
             _ => None,
         };
-        let mut next = match named_target(plan).filter(|_| accepts_loss(plan)) {
+        let released = match named_target(plan).filter(|_| accepts_loss(plan)) {
             Some(kept) => {
                 // The operator chose the data of one process. A later one may have started with less.
                 let named = cx.work.candidates.run_id(kept);
                 let receipt = fenced
                     .get(kept)
                     .filter(|receipt| named.is_none_or(|named| *named == receipt.run_id))?;
-                ledger.overridden(receipt, fenced, &cx.group.address)
+                Some(ledger.overridden(receipt, fenced, &cx.group.address))
             }
-            None if plan.cause.is_requested() => ledger.handed_over(fenced, last_write.as_ref()).ok()?,
+            None if plan.cause.is_requested() => Some(ledger.handed_over(fenced, last_write.as_ref()).ok()?),
             // An automatic failover need not keep the old master's unconfirmed writes.
-            None => ledger.released(fenced).ok()?,
+            None => None,
         };
         let allowed = |server: &HostPort| {
             !self.failed.contains(server)
@@ -312,15 +321,27 @@ impl SyncFailover {
                     None => sync::exclusion(&view, fenced, server).is_none(),
                 }
         };
-        let chosen = sync::best(&view, &next, fenced, plan.cause.is_requested(), allowed).ok()?;
+        let (chosen, mut next, is_from_aof) = match released {
+            Some(released) => (
+                sync::best(&view, &released, fenced, true, allowed).ok()?,
+                released,
+                false,
+            ),
+            None => {
+                let choice = sync::automatic(&view, ledger, fenced, allowed).ok();
+                let choice = choice.filter(|choice| !choice.is_from_aof || self.alarm.is_none())?;
+                (choice.server, choice.released, choice.is_from_aof)
+            }
+        };
         next.choose(plan.failover_epoch, &chosen, fenced.get(&chosen)?);
         next.alarm = next.alarm.or(self.alarm.clone().map(|(_, server)| server));
-        Some(LedgerChange::Choose {
+        let change = LedgerChange::Choose {
             ledger: next,
             leader_generation: plan.leader_generation,
             refused: sync::refusals(&view, fenced, Some(&chosen)),
             at: cx.wall,
-        })
+        };
+        Some((change, is_from_aof))
     }
 
     fn on_reply(&mut self, cx: &mut Context<'_>, reply: &Reply<'_>) {

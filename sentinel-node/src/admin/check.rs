@@ -115,7 +115,7 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
         let surveys = servers.map(|address| {
             let myid = &context.view.myid;
             let settings = LinkSettings::of(group, address.clone(), myid, &busy.0.outgoing);
-            async move { survey(&settings, || context.clock.wall()).await }
+            async move { survey(&settings, false, || context.clock.wall()).await }
         });
         let reachability = (admin.reachability)(Targets::Servers(group.name.clone()));
         let (surveyed, mut reachability) = tokio::join!(join_all(surveys), reachability);
@@ -144,6 +144,8 @@ async fn check(admin: &Admin, groups: &[Arc<Group>]) -> Response {
                 }),
         );
         let mut found = preflight(&state, group, &surveyed, &observers, context.clock.wall());
+        let safeguards = explained.iter().flat_map(|explained| &explained.safeguards);
+        found.extend(safeguards.filter_map(|safeguard| safeguard.finding(group)));
         found.extend(
             explained
                 .into_iter()

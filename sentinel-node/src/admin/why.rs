@@ -45,6 +45,9 @@ pub struct Why {
     /// Null for an `async` master. The remarks say why it is not healthy.
     #[serde(default)]
     pub durability: Option<Durability>,
+    /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
+    #[serde(default)]
+    pub safeguards: Vec<Safeguard>,
 }
 
 impl Why {
@@ -65,6 +68,19 @@ pub struct Durability {
     pub floor: Option<u64>,
     /// The servers that may acknowledge writes.
     pub sync_replicas: Vec<String>,
+}
+
+/// The state of `fence-isolated-master` or `trust-aof`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Safeguard {
+    /// The option's name.
+    pub option: String,
+    /// `in-force`, `no-replica`, `no-master`, `unsuitable`, `ending`, `not-sync`, `weak-persistence`, `rewriting`, `unchecked`, `not-enabled` or `old-member`.
+    pub state: String,
+    /// What it does now, or why it does nothing.
+    pub text: String,
+    /// What to do; empty if it is in force.
+    pub remedy: String,
 }
 
 /// A problem that may need an operator, such as a parked master or a protected server.
@@ -180,6 +196,16 @@ fn why(explained: &Explanation, members: &ClusterSnapshot, opinions: Vec<model::
         odown_quorum: explained.odown_quorum,
         opinions,
         remarks: remarks.chain(findings).collect(),
+        safeguards: explained
+            .safeguards
+            .iter()
+            .map(|safeguard| Safeguard {
+                option: safeguard.option.to_owned(),
+                state: safeguard.state.to_owned(),
+                text: safeguard.text.clone(),
+                remedy: safeguard.remedy.clone(),
+            })
+            .collect(),
         durability: sync_health.map(|sync_health| Durability {
             state: sync_health.level.name().to_owned(),
             text: sync_health.level.text().to_owned(),

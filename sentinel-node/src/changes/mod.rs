@@ -17,4 +17,5 @@ pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
 pub mod sync;
+pub mod unfencing;
 pub mod withheld;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use raft_store::{Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Attribution, Command, Rejection, State};
 use sentinel_core::operation::FailoverRequest;
+use sentinel_core::operators::safeguards;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
@@ -24,6 +25,7 @@ use crate::changes::control::{Answer, Control, ControlError, MembersWrite, Write
 use crate::changes::majority::MajorityCheck;
 use crate::changes::reset::{GoneReplicasPort, forget_replicas};
 use crate::changes::sync::{self, SurveyPort};
+use crate::changes::unfencing::UnfencePort;
 use crate::clock::{Moment, SharedClock};
 use crate::deadlines::{NO_MAJORITY, RESET_REPLY, TASK, WRITE_VISIBLE};
 
@@ -74,6 +76,8 @@ pub struct Proposals {
     pub survey: SurveyPort,
     /// Asks the servers which replicas are gone, after `SENTINEL RESET`.
     pub gone_replicas: GoneReplicasPort,
+    /// Removes the write fence, after `pause` and `SENTINEL REMOVE`.
+    pub unfence: UnfencePort,
 }
 
 /// Creates the actors' `ProposePort`. It can run on their thread, because they never cancel a proposal.
@@ -151,13 +155,7 @@ impl Proposals {
         match write {
             Write::Commit(command) => match *command {
                 Command::Reset { masters } => self.reset(by, masters).await?,
-                command => {
-                    let enable = sync::admit(&self.raft.state(), &self.survey, &command).await?;
-                    self.commit(by, command).await?;
-                    if let Some(enable) = enable {
-                        propose(&self.raft, enable).await?;
-                    }
-                }
+                command => self.admit_and_commit(by, command).await?,
             },
             Write::Members(write @ MembersWrite::Recover { .. }) => {
                 message = (self.members)(by, write).await?
@@ -194,6 +192,25 @@ impl Proposals {
         )
         .await;
         Ok(message)
+    }
+
+    async fn admit_and_commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
+        let state = self.raft.state();
+        let enable = sync::admit(&state, &self.survey, &command).await?;
+        let fenced = safeguards::fence_ended_by(&state, &command);
+        self.commit(by, command).await?;
+        if let Some(enable) = enable {
+            propose(&self.raft, enable).await?;
+        }
+        let Some(group) = fenced else { return Ok(()) };
+        match (self.unfence)(group).await.as_slice() {
+            [] => Ok(()),
+            missed => {
+                let text = safeguards::missed_text(missed);
+                tracing::warn!("{}: {text}", group.name);
+                Err(ControlError::Refused(text))
+            }
+        }
     }
 
     async fn commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {

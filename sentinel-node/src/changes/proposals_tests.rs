@@ -77,6 +77,7 @@ async fn node(others: &[u64]) -> (Proposals, RaftHandle, NodeId, tempfile::TempD
         hellos: Arc::new(drop),
         survey: Arc::new(|_| Box::pin(async { Vec::new() })),
         gone_replicas: Arc::new(|_| Box::pin(async { Vec::new() })),
+        unfence: Arc::new(|_| Box::pin(async { Vec::new() })),
         members: Arc::new(|_, _| Box::pin(async { Err(ControlError::InProgress) })),
     };
     (handle, raft, me, root)

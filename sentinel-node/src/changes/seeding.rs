@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
+use sentinel_core::commit::OptionChange;
 use sentinel_core::commit::files::FileLines;
 use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
+use sentinel_core::operators::requests::DURABILITY_NEEDS_UPGRADE;
+use sentinel_core::operators::safeguards;
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
 use crate::changes::control::attributed;
@@ -249,25 +252,39 @@ fn canonicalized(
     masters
 }
 
-/// Leaves out `durability sync` while a member could not read it. The next start applies it.
+/// Leaves out the options that a member could not read. The next start applies them.
 async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<MasterConfig> {
     let mut masters = masters.to_vec();
+    let refusal = |change: &OptionChange| match change {
+        OptionChange::Durability(true) if !raft.state().supports_durability() => {
+            Some(DURABILITY_NEEDS_UPGRADE)
+        }
+        _ => (change.is_safeguard() && !raft.state().supports_safeguards())
+            .then_some(safeguards::NEEDS_UPGRADE),
+    };
+    let first_refusal = |masters: &[MasterConfig]| {
+        masters
+            .iter()
+            .flat_map(|master| &master.explicit_options)
+            .find_map(refusal)
+    };
     wait_for_majority(raft).await;
     for _ in 0..VERSION_TRIES {
-        if raft.state().supports_durability() || !masters.iter().any(|master| master.options.is_sync) {
+        if first_refusal(&masters).is_none() {
             return masters;
         }
         tokio::time::sleep(RETRY_AFTER).await;
     }
-    tracing::warn!(
-        "{}, then restart this sentinel",
-        sentinel_core::operators::requests::DURABILITY_NEEDS_UPGRADE
-    );
-    for master in &mut masters {
-        master.options.is_sync = false;
-        master
-            .explicit_options
-            .retain(|change| change.row().is_none_or(|row| row.name != "durability"));
+    first_refusal(&masters).inspect(|text| tracing::warn!("{text}, then restart this sentinel"));
+    for MasterConfig {
+        options,
+        explicit_options,
+        ..
+    } in &mut masters
+    {
+        for change in explicit_options.extract_if(.., |change| refusal(change).is_some()) {
+            change.value_in(&GroupOptions::with_quorum(1)).apply_to(options);
+        }
     }
     masters
 }

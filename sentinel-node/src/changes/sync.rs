@@ -1,4 +1,5 @@
-//! Checks that the servers' settings are suitable for `durability sync`: before it is enabled, and regularly afterwards.
+//! Checks that the servers' settings suit `durability sync`, `trust-aof` and `fence-isolated-master`: before such an option is
+//! enabled, and regularly afterwards.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use sentinel_core::commit::{Command, Group, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::preflight::Surveyed;
 use sentinel_core::observe::preflight::sync::Survey;
-use sentinel_core::operators::requests;
+use sentinel_core::operators::{requests, safeguards};
 use sentinel_proto::MasterName;
 
 use super::control::ControlError;
@@ -33,6 +34,9 @@ pub(super) async fn admit(
     survey: &SurveyPort,
     command: &Command,
 ) -> Result<Option<Command>, ControlError> {
+    if let Some(group) = safeguards::group_to_survey(state, command)? {
+        safeguards::after_survey(&survey(&group).await)?;
+    }
     match requests::group_to_survey(state, command)? {
         Some(group) => Ok(requests::after_survey(&group, command, &survey(&group).await)?),
         None => Ok(None),
@@ -49,8 +53,11 @@ pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Rec
             .groups
             .values()
             .filter(|group| {
-                group.options.is_sync
-                    && (round == 0 || group.ledger.is_none() || troubled.contains(&group.name))
+                let (options, ledger) = (&group.options, group.ledger.as_deref());
+                let is_pending = options.is_sync
+                    && ledger.is_none_or(|ledger| options.trusts_aof && !ledger.is_aof_trusted);
+                (options.is_sync || options.fences_master)
+                    && (round == 0 || is_pending || troubled.contains(&group.name))
             })
             .cloned()
             .collect();
@@ -74,6 +81,7 @@ async fn review(
     let (found, enable) = requests::review_sync(&raft.state(), &group, &surveyed);
     if let Some(command) = enable
         && let Proposal::Applied { .. } = raft.propose(command, crate::deadlines::NO_MAJORITY).await
+        && group.ledger.is_none()
     {
         tracing::info!("{name}: durability sync is in force");
     }

@@ -210,6 +210,10 @@ pub(super) async fn safe_changes(
     {
         changes.retain(|change| !is_login(change));
     }
+    if options.has_conflict() {
+        changes
+            .retain(|change| !matches!(change, OptionChange::Durability(_) | OptionChange::FenceMaster(_)));
+    }
     let is_raised = options.odown_quorum > group.options.odown_quorum;
     if is_raised
         && !Edit::OdownQuorum(options.odown_quorum)

@@ -105,6 +105,16 @@ fn paragraph(why: &Why) -> String {
     for remark in &why.remarks {
         let _ = writeln!(text, "  {}\n    what to do: {}", remark.text, remark.remedy);
     }
+    for safeguard in &why.safeguards {
+        let _ = match safeguard.remedy.as_str() {
+            "" => writeln!(text, "  {} is in force: {}", safeguard.option, safeguard.text),
+            remedy => writeln!(
+                text,
+                "  {} is not in force: {}\n    what to do: {remedy}",
+                safeguard.option, safeguard.text
+            ),
+        };
+    }
     if why.is_healthy() && why.can_fail_over {
         let last = why
             .forecast
@@ -175,6 +185,7 @@ mod tests {
             opinions: Vec::new(),
             remarks: Vec::new(),
             durability: None,
+            safeguards: Vec::new(),
         }
     }
 

@@ -345,6 +345,7 @@ fn state_of(masters: &[MasterConfig]) -> State {
             downtimes: Default::default(),
             ledger: None,
             draining: None,
+            left_fenced: Default::default(),
             stamps: Default::default(),
             history: std::collections::VecDeque::new(),
         };

@@ -15,7 +15,7 @@ pub mod host_limit;
 pub mod info_text;
 pub mod link;
 mod local_errors;
-mod operate;
+pub(crate) mod operate;
 pub(crate) mod pipeline;
 pub mod probe;
 mod recheck;

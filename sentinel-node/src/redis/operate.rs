@@ -7,9 +7,11 @@ use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
 
 use super::channel::{Channel, send};
+use super::connect::connect;
 use super::link::LinkSettings;
 use super::reply::{self, first_error_text};
 use super::transaction::{self, Executed, send_bare};
+use crate::deadlines::{CONNECT, STEP};
 
 type Answer = Result<OperationResult, RedisError>;
 
@@ -57,6 +59,21 @@ async fn run(channel: &mut Channel, settings: &LinkSettings, operation: &Operati
         _ if operation.is_transaction() => reconfigure(channel, settings, operation).await,
         _ => run_bare(channel, settings, operation).await,
     }
+}
+
+/// Removes the write fence over a new connection, without a lease. Returns whether that worked.
+pub(crate) async fn remove_write_fence(settings: &LinkSettings) -> bool {
+    let remove = async {
+        let mut connection = connect(settings, "cmd", CONNECT).await.ok()?;
+        run_bare(&mut connection.commands, settings, &Operation::RemoveWriteFence)
+            .await
+            .ok()
+    };
+    tokio::time::timeout(STEP, remove)
+        .await
+        .ok()
+        .flatten()
+        .is_some_and(|result| result.has_removed_fence())
 }
 
 /// Runs an operation that needs no transaction.

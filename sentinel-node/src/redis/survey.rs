@@ -33,10 +33,14 @@ const FAILOVER_COMMANDS: &[&[&str]] = &[
 /// The additional command of a coordinated failover, tested only on servers that support it.
 const HAND_OVER: &[&str] = &["FAILOVER", "ABORT"];
 
+/// The additional command of `fence-isolated-master`.
+const SET_FENCE: &[&str] = &["CONFIG", "SET", "min-replicas-to-write", "0"];
+
 const OPTIONS: &[&str] = &[
     "save",
     "appendonly",
     "appendfsync",
+    "no-appendfsync-on-rewrite",
     "repl-backlog-size",
     "requirepass",
     "masterauth",
@@ -52,11 +56,15 @@ const OPTIONS: &[&str] = &[
 ];
 
 /// Surveys one server. Failures are reported in the result. `wall` returns the current time.
-pub(crate) async fn survey(settings: &LinkSettings, wall: impl Fn() -> WallTime) -> Surveyed {
+pub(crate) async fn survey(
+    settings: &LinkSettings,
+    has_fence: bool,
+    wall: impl Fn() -> WallTime,
+) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
         let (mut connection, logged_in) = connect_pipelined(settings, "check", CONNECT).await?;
-        let surveyed = run_checks(settings, &mut connection, wall).await?;
+        let surveyed = run_checks(settings, &mut connection, has_fence, wall).await?;
         Ok(Surveyed {
             uses_file_login: logged_in == LoggedIn::WithFallback,
             ..surveyed
@@ -110,6 +118,7 @@ pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
 async fn run_checks(
     settings: &LinkSettings,
     connection: &mut PipelinedConnection,
+    has_fence: bool,
     wall: impl Fn() -> WallTime,
 ) -> Result<Surveyed, Failure> {
     let mut surveyed = Surveyed::new(settings.address.clone(), Access::Open);
@@ -134,8 +143,17 @@ async fn run_checks(
         None => surveyed.missing_permissions.push("config|get"),
     }
     let hand_over = report.failover_state.map(|_| HAND_OVER);
-    let commands: Vec<&[&str]> = FAILOVER_COMMANDS.iter().copied().chain(hand_over).collect();
-    surveyed.refused = refused_commands(settings, connection, &commands).await?;
+    let commands: Vec<&[&str]> = FAILOVER_COMMANDS
+        .iter()
+        .copied()
+        .chain(hand_over)
+        .chain(has_fence.then_some(SET_FENCE))
+        .collect();
+    let (fence, failover): (Vec<_>, _) = refused_commands(settings, connection, &commands)
+        .await?
+        .into_iter()
+        .partition(|(command, _)| command == "CONFIG SET");
+    (surveyed.refused, surveyed.refuses_config_set) = (failover, !fence.is_empty());
     Ok(surveyed)
 }
 

@@ -292,7 +292,8 @@ pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock)
                 LinkSettings::of(&group, address.clone(), &myid, &outgoing),
                 Arc::clone(&clock),
             );
-            async move { survey(&settings, || clock.wall()).await }
+            let has_fence = group.options.fences_master;
+            async move { survey(&settings, has_fence, || clock.wall()).await }
         });
         futures::future::join_all(each).boxed()
     })

@@ -266,6 +266,7 @@ fn proposals(
     let proposals = Proposals {
         survey,
         gone_replicas: crate::changes::reset::gone_replicas_port(view, outgoing),
+        unfence: crate::changes::unfencing::port(view, outgoing),
         raft: raft.clone(),
         main: Handle::current(),
         clock: Arc::clone(clock),

@@ -39,6 +39,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         return Vec::new();
     }
     vec![Explanation {
+        safeguards: Vec::new(),
         master: name("m"),
         address: at(6379),
         stage: Stage::Healthy,

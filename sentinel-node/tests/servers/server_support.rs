@@ -65,6 +65,7 @@ fn group(master: u16) -> Group {
         downtimes: Default::default(),
         ledger: None,
         draining: None,
+        left_fenced: Default::default(),
         stamps: Default::default(),
         history: VecDeque::new(),
     }

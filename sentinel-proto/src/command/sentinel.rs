@@ -210,6 +210,8 @@ pub const SET_OPTIONS: &[&str] = &[
     "data-park",
     "auto-failover",
     "forget-replicas-after",
+    "fence-isolated-master",
+    "trust-aof",
 ];
 
 /// Parameters of CONFIG SET and GET, in the order of GET's reply.

@@ -214,6 +214,12 @@ impl Event {
         Self::with(EventName::Durability, instance, &format!("#{state}{causes}"))
     }
 
+    /// `+safeguard` (extension): the new state of an option.
+    #[must_use]
+    pub fn safeguard(instance: &InstanceRef, option: &str, state: &str) -> Self {
+        Self::with(EventName::Safeguard, instance, &format!("#{option} {state}"))
+    }
+
     /// `+data-held` (extension): a server is not reconfigured, to protect its data. The payload names the remedy.
     #[must_use]
     pub fn data_held(instance: &InstanceRef, why: &str) -> Self {

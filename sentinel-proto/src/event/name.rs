@@ -164,6 +164,10 @@ catalogue! {
     DataHeldEnd = "-data-held" Warning,
     /// Extension: the state of `durability sync` has changed.
     Durability = "+durability" Notice,
+    /// Extension: the state of `fence-isolated-master` or `trust-aof` has changed.
+    Safeguard = "+safeguard" Notice,
+    /// Extension: under `trust-aof`, the group continues from the restarted master's AOF.
+    ResumedFromAof = "+resumed-from-aof" Warning,
     /// Extension: a sentinel outside this cluster monitors the same master.
     ForeignSentinel = "+foreign-sentinel" Warning,
     /// Extension: this cluster has enabled failover for the master.

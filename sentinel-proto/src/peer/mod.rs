@@ -42,11 +42,14 @@ pub const PEER_VERSION: u32 = 2;
 /// | 10 | automatic recovery |
 /// | 11 | strays in the ledger of `durability sync` |
 /// | 12 | `Reset` keeps the replicas; draining servers are recorded; merging the state of another cluster |
-/// | 13 | records of the members' files |
+/// | 13 | records of the members' files; `fence-isolated-master` and `trust-aof` |
 pub const LOG_VERSION: u32 = 13;
 
 /// The first [`LOG_VERSION`] that records the options in each member's file.
 pub const FILE_RECORDS_SINCE: u32 = 13;
+
+/// The first [`LOG_VERSION`] with the options `fence-isolated-master` and `trust-aof`.
+pub const SAFEGUARDS_SINCE: u32 = 13;
 
 /// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
 pub const RESET_KEEPS_SINCE: u32 = 12;

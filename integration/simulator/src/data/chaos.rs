@@ -87,7 +87,8 @@ impl World {
             Fault::FailCommand { at } => self.servers.fail_command(self.resolve(at)),
             Fault::Override { node } => self.force_failover(node),
             Fault::FailoverTo { node, to } => self.fail_over_to(node, self.resolve(to)),
-            Fault::Password { bytes } => self.set_password(bytes),
+            Fault::Password { bytes } => self.set_option(OptionChange::AuthPass(Some("x".repeat(bytes)))),
+            Fault::EndFence => self.set_option(OptionChange::FenceMaster(false)),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
             Fault::UnrelatedServer { at, same_file } => {
                 self.start_unrelated_server(self.resolve(at), same_file)
@@ -143,10 +144,10 @@ impl World {
         }
     }
 
-    fn set_password(&mut self, bytes: usize) {
+    fn set_option(&mut self, change: OptionChange) {
         let command = Command::SetOptions {
             master: self.master.clone(),
-            changes: vec![OptionChange::AuthPass(Some("x".repeat(bytes)))],
+            changes: vec![change],
         };
         self.propose(0, None, command);
     }

@@ -101,6 +101,9 @@ impl DataCoverage {
             Operation::ReadAll => "order: read all",
             Operation::HandOver { .. } => "order: hand over",
             Operation::CloseClients => "order: close clients",
+            Operation::ReadWriteFence | Operation::SetWriteFence(_) | Operation::RemoveWriteFence => {
+                "order: write fence"
+            }
             Operation::AbortHandOver => "order: call off",
             Operation::Release { .. } => "order: release",
             Operation::Promote { .. } => "order: promote",
@@ -163,7 +166,7 @@ impl DataCoverage {
             Fault::ManualMaster { .. } => "fault: master by hand",
             Fault::ManualReplica { .. } => "fault: replica by hand",
             Fault::Starve { .. } => "fault: no descriptors",
-            Fault::Password { .. } | Fault::Monitor { .. } => "fault: configuration",
+            Fault::Password { .. } | Fault::Monitor { .. } | Fault::EndFence => "fault: configuration",
             Fault::FailLoad { .. } => "fault: failed load",
             Fault::FailCommand { .. } => "fault: failed command",
             Fault::Override { .. } => "fault: override",

@@ -35,6 +35,7 @@ mod redis;
 mod replication;
 mod replies;
 mod run;
+mod safeguard_schedule;
 mod schedule;
 mod script;
 mod side_by_side;

@@ -68,6 +68,12 @@ pub enum DataMutant {
     EmptyIsUnplaced,
     /// `ACCEPT-LOSS` does not know that the master restarted from an append-only file.
     AofUnread,
+    /// The write fence is removed although the other sentinels have lost the master.
+    ReachUnread,
+    /// At the end of `fence-isolated-master`, the servers' files are not rewritten.
+    FenceStaysInFile,
+    /// `trust-aof` does not check `appendfsync`.
+    FsyncUnread,
 }
 
 /// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
@@ -230,6 +236,24 @@ const ROWS: &[Row] = &[
         M::AofUnread,
         &[K::BestCopy],
         scenario!("aof-unread"),
+    ),
+    (
+        "reach-unread",
+        M::ReachUnread,
+        &[K::Fenced],
+        scenario!("reach-unread"),
+    ),
+    (
+        "fence-stays-in-file",
+        M::FenceStaysInFile,
+        &[K::Convergence],
+        scenario!("fence-stays-in-file"),
+    ),
+    (
+        "fsync-unread",
+        M::FsyncUnread,
+        &[K::Confirmed],
+        scenario!("fsync-unread"),
     ),
 ];
 

@@ -1,11 +1,14 @@
 //! Implements the mutations of [`DataMutant`] that alter observations, operations, replies or log entries.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sentinel_core::commit::payload::{Conclude, OpenFailover};
 use sentinel_core::commit::{Command, GroupOptions};
 use sentinel_core::model::instance::InstanceFacts;
 use sentinel_core::operation::{Guard, Operation, OperationResult};
+use sentinel_proto::EvidenceClass;
+use sentinel_proto::peer::Opinion;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::HostPort;
 
@@ -52,6 +55,26 @@ impl World {
         }
     }
 
+    /// Applies the mutation to the opinions that a node receives.
+    pub(crate) fn mutate_opinions(&self, mut opinions: Vec<Opinion>) -> Vec<Opinion> {
+        for opinion in opinions
+            .iter_mut()
+            .filter(|opinion| self.has_mutation(DataMutant::ReachUnread) && !opinion.down)
+        {
+            opinion.class = EvidenceClass::Alive;
+        }
+        opinions
+    }
+
+    /// Applies the mutation to the settings that a survey reads.
+    pub(crate) fn mutate_config(&self, mut config: BTreeMap<String, String>) -> BTreeMap<String, String> {
+        config.extend(
+            self.has_mutation(DataMutant::FsyncUnread)
+                .then(|| ("appendfsync".to_owned(), "always".to_owned())),
+        );
+        config
+    }
+
     /// Whether the mutation keeps a server's reports from the cores.
     pub(crate) fn is_hidden(&self, server: usize) -> bool {
         let group = self.mutant.and_then(|_| self.log.last().groups.get(&self.master));
@@ -83,6 +106,10 @@ impl World {
                     disk_test: None,
                 };
                 self.servers.operate(server, &longer, sending)
+            }
+            (DataMutant::FenceStaysInFile, Operation::RemoveWriteFence) => {
+                self.servers
+                    .operate(server, &Operation::SetWriteFence(false), sending)
             }
             (DataMutant::OffsetsAhead, Operation::ReadReplication) => {
                 self.servers.operate(server, operation, sending).with_max_offset()

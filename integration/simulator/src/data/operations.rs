@@ -184,7 +184,7 @@ impl Servers {
         let denied = self.list[server].settings.denied;
         let class = match command {
             KillClients | KillSubscribers | KillReplicas => return denied.kill.then_some("NOPERM"),
-            RewriteConfig => return denied.config.then_some("NOPERM"),
+            RewriteConfig | MinReplicas(_) => return denied.config.then_some("NOPERM"),
             AbortFailover | PauseAll(_) => return None,
             ReplicaOf(_) => CommandClass::ReplicaOf,
             Failover(..) => CommandClass::Failover,
@@ -225,6 +225,7 @@ impl Servers {
             Unpause => self.resume_writes(server),
             RewriteConfig => self.rewrite_config(server),
             KillScript => process.busy_until = now,
+            MinReplicas(count) => process.min_replicas = count.into(),
             // The model's replicas keep their connections to a master that steps down, so they need no time to catch up.
             PauseAll(_) => {}
             // The caller reads reports and closes clients.

@@ -44,7 +44,10 @@ pub(crate) struct Settings {
     /// The interval between snapshots, if the data has changed.
     pub(crate) save_every: u64,
     pub(crate) priority: u64,
+    /// `min-replicas-to-write` in its file.
     pub(crate) min_replicas: usize,
+    /// `min-replicas-max-lag`.
+    pub(crate) max_lag_s: u64,
     pub(crate) denied: Denied,
     /// As a replica, it applies the stream this much later.
     pub(crate) lag: u64,
@@ -70,6 +73,7 @@ impl Settings {
             save_every: 60_000,
             priority: 100,
             min_replicas: 0,
+            max_lag_s: u64::MAX,
             denied: Denied::default(),
             lag: 0,
             sync_delay: 0,
@@ -92,9 +96,13 @@ impl Settings {
             "no"
         };
         let fsync = if self.fsyncs_always { "always" } else { "everysec" };
-        [("appendonly", has_aof), ("appendfsync", fsync)]
-            .map(|(option, value)| (option.to_owned(), value.to_owned()))
-            .into()
+        [
+            ("appendonly", has_aof),
+            ("appendfsync", fsync),
+            ("no-appendfsync-on-rewrite", "no"),
+        ]
+        .map(|(option, value)| (option.to_owned(), value.to_owned()))
+        .into()
     }
 
     /// `config_file`.
@@ -200,6 +208,8 @@ pub(crate) struct Process {
     pub(crate) changes: u64,
     pub(crate) saved_at: u64,
     pub(crate) keys_loaded: u64,
+    /// `min-replicas-to-write`.
+    pub(crate) min_replicas: usize,
     /// The end of `CLIENT PAUSE WRITE`.
     pub(crate) paused_until: u64,
     pub(crate) paused_since: u64,
@@ -384,6 +394,13 @@ impl Server {
             writeln!(text, "role:master")?;
         }
         writeln!(text, "connected_slaves:{}", context.attached.len())?;
+        if process.min_replicas > 0 {
+            let good = context
+                .attached
+                .iter()
+                .filter(|(.., lag)| *lag <= self.settings.max_lag_s);
+            writeln!(text, "min_slaves_good_slaves:{}", good.count())?;
+        }
         for (number, (replica, offset, lag)) in context.attached.iter().enumerate() {
             let (ip, port) = (&replica.host, replica.port);
             writeln!(

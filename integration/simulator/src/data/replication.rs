@@ -99,7 +99,15 @@ impl Servers {
         let now = self.now;
         self.process(server).is_some_and(|p| {
             let answers = !p.is_loading(now) && !p.is_hung(now) && !p.is_busy(now) && !p.disk_full;
-            let enough = || self.attached(server).count() >= self.list[server].settings.min_replicas;
+            let is_good =
+                |p: &&Process| (now - p.acknowledged_at) / 1_000 <= self.list[server].settings.max_lag_s;
+            let enough = || {
+                self.attached(server)
+                    .filter_map(|replica| self.process(replica))
+                    .filter(is_good)
+                    .count()
+                    >= p.min_replicas
+            };
             answers && p.is_master() && now >= p.paused_until && p.handing_over.is_none() && enough()
         })
     }
@@ -238,7 +246,7 @@ impl Servers {
         self.drop_replicas(server, arriving);
         self.record_exit(server);
         let host = &mut self.list[server];
-        if power {
+        if power && !host.settings.fsyncs_always {
             host.disk.aof = host.disk.aof_synced;
         } else {
             host.disk.aof_synced = host.disk.aof;
@@ -340,6 +348,7 @@ impl Servers {
             disk_full: false,
             failed_commands: 0,
             acknowledged_at: now,
+            min_replicas: host.settings.min_replicas,
             pinged_at: now,
             synced_at: now,
         };
@@ -420,6 +429,11 @@ impl Servers {
     pub(crate) fn rewrite_config(&mut self, server: usize) {
         let follows = self.process(server).and_then(|p| p.upstream).map(|u| u.master);
         self.list[server].disk.follows = follows;
+        let host = &mut self.list[server];
+        host.settings.min_replicas = host
+            .process
+            .as_ref()
+            .map_or(host.settings.min_replicas, |p| p.min_replicas);
     }
 
     fn reaches(&self, one: usize, other: usize) -> bool {

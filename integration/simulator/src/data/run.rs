@@ -23,6 +23,8 @@ pub struct Options {
     pub data_grace: Option<u64>,
     /// The durability mode.
     pub durability: super::Durability,
+    /// Turn on `fence-isolated-master`, or `trust-aof` under `sync`.
+    pub has_safeguard: bool,
 }
 
 impl Options {
@@ -68,6 +70,9 @@ fn schedule(seed: u64, options: &Options) -> Schedule {
     schedule.durability = options.durability;
     if options.durability != super::Durability::Async {
         schedule.adapt_to_sync(seed);
+    }
+    if options.has_safeguard {
+        schedule.adapt_to_safeguard(seed);
     }
     schedule
 }

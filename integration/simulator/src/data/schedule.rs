@@ -111,6 +111,8 @@ pub(crate) enum Fault {
     Password {
         bytes: usize,
     },
+    /// `SENTINEL SET <name> fence-isolated-master no`.
+    EndFence,
     /// The `sentinel monitor` line is changed to this server.
     Monitor {
         at: Target,
@@ -230,6 +232,8 @@ pub(crate) struct Schedule {
     pub(crate) replica_witness: bool,
     /// `data-park`.
     pub(crate) park: bool,
+    /// `fence-isolated-master`, or `trust-aof` under `sync`.
+    pub(crate) has_safeguard: bool,
     /// `data-grace`, if not the default.
     pub(crate) data_grace: Option<u64>,
     pub(crate) durability: super::Durability,
@@ -305,6 +309,7 @@ impl Schedule {
             proxy_ms: None,
             test_kill_from: None,
             park: false,
+            has_safeguard: false,
             snapshots: false,
             clients: vec![write_interval, write_interval * 3],
             expiry: if rng.chance(2_000) { 300 } else { 0 },

@@ -39,6 +39,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         proxy_ms: None,
         test_kill_from: None,
         park: false,
+        has_safeguard: false,
         snapshots: false,
         clients: Vec::new(),
         expiry: 0,
@@ -98,6 +99,10 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
         "fsync" => ms(&rest.concat()).map(|time| schedule.network.latency.fsync = time),
         "durability" if rest == ["sync"] => {
             schedule.durability = super::Durability::Sync;
+            Ok(())
+        }
+        "fence-isolated-master" | "trust-aof" if rest == ["yes"] => {
+            schedule.enable_safeguard();
             Ok(())
         }
         "log" if rest == ["is", "late"] => {
@@ -296,6 +301,7 @@ fn operator_action(words: &[&str]) -> Result<Fault, String> {
         },
         ["monitor", at] => Fault::Monitor { at: server(at)? },
         ["flush"] => Fault::Flush,
+        ["fence-isolated-master", "no"] => Fault::EndFence,
         ["accept-loss", "at", node] => Fault::Override {
             node: sentinel(node)?,
         },
@@ -377,6 +383,7 @@ impl Fault {
             Self::Password { bytes } => format!("auth-pass of {bytes} bytes"),
             Self::Monitor { at } => format!("monitor {}", at.label()),
             Self::Flush => "flush".to_owned(),
+            Self::EndFence => "fence-isolated-master no".to_owned(),
             Self::FailLoad { at, lasts } => format!("fail-load {} for {lasts}ms", at.label()),
             Self::FailCommand { at } => format!("fail-command {}", at.label()),
             Self::Override { node } => format!("accept-loss at s{}", node + 1),

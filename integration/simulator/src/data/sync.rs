@@ -175,25 +175,32 @@ impl World {
             match process.and_then(|_| self.servers.info(server, true)) {
                 Some(info) => Surveyed {
                     report: InstanceReport::parse(info),
-                    config: self.servers.list[server].settings.config(),
+                    config: self.mutate_config(self.servers.list[server].settings.config()),
                     ..Surveyed::new(address, Access::Open)
                 },
                 None => Surveyed::new(address, Access::Failed("timeout".to_owned())),
             }
         };
         let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
-        let (found, _) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
+        let (found, command) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
         let input = GroupsInput::Surveyed(self.master.clone(), Survey::of(group, &servers, found));
         self.inbox.push_back((node, Inbound::Groups(input)));
+        if let Some(command) = command {
+            self.propose(node, None, command);
+        }
     }
 
     /// `SENTINEL ACCEPT-LOSS <name>`.
     pub(super) fn force_failover(&mut self, node: usize) {
         self.meter.sums.interventions += 1;
         self.trace_line(|| format!("-- accept-loss at n{node}"));
+        // If the sentinels cannot compare an AOF with a replica, the operator has compared them by now, and names the master.
+        let master = self.committed_master();
+        let is_named = self.servers.list[master].settings.fsyncs_always
+            && self.healed_at.is_some_and(|at| self.now > at + BLOCKED_AFTER_MS);
         let requested = FailoverRequest {
             master: self.master.clone(),
-            target: None,
+            target: is_named.then(|| self.servers.address_of(master)),
             accept_loss: true,
             coordinated: false,
         };

@@ -168,6 +168,8 @@ fn command(operation: &Operation) -> Option<String> {
         Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
         Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
         Operation::KillScript => "SCRIPT KILL".to_owned(),
+        Operation::SetWriteFence(is_on) => format!("CONFIG SET min-replicas-to-write {}", u8::from(*is_on)),
+        Operation::RemoveWriteFence => "CONFIG SET min-replicas-to-write 0, CONFIG REWRITE".to_owned(),
         _ => return None,
     })
 }

@@ -320,7 +320,7 @@ impl World {
                     .as_ref()
                     .is_some_and(|m| m.peers.contains(&from));
                 if self.nodes[to].boot == boot && peer {
-                    let input = GroupsInput::Opinions(node_id(from), opinions);
+                    let input = GroupsInput::Opinions(node_id(from), self.mutate_opinions(opinions));
                     self.deliver(to, 0, Inbound::Groups(input));
                 }
             }
@@ -750,6 +750,8 @@ fn first_state(
     options.replica_witness = schedule.replica_witness;
     options.is_sync = schedule.durability.is_sync();
     options.data_park = schedule.park;
+    options.fences_master = schedule.has_safeguard && !options.is_sync;
+    options.trusts_aof = schedule.has_safeguard && options.is_sync;
     options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
     if let Some(mutant) = mutant {
         mutant.change_options(&mut options);

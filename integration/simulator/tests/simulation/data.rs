@@ -36,6 +36,18 @@ mod needs_idle_machine {
     }
 
     #[test]
+    fn the_write_fence_and_a_trusted_aof_break_no_invariant() {
+        for durability in [Durability::Async, Durability::Sync] {
+            let options = Options {
+                durability,
+                has_safeguard: true,
+                ..Options::default()
+            };
+            assert_eq!(run_many(1..301, threads(), &options).failures, []);
+        }
+    }
+
+    #[test]
     fn slow_links_and_disks_break_no_invariant() {
         for durability in [Durability::Async, Durability::Sync] {
             let options = Options {

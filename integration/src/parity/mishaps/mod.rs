@@ -69,17 +69,18 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
     plan.during(Stage::Running)
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(calm);
-        let forecasts = |site: &Site, state: &StepState| -> Vec<Forecast> {
+    let forecasts = |site: &Site, state: &StepState| -> Vec<Forecast> {
         let ask = |sentinels: &[usize]| -> Vec<Forecast> {
             let asked = sentinels.iter().filter(|_| program.is_ours());
             asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
         };
         // A suspended cluster refers to the one that manages the master, which the returned sentinels form.
         let own = ask(&site.roster.sentinels);
-        let refers = !state.returned.is_empty() && own.iter().all(|forecast| forecast.is_blocked_by("suspended"));
+        let refers =
+            !state.returned.is_empty() && own.iter().all(|forecast| forecast.is_blocked_by("suspended"));
         if refers { ask(&state.returned) } else { own }
     };
-        let (before, options, master) = (forecasts(&site, &state), options_in_force(&site), site.master());
+    let (before, options, master) = (forecasts(&site, &state), options_in_force(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
     state.killed = site.roster.servers.iter().position(|server| *server == master);
@@ -141,8 +142,14 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
 
 /// The values that the sentinels report for each option. One of ours that has no majority cannot learn a change, nor act on it.
 fn options_in_force(site: &Site) -> BTreeMap<&'static str, BTreeSet<String>> {
-        let is_cut_off = |sentinel: usize| site.program.is_ours() && Forecast::of(site.why(sentinel)).is_blocked_by("no-majority");
-    let sentinels = site.roster.sentinels.iter().filter(|sentinel| !is_cut_off(**sentinel));
+    let is_cut_off = |sentinel: usize| {
+        site.program.is_ours() && Forecast::of(site.why(sentinel)).is_blocked_by("no-majority")
+    };
+    let sentinels = site
+        .roster
+        .sentinels
+        .iter()
+        .filter(|sentinel| !is_cut_off(**sentinel));
     let replies: Vec<_> = sentinels
         .filter_map(|sentinel| site.deployment.nodes[*sentinel].master().ok())
         .collect();

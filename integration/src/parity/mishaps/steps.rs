@@ -29,9 +29,9 @@ const SCRIPT_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct StepState {
     /// The servers and sentinels that were replaced.
     retired: Roster,
-        /// The replaced sentinels that run again.
+    /// The replaced sentinels that run again.
     pub(super) returned: Vec<usize>,
-/// The second deployment on the same network, once it has started.
+    /// The second deployment on the same network, once it has started.
     pub second: Option<Roster>,
     /// The sentinels whose disk is full.
     full: Vec<usize>,

@@ -211,7 +211,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         (Some(own), Some(other)) if own > other + MAX_EXTRA_OUTAGE => Verdict::Late,
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
         (Some(_), Some(_)) if ours.stranded.iter().any(|habit| !stock.stranded.contains(habit)) => {
-            Verdict::Stranded
+            stranding_exception(plan, ours).map_or(Verdict::Stranded, Verdict::Exception)
         }
         _ => wrong_value(plan, ours, stock).map_or(Verdict::Ok, Verdict::WrongValue),
     };
@@ -240,9 +240,21 @@ fn wrong_value(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Option<&'sta
         .map(|(option, _)| *option)
 }
 
+/// Redis Sentinel corrects a wrong `monitor` line from the hellos that other sentinels send it, which anybody could forge.
+fn stranding_exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
+    let first = plan.first_sentinel;
+    let names_no_server = plan.has(|step| matches!(step, Step::Differ(slot, Mistake::Loopback | Mistake::UnusedAddress) if *slot == first));
+    (names_no_server && ours.afterwards.get(first)?.is_blocked_by("lone"))
+        .then_some("a sentinel that knows no server believes no hello")
+}
+
 /// The documented limitation, if any, that explains why `sentinel-node` ended without a master.
 fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
-        let is_blocked_by = |wanted: &str| ours.afterwards.iter().any(|forecast| forecast.is_blocked_by(wanted));
+    let is_blocked_by = |wanted: &str| {
+        ours.afterwards
+            .iter()
+            .any(|forecast| forecast.is_blocked_by(wanted))
+    };
 
     let is_harmful = |step: &Step| match step {
         Step::Command { line, .. } => HARMFUL.contains(line),

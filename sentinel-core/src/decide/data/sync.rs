@@ -13,7 +13,7 @@ use sentinel_proto::types::HostPort;
 
 use crate::commit::{Refusal, RefusalReason};
 use crate::model::durability::{Blocker, Ledger, Receipt, Receipts};
-use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
+use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot, Start};
 use crate::observe::preflight::sync::Fsync;
 use crate::operation::{FailoverRequest, NoChoice};
 
@@ -71,10 +71,56 @@ pub(crate) fn keeps_master(view: &GroupView<'_>) -> bool {
 /// Whether the master is parked, and has every confirmed write.
 pub(crate) fn can_restore_master(view: &GroupView<'_>, ledger: &Ledger) -> bool {
     let (servers, master) = (reported(view), &view.group.address);
-    is_deposed(view, ledger)
-        && ledger
-            .released(&servers)
-            .is_ok_and(|released| best(view, &released, &servers, false, |server| server == master).is_ok())
+    is_deposed(view, ledger) && automatic(view, ledger, &servers, |server| server == master).is_ok()
+}
+
+/// The result of an automatic failover's choice.
+pub(crate) struct Choice {
+    /// The ledger without its sync replicas.
+    pub(crate) released: Ledger,
+    pub(crate) server: HostPort,
+    /// Only the master's AOF proves it.
+    pub(crate) is_from_aof: bool,
+}
+
+/// The best `allowed` server with every confirmed write. If the offsets prove none, `trust-aof` may prove the restarted master.
+pub(crate) fn automatic(
+    view: &GroupView<'_>,
+    ledger: &Ledger,
+    servers: &Receipts,
+    allowed: impl Fn(&HostPort) -> bool,
+) -> Result<Choice, Blocker> {
+    let master = &view.group.address;
+    let choose = |released: Ledger, is_from_aof: bool| {
+        let server = best(view, &released, servers, false, |server| {
+            allowed(server) && (!is_from_aof || server == master)
+        })?;
+        Ok(Choice {
+            released,
+            server,
+            is_from_aof,
+        })
+    };
+    ledger
+        .released(servers)
+        .and_then(|released| choose(released, false))
+        .or_else(|blocker| {
+            // A master that did not start parked could have filled a new AOF.
+            let has_loaded_aof =
+                view.last_snapshot(master)
+                    .zip(servers.get(master))
+                    .is_some_and(|(snapshot, receipt)| {
+                        snapshot.run_id == receipt.run_id
+                            && snapshot.has_aof
+                            && snapshot.memory.start == Some(Start::WithData)
+                    });
+            let resumed = ledger
+                .resumed(servers, master)
+                .filter(|_| has_loaded_aof && unparked(view).is_none());
+            resumed
+                .and_then(|resumed| choose(resumed, true).ok())
+                .ok_or(blocker)
+        })
 }
 
 /// The committed master process answers as a master.
@@ -195,9 +241,8 @@ pub(crate) fn forecast(view: &GroupView<'_>, ledger: &Ledger) -> Result<HostPort
     let servers = reported(view);
     // Promoting a failing master again would not help.
     let is_pointless = |server: &HostPort| *server == view.group.address && is_serving(view, ledger);
-    best(view, &ledger.released(&servers)?, &servers, false, |server| {
-        exclusion(view, &servers, server).is_none() && !is_pointless(server)
-    })
+    let allowed = |server: &HostPort| exclusion(view, &servers, server).is_none() && !is_pointless(server);
+    automatic(view, ledger, &servers, allowed).map(|choice| choice.server)
 }
 
 pub(super) fn selection(view: &GroupView<'_>, ledger: &Ledger) -> Selection {

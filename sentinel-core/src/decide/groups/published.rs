@@ -13,6 +13,8 @@ pub(crate) struct PublishedEvents {
     no_good_replica: bool,
     awaited: Vec<HostPort>,
     durability: Option<&'static str>,
+    /// The states of `fence-isolated-master` and `trust-aof`, once one has been on.
+    safeguards: Option<Box<[Option<&'static str>; 2]>>,
     foreign_sentinels: BTreeSet<SentinelId>,
 }
 
@@ -27,6 +29,16 @@ impl PublishedEvents {
 
     pub(crate) fn note_durability(&mut self, level: &'static str) -> bool {
         self.durability.replace(level).unwrap_or("async") != level
+    }
+
+    pub(crate) fn note_safeguard(&mut self, index: usize, state: Option<&'static str>) -> bool {
+        let is_used = state.is_some() || self.safeguards.is_some();
+        is_used
+            && self
+                .safeguards
+                .get_or_insert_default()
+                .get_mut(index)
+                .is_some_and(|last| std::mem::replace(last, state) != state)
     }
 
     pub(crate) fn note_foreign_sentinel(&mut self, id: &SentinelId) -> bool {

@@ -29,6 +29,7 @@ mod opinion;
 mod parking;
 mod recording;
 mod reporting;
+pub mod safeguards;
 pub mod sync;
 mod unrelated;
 

@@ -51,6 +51,8 @@ pub struct ServerSnapshot {
     pub has_backlog: Option<bool>,
     /// A `FAILOVER` command is in progress on it.
     pub is_handing_over: bool,
+    /// `min-replicas-to-write` is in effect.
+    pub has_write_fence: bool,
     /// Keys in all databases.
     pub keys: Option<u64>,
     /// It has neither keys nor function libraries.
@@ -217,6 +219,7 @@ impl ServerSnapshot {
             is_unsynced: false,
             has_backlog: None,
             is_handing_over: false,
+            has_write_fence: false,
             keys: info.keys,
             is_empty: info.is_empty(),
             defects: crate::model::fitness::Defects::of(info),
@@ -272,6 +275,7 @@ impl ServerSnapshot {
         self.former = Position::before(info);
         self.has_backlog = info.repl_backlog_active;
         self.is_handing_over = info.is_handing_over();
+        self.has_write_fence = info.has_write_fence;
         if self.follows.is_some() {
             self.memory.followed.clone_from(&self.follows);
         }

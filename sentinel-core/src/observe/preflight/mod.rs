@@ -8,6 +8,7 @@
 
 mod deployment;
 pub mod files;
+pub mod safeguards;
 mod sentinels;
 mod servers;
 pub mod sync;
@@ -48,6 +49,8 @@ pub struct Surveyed {
     pub config: BTreeMap<String, String>,
     /// The ACL permissions that the check itself lacks.
     pub missing_permissions: Vec<&'static str>,
+    /// It refuses `CONFIG SET`. Only `fence-isolated-master` needs that, so it is not tested otherwise.
+    pub refuses_config_set: bool,
     /// `redis_version` or `valkey_version`; empty if unknown.
     pub version: String,
     /// It was started with a configuration file, which `CONFIG REWRITE` needs.
@@ -88,6 +91,7 @@ impl Surveyed {
             refused: Vec::new(),
             config: BTreeMap::new(),
             missing_permissions: Vec::new(),
+            refuses_config_set: false,
             version: String::new(),
             has_config_file: true,
             uses_file_login: false,
@@ -157,6 +161,7 @@ pub fn is_advice(code: &str) -> bool {
             | "file-differs"
             | "file-login"
             | "limited-server"
+            | "not-in-force"
     )
 }
 

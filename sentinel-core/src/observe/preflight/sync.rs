@@ -50,6 +50,8 @@ pub struct Survey {
     pub findings: Vec<Finding>,
     /// The master's setting, when it last reported one.
     pub master_fsync: Option<Fsync>,
+    /// Why the master's AOF cannot be trusted.
+    pub aof_doubt: Option<super::safeguards::AofDoubt>,
 }
 
 impl Survey {
@@ -60,6 +62,7 @@ impl Survey {
             was_in_force: group.ledger.is_some(),
             findings,
             master_fsync: Fsync::of_master(group, servers),
+            aof_doubt: super::safeguards::AofDoubt::of_master(group, servers),
         }
     }
 

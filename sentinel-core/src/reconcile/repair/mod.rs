@@ -9,6 +9,7 @@ pub(super) mod need;
 pub(super) mod replicas;
 pub(super) mod stragglers;
 pub(super) mod sync;
+pub(super) mod write_fence;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,6 +42,8 @@ pub(super) struct Repairs {
     unrecorded_loss: Option<(u64, u64)>,
     /// The last master that this node demoted, while some sentinel may still name it.
     demoted: Option<Box<stragglers::Demoted>>,
+    /// Present while this node manages the fence of `fence-isolated-master`.
+    write_fences: Option<Box<write_fence::WriteFences>>,
 }
 
 /// The attempts to reconfigure one server.
@@ -103,6 +106,7 @@ pub(super) fn step_if_neglected(cx: &mut Context<'_>, since: Option<MonoTime>) {
 pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     sync::on_reply(cx, reply);
     stragglers::on_reply(cx, reply);
+    write_fence::on_reply(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {
         loss::count(cx, reply);
         replicas::on_reply(cx, reply);

@@ -67,6 +67,9 @@ function words(why, state, isOpen, notice) {
     h("p", { class: "summary" }, why.summary),
     remedy && h("p", { class: "remedy" }, h("strong", null, "What to do: "), remedy),
     why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `, h("strong", null, "What to do: "), remark.remedy)),
+    (why.safeguards ?? []).map(({ option, text, remedy }) => remedy
+      ? h("p", { class: "remedy" }, `${option} is not in force: ${text}. `, h("strong", null, "What to do: "), remedy)
+      : h("p", { class: "summary" }, `${option} is in force: ${text}.`)),
     why.obstacle?.reason === "no-good-replica" && h("ul", { class: "reasons" },
       why.forecast.refused.map(({ replica, text }) => h("li", null, h("span", { class: "address" }, replica), `: ${text}`))),
     isOpen && !remedy && state.text === "replica unreachable" && h("p", { class: "remedy" },

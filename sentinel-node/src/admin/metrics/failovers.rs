@@ -74,6 +74,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
         }
     }
     durability(page, all);
+    safeguards(page, all);
     last_failover(page, reader);
 }
 
@@ -113,6 +114,25 @@ fn durability(page: &mut Page, all: &[Explanation]) {
                 ("remedy", &found.remedy),
             ];
             page.sample("durability_problem", &labels, 1);
+        }
+    }
+}
+
+fn safeguards(page: &mut Page, all: &[Explanation]) {
+    page.family(
+        "safeguard_in_force",
+        "gauge",
+        "Whether fence-isolated-master or trust-aof is in force; absent if it is off.",
+    );
+    for why in all {
+        for safeguard in &why.safeguards {
+            let labels = [("master", why.master.as_str()), ("option", safeguard.option)];
+            sample_with_reason(
+                page,
+                "safeguard_in_force",
+                &labels,
+                (!safeguard.is_in_force()).then_some(safeguard.state),
+            );
         }
     }
 }

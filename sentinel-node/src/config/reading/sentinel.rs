@@ -305,6 +305,9 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
         None => return Err(line.error(UNRECOGNIZED)),
     };
     change.apply_to(&mut master.options);
+    if master.options.has_conflict() {
+        return Err(line.error(format!("{}.", sentinel_core::commit::Rejection::FenceWithSync)));
+    }
     master.explicit_options.push(change);
     Ok(())
 }

@@ -35,6 +35,7 @@ fn state(names: &[&str]) -> State {
             downtimes: Default::default(),
             ledger: None,
             draining: None,
+            left_fenced: Default::default(),
             stamps: Default::default(),
             history: [].into(),
         };

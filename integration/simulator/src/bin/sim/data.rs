@@ -28,6 +28,7 @@ fn options(arguments: &Arguments) -> Result<Options, String> {
         variation: arguments.variation,
         data_grace: arguments.data_grace,
         durability: arguments.durability,
+        has_safeguard: arguments.has_safeguard,
     })
 }
 
@@ -114,6 +115,8 @@ fn run_seed(seed: u64, arguments: &Arguments, options: &Options) -> bool {
             println!(
                 "  {remaining} events are enough: --data{} --seed {seed} --variation {} --invariants {} --trace{}",
                 match options.durability {
+                    Durability::Async if options.has_safeguard => " --safeguard",
+                    Durability::Sync if options.has_safeguard => " --sync --safeguard",
                     Durability::Async => "",
                     Durability::Sync => " --sync",
                     Durability::Control => " --sync-control",
@@ -136,14 +139,15 @@ fn run_batch(arguments: &Arguments, options: &Options) -> bool {
     }
     // The expected coverage includes faults that `sync` rules out.
     let missing = match options.durability {
-        Durability::Async => sum.coverage.missing(arguments.histories),
+        Durability::Async if !options.has_safeguard => sum.coverage.missing(arguments.histories),
         _ => Vec::new(),
     };
     for what in &missing {
         println!("MISSING {what}");
     }
     print_broken(&sum);
-    let is_default = options.durability == Durability::Async && options.data_grace.is_none();
+    let is_default =
+        options.durability == Durability::Async && options.data_grace.is_none() && !options.has_safeguard;
     let excess = sum.check_loss(arguments.from).err().filter(|_| is_default);
     if let Some(excess) = &excess {
         println!("BROKEN {excess}");

@@ -32,6 +32,7 @@ struct Arguments {
     variation: u64,
     data_grace: Option<u64>,
     durability: simulator::data::Durability,
+    has_safeguard: bool,
     variations: Option<u64>,
     /// The indexes of the scheduled events to omit.
     without: Vec<usize>,
@@ -68,6 +69,7 @@ fn arguments() -> Result<Arguments, String> {
             "--threads" => parsed.threads = number(value()?)?,
             "--known-mutants" => parsed.known = true,
             "--sync" => parsed.durability = simulator::data::Durability::Sync,
+            "--safeguard" => parsed.has_safeguard = true,
             "--sync-control" => parsed.durability = simulator::data::Durability::Control,
             "--sync-without-strays" => parsed.durability = simulator::data::Durability::WithoutStrays,
             "--stale" => parsed.stale = true,

@@ -50,6 +50,9 @@ impl World {
         {
             return format!("n{node} still holds the proxies");
         }
+        if let Some(server) = self.wrongly_fenced() {
+            return format!("R{server} has the wrong min-replicas-to-write");
+        }
         let behind = self
             .nodes
             .iter()

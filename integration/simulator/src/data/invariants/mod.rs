@@ -20,6 +20,7 @@ mod reach;
 mod reads;
 mod resources;
 mod unanswered;
+mod write_fence;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -73,11 +74,13 @@ pub enum Kind {
     Heals,
     /// No failover discards data that Redis Sentinel would keep by waiting.
     BestCopy,
+    /// An isolated master keeps its write fence.
+    Fenced,
 }
 
 impl Kind {
     /// All invariants, with their names.
-    pub const ALL: [(&'static str, Self); 18] = [
+    pub const ALL: [(&'static str, Self); 19] = [
         ("executors", Self::FailoverLeaders),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -96,6 +99,7 @@ impl Kind {
         ("confirmed", Self::Confirmed),
         ("heals", Self::Heals),
         ("best-copy", Self::BestCopy),
+        ("fenced", Self::Fenced),
     ];
 
     /// Looks up an invariant by name.
@@ -133,6 +137,8 @@ pub(crate) struct Invariants {
     test_kill: heals::TestKill,
     /// By node and server.
     reachable_since: BTreeMap<(usize, usize), u64>,
+    /// Since when most sentinels have had no route to each server.
+    isolated_since: BTreeMap<usize, u64>,
     /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,
     /// The replicas that an operator has promoted since a switch was last proposed, and their data then. A proposal cannot be recalled.
@@ -189,7 +195,11 @@ impl Invariants {
 fn changes_state(operation: &Operation) -> bool {
     let harmless = matches!(
         operation,
-        Operation::CutConnections { .. } | Operation::KillScript | Operation::CloseClients
+        Operation::CutConnections { .. }
+            | Operation::KillScript
+            | Operation::CloseClients
+            | Operation::SetWriteFence(_)
+            | Operation::RemoveWriteFence
     );
     !harmless && !operation.is_read()
 }
@@ -203,6 +213,7 @@ impl World {
         guard: &Guard,
         number: u64,
     ) {
+        self.check_fence_is_kept(server, operation);
         if !changes_state(operation) {
             return;
         }
@@ -267,6 +278,7 @@ impl World {
         self.expire_deposed();
         self.sample_outcomes();
         self.sample_reachability();
+        self.sample_isolation();
         self.sample_last_io();
         self.sample_copies();
         self.check_pauses();
