@@ -59,6 +59,30 @@ fn members_shows_a_pause_and_its_end_as_soon_as_why_does() {
 }
 
 #[test]
+fn a_sentinel_that_lags_behind_still_ends_a_pause() {
+    scenario(
+        "a_lagging_sentinel_resumes",
+        ClusterOptions::default(),
+        |cluster| {
+            cluster.require_ours();
+            let mut clients = cluster
+                .nodes
+                .iter()
+                .map(Daemon::client)
+                .collect::<Result<Vec<_>>>()?;
+            for round in 0..30 {
+                for (at, verb) in [(round, "PAUSE"), (round + 1, "RESUME")] {
+                    let reply = clients[at % 3].command(&["SENTINEL", verb, GROUP])?;
+                    ensure!(reply.is_ok(), "{verb}: {reply}");
+                }
+                expect_paused(cluster, false)?;
+            }
+            Ok(())
+        },
+    );
+}
+
+#[test]
 fn a_paused_master_is_left_alone() {
     scenario(
         "a_paused_master_is_left_alone",

@@ -221,7 +221,9 @@ pub(super) async fn pause(
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
     let name = authorized_master(&admin, &name, &headers)?;
-    Ok(change_response(admin.context.operations.pause(by, name).await))
+    Ok(change_response(
+        admin.context.operations.set_paused(by, vec![name], true).await,
+    ))
 }
 
 /// The parameters are options and their values, as in `SENTINEL SET`: all are changed, or none.

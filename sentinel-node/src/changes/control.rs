@@ -131,6 +131,8 @@ pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
 pub trait Control: Send + Sync + 'static {
     /// Resolves once reads show the write, or a failover has started. Returns a message for the operator, usually empty.
     fn write(&self, by: Attribution, write: Write) -> Answer<String>;
+    /// Resolves once reads show everything that was committed before the call.
+    fn catch_up(&self) -> Answer<()>;
     /// Dry-runs a failover, and returns the replica that it would promote. `None` means that another sentinel would choose.
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>>;
     /// The server that [`Write::Override`] would keep by default. Nothing is changed.

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_store::{Proposal, RaftHandle, RaftStatus};
+use raft_store::{Authority, Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Attribution, Command, Rejection, State};
 use sentinel_core::operation::FailoverRequest;
 use sentinel_core::operators::safeguards;
@@ -184,14 +184,23 @@ impl Proposals {
                 message = with_timeout(TASK, self.on_main((self.members)(by, write))).await?
             }
         }
-        // The view shows an entry a moment after the log has applied it.
-        let applied = self.raft.state().last_applied;
-        let _ = tokio::time::timeout(
-            WRITE_VISIBLE,
-            self.published_index.wait_for(|index| *index >= applied),
-        )
-        .await;
+        self.await_published().await;
         Ok(message)
+    }
+
+    /// The view shows an entry a moment after the log has applied it.
+    async fn await_published(&mut self) {
+        let applied = self.raft.state().last_applied;
+        let published = self.published_index.wait_for(|index| *index >= applied);
+        let _ = tokio::time::timeout(WRITE_VISIBLE, published).await;
+    }
+
+    async fn catch_up(mut self) -> Result<(), ControlError> {
+        if let Authority::Denied(why) = self.raft.confirm_authority(NO_MAJORITY).await {
+            return Err(ControlError::NoMajority(with_addresses(why, &self.raft.state())));
+        }
+        self.await_published().await;
+        Ok(())
     }
 
     async fn admit_and_commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
@@ -301,6 +310,10 @@ fn accept_loss_request(master: MasterName, target: Option<HostPort>) -> Failover
 impl Control for Proposals {
     fn write(&self, by: Attribution, write: Write) -> Answer<String> {
         self.on_main(self.clone().execute(by, write))
+    }
+
+    fn catch_up(&self) -> Answer<()> {
+        self.on_main(Self::catch_up(self.clone()))
     }
 
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {

@@ -95,7 +95,7 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
         Deferred::AcceptLoss(name, server) => operations.accept_loss(by, name, server).await,
         Deferred::AddReplica(name, server) => operations.add_replica(by, name, server).await,
         Deferred::DeclareDestroyed(name, server) => operations.declare_destroyed(by, name, server).await,
-        Deferred::Pause(names, on) => pause_all(context, by, names, on).await,
+        Deferred::Pause(names, on) => operations.set_paused(by, names, on).await,
         Deferred::Downtime(server, seconds, reason) => {
             operations.downtime(by, &server, seconds, reason).await
         }
@@ -124,23 +124,6 @@ pub(super) async fn run(context: &Context, author: Author, operation: Deferred) 
         Ok(()) => done,
         Err(error) => refusal(error).into(),
     }
-}
-
-/// Tries all masters, and reports the first error.
-async fn pause_all(
-    context: &Context,
-    by: Attribution,
-    names: Vec<MasterName>,
-    on: bool,
-) -> Result<(), ControlError> {
-    let mut result = Ok(());
-    for name in names {
-        result = result.and(match on {
-            true => context.operations.pause(by.clone(), name).await,
-            false => context.operations.resume(by.clone(), name).await,
-        });
-    }
-    result
 }
 
 /// Returns the group's existing spelling of the address, if it has one. Returns `None` for a new host that does not resolve.

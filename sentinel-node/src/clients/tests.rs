@@ -35,6 +35,10 @@ impl PeerAcceptor for NoPeers {
 struct NoWrites;
 
 impl Control for NoWrites {
+    fn catch_up(&self) -> Answer<()> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn write(&self, _: Attribution, _: Write) -> Answer<String> {
         std::future::ready(Err(ControlError::InProgress)).boxed()
     }

@@ -9,8 +9,32 @@ use super::{Operations, Result};
 use crate::changes::control::{ControlError, Write};
 
 impl Operations {
+    /// Pauses or resumes each master, and reports the first error.
+    pub(crate) async fn set_paused(
+        &self,
+        by: Attribution,
+        masters: Vec<MasterName>,
+        is_paused: bool,
+    ) -> Result {
+        // A state that lags behind cannot show that there is nothing to do.
+        let state = self.view.state.load_full();
+        let seems_done =
+            |master| requests::is_paused(&state, master).is_ok_and(|was_paused| was_paused == is_paused);
+        if masters.iter().any(seems_done) && !state.is_unjoined() {
+            self.control.catch_up().await?;
+        }
+        let mut result = Ok(());
+        for master in masters {
+            result = result.and(match is_paused {
+                true => self.pause(by.clone(), master).await,
+                false => self.resume(by.clone(), master).await,
+            });
+        }
+        result
+    }
+
     /// Stops failovers and repairs on all sentinels. A failover in progress is not interrupted: the pause is refused.
-    pub(crate) async fn pause(&self, by: Attribution, master: MasterName) -> Result {
+    async fn pause(&self, by: Attribution, master: MasterName) -> Result {
         let Some(command) = requests::pause(&self.view.state.load_full(), &master)? else {
             return Ok(());
         };
@@ -24,7 +48,7 @@ impl Operations {
     }
 
     /// Ends an operator's pause. Failover stays suspended if another sentinel cluster is the cause.
-    pub(crate) async fn resume(&self, by: Attribution, master: MasterName) -> Result {
+    async fn resume(&self, by: Attribution, master: MasterName) -> Result {
         match requests::is_paused(&self.view.state.load_full(), &master)? {
             true => self.change(by, Command::Resume { master }).await,
             false => Ok(()),

@@ -290,6 +290,10 @@ impl Control for Recorder {
         })
     }
 
+    fn catch_up(&self) -> Answer<()> {
+        Box::pin(async { Ok(()) })
+    }
+
     fn would_keep(&self, master: MasterName) -> Answer<Option<HostPort>> {
         self.would_promote(master, FailoverKind::Plain)
     }
