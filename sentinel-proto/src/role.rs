@@ -9,8 +9,10 @@ use crate::types::HostPort;
 pub enum ReplicaLink {
     /// `connect`: not connected yet. Also covers `none` and unknown states.
     Connect,
-    /// `connecting`: connecting or in the handshake.
+    /// `connecting`: opening the connection.
     Connecting,
+    /// `handshake`: connected, and waiting for the master's replies. That lasts until the master begins a full sync.
+    Handshake,
     /// `sync`: a full sync is in progress.
     Sync,
     /// `connected`: receiving the stream.
@@ -113,7 +115,8 @@ fn replica(host: &Frame, port: &Frame, state: &Frame, offset: &Frame) -> Option<
     let link = match state.as_str()? {
         "connected" => ReplicaLink::Connected,
         "sync" => ReplicaLink::Sync,
-        "connecting" | "handshake" => ReplicaLink::Connecting,
+        "connecting" => ReplicaLink::Connecting,
+        "handshake" => ReplicaLink::Handshake,
         // `connect`, `none`, and whatever a later version calls a link that does not work.
         _ => ReplicaLink::Connect,
     };

@@ -336,7 +336,10 @@ fn check_loss(paint: &Paint, cluster: &Cluster, missing: usize) -> Result<()> {
         .and_then(|h| h.last())
         .context("no failover in the history")?;
     let counted = closed.get("loss_bound_bytes").and_then(serde_json::Value::as_u64);
-    let bound = counted.map_or_else(|| "unknown".to_owned(), |bytes| format!("at most {bytes} bytes"));
+    let bound = counted.map_or_else(
+        || "unknown".to_owned(),
+        |bytes| format!("an estimated {bytes} bytes"),
+    );
     ensure!(
         missing == 0 || counted != Some(0),
         "{missing} acknowledged writes are missing, and the log says that none are"

@@ -117,7 +117,7 @@ fn planted_faults_are_found() {
             expect_remedy(
                 cluster,
                 code,
-                &format!("SENTINEL SET {GROUP} {} {}", fix[0], fix[1]),
+                &format!("sentinel-node set {GROUP} {}={}", fix[0], fix[1]),
             )?;
             set(cluster, &fix)?;
             expect_findings(cluster, &[])?;

@@ -14,11 +14,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const KEYS: i64 = 300;
 
 fn parking(grace_ms: u64) -> ClusterOptions {
-    let mut options = ClusterOptions::default();
-    options.settings.extra = vec![
+    let mut options = integration::harness::cli::options();
+    options.settings.extra.extend([
         format!("sentinel data-grace {GROUP} {grace_ms}"),
         format!("sentinel data-park {GROUP} yes"),
-    ];
+    ]);
     options
 }
 
@@ -107,11 +107,9 @@ fn apply_remedy(cluster: &Cluster, words: &str) -> Result<()> {
         );
         Ok(remedy.to_owned())
     })?;
-    let (_, command) = remedy.rsplit_once(" with ").context("no command")?;
-    let reply = cluster
-        .node(0)?
-        .command(&command.split(' ').collect::<Vec<_>>())?;
-    ensure!(reply.is_ok(), "{command}: {reply}");
+    let (_, command) = remedy.rsplit_once(": sentinel-node ").context("no command")?;
+    let answer = integration::harness::cli::cli(cluster, 0, &Vec::from_iter(command.split(' ')), "")?;
+    ensure!(answer.status == 0, "{command}: {answer:?}");
     Ok(())
 }
 
@@ -248,7 +246,7 @@ fn a_parked_master_can_be_released_but_not_removed() {
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
         let error = reply.error().context("it was removed")?.to_owned();
         ensure!(error.contains("data-park no"), "{error}");
-        apply_remedy(cluster, "data-park no")?;
+        apply_remedy(cluster, "data-park=no")?;
         wait_for("it serves again", TIMEOUT, || {
             ensure!(!refuses_writes(cluster, old)?, "it is read-only");
             Ok(())
@@ -270,7 +268,7 @@ fn why_recommends_a_failover_to_a_server_with_more_data() {
             ensure!(master["role-reported"] == "slave", "{master:?}");
             Ok(())
         })?;
-        apply_remedy(cluster, "FAILOVER")?;
+        apply_remedy(cluster, "failover")?;
         ensure!(cluster.wait_new_master(old, TIMEOUT)? == best, "another one");
         wait_keys(cluster, old, 2 * KEYS)
     });

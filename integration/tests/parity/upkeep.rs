@@ -243,13 +243,13 @@ fn await_remedy(d: &Topology, remedy: &str) -> Result<()> {
 fn all_commands_agree_and_their_remedies_work() -> Result<()> {
     survives(|d| {
         d.cli(0, &["pause", GROUP], 0)?;
-        await_remedy(d, &format!("SENTINEL RESUME {GROUP}"))?;
+        await_remedy(d, &format!("sentinel-node resume {GROUP}"))?;
         d.sentinel_command(0, "RESUME", &[])?;
         d.cli(0, &["auto", "off", GROUP], 0)?;
-        await_remedy(d, &format!("SENTINEL SET {GROUP} auto-failover yes"))?;
+        await_remedy(d, &format!("sentinel-node auto on {GROUP}"))?;
         d.sentinel_command(0, "SET", &["auto-failover", "yes"])?;
         ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
-        await_remedy(d, &format!("SENTINEL SET {GROUP} quorum N"))?;
+        await_remedy(d, &format!("sentinel-node set {GROUP} quorum=N"))?;
         d.sentinel_command(0, "SET", &["quorum", "2"])?;
         d.kill_sentinels(&[1, 2]);
         await_remedy(d, "start the missing sentinels")?;

@@ -114,6 +114,7 @@ fn replica(link: ReplicationLink, last_io_s: Option<u64>, at: MonoTime) -> Insta
     facts.connected = true;
     facts.report = Some(Report {
         written_after: crate::time::MonoTime::default(),
+        awaits_sync: false,
         role: ReportedRole::Replica,
         role_since: MonoTime(0),
         follows: Some(master()),

@@ -89,6 +89,13 @@ impl Obstacle {
                 format!("it lists its replicas as {address}, which is not their address")
             }
             Self::NoneProven(blocker) => Delay::Unproven(blocker.clone()).to_string(),
+            // The replies of the Redis port word these two with its own commands.
+            Self::Delayed(Delay::NotEnabled(DisabledReason::Paused)) => {
+                "it is paused by an operator".to_owned()
+            }
+            Self::Delayed(Delay::NotEnabled(DisabledReason::NotEnabled)) => {
+                "failover is not enabled yet".to_owned()
+            }
             Self::Delayed(delay) => delay.to_string(),
         }
     }
@@ -98,12 +105,12 @@ impl Obstacle {
     pub fn remedy(&self, master: &MasterName) -> String {
         let fixed = match self {
             Self::NoRaftLeader => {
-                "wait a second for the election; if this lasts, check SENTINEL RAFT MEMBERS"
+                "wait a second for the election; if this lasts, run 'sentinel-node members'"
             }
             Self::Infrastructure(trouble) => trouble.remedy(),
             Self::TooFewSentinels { .. } => {
                 return format!(
-                    "start the missing sentinels (SENTINEL RAFT MEMBERS shows them), or run SENTINEL SET {master} quorum N"
+                    "start the sentinels that 'sentinel-node members' shows as missing, or run 'sentinel-node set {master} quorum=N'"
                 );
             }
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
@@ -118,12 +125,12 @@ impl Obstacle {
 fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
     match delay {
         Delay::Witness(_) => format!(
-            "repair the network between the sentinels and the master. To replace it anyway, run SENTINEL \
-             FAILOVER {master}"
+            "repair the network between the sentinels and the master. To replace it anyway, run \
+             'sentinel-node failover {master}'"
         ),
         Delay::NoGoodReplica => {
             format!(
-                "fix the problem listed for a replica, or choose one with SENTINEL FAILOVER {master} TO host port"
+                "fix the problem listed for a replica, or choose one: sentinel-node failover {master} --to <host:port>"
             )
         }
         Delay::Reports | Delay::ServesAgain => "wait a moment".to_owned(),
@@ -131,26 +138,26 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
         Delay::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Delay::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
         Delay::Awaiting(_) | Delay::AwaitingElsewhere => format!(
-            "start one of them, choose a server with SENTINEL FAILOVER {master} TO host port, or stop \
-             waiting with SENTINEL SET {master} data-grace 0"
+            "start the server that it waits for, or let the wait end. To give up that server's data now, run \
+             'sentinel-node failover {master} --to <host:port>'"
         ),
         Delay::Unproven(Blocker::Unreachable(server)) => format!(
-            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
+            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes: sentinel-node accept-loss {master}"
         ),
-        Delay::Unproven(_) => format!(
-            "bring back the missing server. If the master is down and that is impossible, give up confirmed writes with SENTINEL ACCEPT-LOSS {master}"
-        ),
+        Delay::Unproven(_) => crate::decide::quorum::sync::remedy_when_one_is_missing(master),
         Delay::Manual => {
             format!(
-                "run SENTINEL FAILOVER {master} when you are ready, or SENTINEL SET {master} auto-failover yes"
+                "run 'sentinel-node failover {master}' when you are ready, or 'sentinel-node auto on {master}'"
             )
         }
         Delay::MasterInDowntime => {
-            format!("wait for the maintenance to end, or replace it now with SENTINEL FAILOVER {master}")
+            format!(
+                "end its downtime with 'sentinel-node downtime <host:port> 0', or replace it now with 'sentinel-node failover {master}'"
+            )
         }
-        Delay::ReplicaInDowntime(HostPort { host, port }) => format!(
-            "end the downtime with SENTINEL DOWNTIME {host} {port} 0, or promote it anyway with SENTINEL \
-             FAILOVER {master} TO {host} {port}"
+        Delay::ReplicaInDowntime(replica) => format!(
+            "end the downtime with 'sentinel-node downtime {replica} 0', or promote it anyway with \
+             'sentinel-node failover {master} --to {replica}'"
         ),
         Delay::AnotherMaster(_) => {
             "start the missing sentinels: their files may name another master".to_owned()
@@ -161,18 +168,20 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
 fn remedy_of_disabled_reason(why: DisabledReason, master: &MasterName) -> String {
     match why {
         DisabledReason::Unjoined => {
-            "start the other sentinels, or run SENTINEL RAFT FOUND if there are none. If they are running, \
+            "start the other sentinels, or run 'sentinel-node found' if there are none. If they are running, \
          'sentinel-node members' shows why this one has not joined"
                 .to_owned()
         }
         DisabledReason::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
         DisabledReason::Merging => "wait a moment".to_owned(),
         DisabledReason::NotEnabled => {
-            "start the missing sentinels: SENTINEL RAFT MEMBERS lists them".to_owned()
+            "start the missing sentinels: 'sentinel-node members' lists them".to_owned()
         }
-        DisabledReason::Paused => format!("when the maintenance is done, run SENTINEL RESUME {master}"),
+        DisabledReason::Paused => {
+            format!("when the maintenance is done, run 'sentinel-node resume {master}'")
+        }
         DisabledReason::Suspended(_) => format!(
-            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with SENTINEL RAFT RESUME {master}"
+            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with 'sentinel-node resume {master}'"
         ),
     }
 }
@@ -278,6 +287,9 @@ impl Explanation {
             .is_some_and(|sync_health| matches!(sync_health.level, Level::Healthy | Level::Degraded))
         {
             return format!("{target} would take its place, with every confirmed write");
+        }
+        if self.forecast.loss_bytes == Some(0) {
+            return format!("{target} would take its place, with every write that the sentinels have seen");
         }
         format!(
             "{target} would take its place, {}",

@@ -49,6 +49,7 @@ fn is_link_down(group: &Group, observations: &GroupObservations, server: &HostPo
             let down_ms = report.link_down_ms.unwrap_or(now.ms_since(report.role_since));
             report.follows.as_ref() == Some(&group.address)
                 && report.link == ReplicationLink::Down
+                && !report.awaits_sync
                 && down_ms >= LINK_DOWN_MS
         })
 }
@@ -156,23 +157,23 @@ impl ServerNote {
     /// How an operator can fix the problem.
     #[must_use]
     pub fn remedy(&self, master: &MasterName) -> String {
-        let HostPort { host, port } = &self.server;
+        let server = &self.server;
         match &self.kind {
             NoteKind::Parked(None) => {
                 format!(
-                    "start the unreachable servers, or accept this server's data with SENTINEL SET {master} data-park no"
+                    "start the unreachable servers, or accept this server's data: sentinel-node set {master} data-park=no"
                 )
             }
-            NoteKind::Parked(Some(HostPort { host, port })) => format!(
-                "start the unreachable servers, or give up their data with SENTINEL FAILOVER {master} TO {host} {port}"
+            NoteKind::Parked(Some(better)) => format!(
+                "start the unreachable servers, or give up their data: sentinel-node failover {master} --to {better}"
             ),
             NoteKind::Protected(_) => format!(
-                "to keep its data and discard conflicting writes elsewhere: SENTINEL ACCEPT-LOSS {master} \
-                 {host} {port}; to keep the master's data and overwrite EVERY protected server: SENTINEL \
-                 ACCEPT-LOSS {master}"
+                "compare INFO keyspace on it and on the master. To keep its data and discard conflicting writes elsewhere, run \
+                 'sentinel-node accept-loss {master} {server}'. To keep the master's data and overwrite EVERY protected server, \
+                 run 'sentinel-node accept-loss {master}'"
             ),
             NoteKind::HandingOver => format!(
-                "if it does not finish, send FAILOVER ABORT to that server, or run SENTINEL FAILOVER {master}"
+                "if it does not finish, send FAILOVER ABORT to that server, or run 'sentinel-node failover {master}'"
             ),
             NoteKind::RestartedMaster => {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
@@ -182,7 +183,7 @@ impl ServerNote {
                 "move that server to another address, and start the original server there".to_owned()
             }
             NoteKind::ForeignMaster => format!(
-                "if its data is correct, run SENTINEL ACCEPT-LOSS {master}; otherwise move it to another \
+                "if its data is correct, run 'sentinel-node accept-loss {master}'; otherwise move it to another \
                  address, and start the original server there"
             ),
         }

@@ -452,6 +452,7 @@ impl World {
             let is_master = server.follows.is_none();
             facts.report = Some(Report {
                 written_after: crate::time::MonoTime::default(),
+                awaits_sync: false,
                 role: if is_master {
                     ReportedRole::Master
                 } else {

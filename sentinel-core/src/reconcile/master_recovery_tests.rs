@@ -108,6 +108,7 @@ fn a_replica_that_still_receives_from_the_master_ends_the_plan() {
         let now = world.now;
         let report = |follows: Option<u16>| Report {
             written_after: crate::time::MonoTime::default(),
+            awaits_sync: false,
             role: if follows.is_some() {
                 ReportedRole::Replica
             } else {

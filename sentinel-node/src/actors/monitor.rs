@@ -13,6 +13,7 @@ use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::decide::groups::Reconf;
+use sentinel_core::model::instance::ReplicationLink;
 use sentinel_core::observe::monitor::{Listing, MonitorCore, MonitorEffect, MonitorInput};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
@@ -380,7 +381,7 @@ pub fn instance_view(
 ) -> InstanceView {
     let facts = core.facts();
     let report = facts.report.as_ref();
-    let link_up = report.is_some_and(|r| r.link == sentinel_core::model::instance::ReplicationLink::Up);
+    let link_up = report.is_some_and(|r| r.link == ReplicationLink::Up);
     InstanceView {
         last_answer: Arc::clone(last_answer),
         connected: facts.connected,
@@ -400,6 +401,7 @@ pub fn instance_view(
         info_text: None,
         run_id: facts.run_id.clone(),
         master_link_up: report.is_some_and(|r| r.role == ReportedRole::Replica) && link_up,
+        is_syncing: report.is_some_and(|r| r.awaits_sync || r.link == ReplicationLink::Syncing),
         master_link_down_ms: report.and_then(|r| r.link_down_ms).unwrap_or(0),
         follows: core.followed_raw().cloned(),
         priority: facts.priority,

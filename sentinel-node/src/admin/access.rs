@@ -103,7 +103,7 @@ impl Access {
                 StatusCode::FORBIDDEN,
                 "changes over HTTP are refused: no token is set",
                 format!(
-                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {TOKEN_HINT}"
+                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {TOKEN_HINT}. Most changes also work with redis-cli on the sentinel's port, without a token: see SENTINEL HELP"
                 ),
             ));
         }

@@ -225,6 +225,9 @@ pub struct Instance {
     pub lag_bytes: Option<u64>,
     /// Replica: link to its master is up.
     pub link_up: Option<bool>,
+    /// Replica: it is in a full sync, or waits for its master to begin one.
+    #[serde(default)]
+    pub syncing: bool,
     /// Replica: the master it follows.
     pub follows: Option<String>,
     /// Replica: `slave_priority`.

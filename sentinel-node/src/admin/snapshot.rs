@@ -247,6 +247,11 @@ fn instances(reader: &Reader<'_>, group: &Group) -> Vec<model::Instance> {
         let mut replica = instance(reader, "slave", address, flags, view.as_deref());
         if let Some(view) = &view {
             replica.link_up = Some(view.master_link_up);
+            // A replica also waits for a master that hangs.
+            replica.syncing = view.is_syncing
+                && master
+                    .as_ref()
+                    .is_some_and(|master| master.class == EvidenceClass::Alive);
             replica.follows = view.follows.as_ref().map(ToString::to_string);
             replica.priority = Some(view.priority);
             replica.lag_bytes = master.as_ref().map(|master| view.lag_behind(master));
@@ -285,6 +290,7 @@ fn instance(
         offset: view.map_or(0, |view| view.offset()),
         lag_bytes: None,
         link_up: None,
+        syncing: false,
         follows: None,
         priority: None,
     }

@@ -3,7 +3,8 @@
 use clap::FromArgMatches as _;
 use sentinel_proto::resp::split_words;
 
-use super::commands::{Cli, definition};
+use super::commands::{Cli, definition, sentinelctl_definition};
+use super::program_name::{SENTINELCTL, renamed};
 
 /// The action that the command line requests.
 pub enum Invocation {
@@ -66,11 +67,23 @@ pub fn parse(program: &str, args: &[String]) -> Invocation {
     if matches!(first, "-v" | "--version") {
         return Invocation::Version;
     }
-    if program.rsplit('/').next() == Some("sentinelctl") || begins_command(first) {
-        let matches = definition()
-            .try_get_matches_from(std::iter::once(program).chain(args.iter().map(String::as_str)));
+    let is_sentinelctl = program.rsplit('/').next() == Some(SENTINELCTL);
+    if is_sentinelctl || begins_command(first) {
+        let command = if is_sentinelctl {
+            sentinelctl_definition()
+        } else {
+            definition()
+        };
+        let matches =
+            command.try_get_matches_from(std::iter::once(program).chain(args.iter().map(String::as_str)));
         return match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-            Ok(cli) => Invocation::Command(Box::new(cli)),
+            Ok(mut cli) => {
+                cli.is_sentinelctl = is_sentinelctl;
+                Invocation::Command(Box::new(cli))
+            }
+            Err(error) if is_sentinelctl => {
+                Invocation::Message(renamed(&error.render().to_string()), error.use_stderr())
+            }
             Err(error) => Invocation::Message(error.render().to_string(), error.use_stderr()),
         };
     }

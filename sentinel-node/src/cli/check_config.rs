@@ -32,7 +32,7 @@ pub(super) fn check_config(client: &Client, args: &CheckConfigArgs) -> ExitCode 
         ));
     } else if let Ok(warnings) = &checked {
         for warning in warnings {
-            eprintln!("Warning: {warning}");
+            super::output::warn(&format!("Warning: {warning}"));
         }
         print(&format!("{} is valid.\n", args.file.display()));
     }

@@ -7,14 +7,15 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use super::http::Client;
 use super::output::failed;
 use super::{
-    apply, audit, check, check_config, downtime, events, failover, members, options, recovery, reference,
-    replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
+    apply, audit, check, check_config, downtime, events, failover, members, options, program_name, recovery,
+    reference, replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
 };
 
 const USAGE: &str = "sentinel-node /path/to/sentinel.conf [--directive value ...] [-]\n       sentinel-node [OPTIONS] <COMMAND>";
 
+/// The first paragraph does not apply to `sentinelctl`.
 const NOTES: &str = "\
-With a file, the program runs a sentinel. Options after the file override its directives, and a
+With a file, sentinel-node runs a sentinel. Options after the file override its directives, and a
 single - reads more directives from standard input. -v or --version prints the version.
 
 Commands that change something need a token. So do reads, unless admin-bind is a loopback address.
@@ -29,6 +30,9 @@ pub struct Cli {
     command: Command,
     #[command(flatten)]
     pub(super) client: Client,
+    /// The program was started under that name.
+    #[arg(skip)]
+    pub(super) is_sentinelctl: bool,
 }
 
 #[derive(Subcommand)]
@@ -194,11 +198,22 @@ pub(super) fn definition() -> clap::Command {
     ))
 }
 
+/// The command line of `sentinelctl`, which cannot run a sentinel.
+pub(super) fn sentinelctl_definition() -> clap::Command {
+    definition()
+        .name(program_name::SENTINELCTL)
+        .override_usage("sentinelctl [OPTIONS] <COMMAND>")
+        .after_help(NOTES.split_once("\n\n").map_or(NOTES, |(_, rest)| rest))
+}
+
 impl Cli {
     /// Runs the subcommand.
     #[must_use]
     pub fn run(&self) -> ExitCode {
         let client = &self.client;
+        if self.is_sentinelctl && !client.json {
+            program_name::use_sentinelctl();
+        }
         match &self.command {
             Command::Inspect(Inspect::Status(args)) => status::run(client, args),
             Command::Inspect(Inspect::Why(args)) => why::run(client, args),

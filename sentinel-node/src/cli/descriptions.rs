@@ -72,7 +72,7 @@ pub(super) fn condition(code: &str) -> &str {
         "persist-fail" => "unable to save",
         "wrong-role" => "in the wrong role",
         "auth" => "rejecting the password",
-        "foreign" => "holding unrelated data",
+        "foreign" => "not known to have the group's data",
         "error-reply" => "answering with errors",
         "our-fault" => "unreachable from this sentinel",
         other => other,

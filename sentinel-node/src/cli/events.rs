@@ -55,7 +55,7 @@ pub(super) fn events(client: &Client, args: &EventsArgs) -> ExitCode {
             }
             Err(text) if !args.follow => return failed(&text),
             Err(text) if !is_unreachable => {
-                eprintln!("{text}");
+                super::output::warn(&text);
                 is_unreachable = true;
             }
             Err(_) => {}

@@ -11,7 +11,7 @@ use crate::admin::model::{ClosedPlan, Health, Master, Plan, Prediction};
 use super::http::{Client, url_encode};
 use super::output::{failed, json, print, print_message};
 use super::progress::show_progress;
-use super::render::last_plan;
+use super::render::finished;
 use crate::clock::pause;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -61,7 +61,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     match client.post::<Prediction>(&request_path(args, true)) {
         Ok(predicted) if client.json => args.dry_run && print(&json(&predicted)),
-        Ok(predicted) => print(&format!("{}.\n", predicted.prediction)),
+        Ok(predicted) if args.dry_run => print(&format!("{}.\n", predicted.prediction)),
+        Ok(Prediction { from, to, .. }) => print(&format!(
+            "Failing over {} from {from} to {}.\n",
+            args.master,
+            to.as_deref().unwrap_or("the best replica")
+        )),
         Err(text) => return failed(&text),
     };
     if args.dry_run {
@@ -73,7 +78,7 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     };
     print(&match &closed {
         _ if client.json => json(&closed),
-        Some(closed) => last_plan(closed),
+        Some(closed) => finished("failover", closed),
         None => "The failover is still in progress: run 'sentinel-node why' for the reason.\n".to_owned(),
     });
     let is_done = closed.is_some_and(|closed| closed.outcome == PlanOutcome::Done.name());
@@ -138,8 +143,12 @@ pub(super) fn start_and_wait(
 }
 
 /// Polls until `check` returns a value, for at most `POLL_TIMEOUT`.
-pub(super) fn poll_until<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
-    let until = crate::clock::Moment::now().plus(POLL_TIMEOUT);
+pub(super) fn poll_until<T>(check: impl FnMut() -> Option<T>) -> Option<T> {
+    poll_for(POLL_TIMEOUT, check)
+}
+
+pub(super) fn poll_for<T>(timeout: Duration, mut check: impl FnMut() -> Option<T>) -> Option<T> {
+    let until = crate::clock::Moment::now().plus(timeout);
     while until.is_future() {
         pause(POLL_INTERVAL);
         if let Some(found) = check() {

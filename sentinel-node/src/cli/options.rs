@@ -1,14 +1,20 @@
 //! `sentinel-node set` and `auto` change the options of a master.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::ValueEnum;
 use sentinel_proto::MasterName;
 
 use crate::admin::model::Health;
+use crate::admin::why::Why;
 
+use super::failover::poll_for;
 use super::http::{Client, url_encode};
-use super::output::print_message;
+use super::output::{print_message, warn};
+
+/// How long `set` waits for `durability sync` to become healthy before it warns.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct SetArgs {
@@ -56,9 +62,24 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     print_message(
         client,
         done.map(|_| {
-            let why = client.get(&format!("/v1/masters/{}/why", url_encode(args.master.as_str())));
-            if let Some(obstacle) = why.ok().as_ref().and_then(super::why::obstacle) {
-                eprint!("Warning: {obstacle}");
+            let why = || {
+                client
+                    .get::<Why>(&format!("/v1/masters/{}/why", url_encode(args.master.as_str())))
+                    .ok()
+            };
+            // The sentinels need a moment to store a new guarantee, and to check the servers for it.
+            let is_settling = |why: &Why| why.can_fail_over && super::why::obstacle(why).is_some();
+            let sets_durability = args
+                .options
+                .iter()
+                .any(|(option, _)| option.eq_ignore_ascii_case("durability"));
+            if sets_durability {
+                poll_for(SETTLE_TIMEOUT, || {
+                    (!why().as_ref().is_some_and(is_settling)).then_some(())
+                });
+            }
+            if let Some(obstacle) = why().as_ref().and_then(super::why::obstacle) {
+                warn(&format!("Warning: {}", obstacle.trim_end()));
             }
             format!("Done for {}.\n", args.master)
         }),

@@ -149,6 +149,7 @@ fn link(instance: &Instance) -> &'static str {
     {
         None => "-",
         Some(true) => "up",
+        Some(false) if instance.syncing => "syncing",
         Some(false) => "DOWN",
     }
 }
@@ -174,17 +175,28 @@ pub(super) fn last_plan(closed: &ClosedPlan) -> String {
 }
 
 pub(super) fn finished(title: &str, closed: &ClosedPlan) -> String {
-    let loss = closed
-        .loss_bound_bytes
-        .map_or_else(|| "unknown".to_owned(), bytes);
+    let loss = loss(closed);
     format!(
-        "  {title} in epoch {} ({}): {}, {}, estimated loss {loss}\n{}",
+        "  {title} in epoch {} ({}): {}, {}, {loss}\n{}",
         closed.plan.failover_epoch,
         descriptions::cause(&closed.plan.cause),
         from_to(&closed.plan),
         descriptions::outcome(&closed.outcome),
         timeline(&closed.plan),
     )
+}
+
+/// What a failover lost. Only a master that was asked can prove that it was nothing.
+pub(super) fn loss(closed: &ClosedPlan) -> String {
+    let plan = &closed.plan;
+    let was_asked = plan.cause == "coordinated"
+        || plan.cause != "odown" && plan.timeline.iter().any(|step| step.step == "revoked");
+    match closed.loss_bound_bytes {
+        Some(0) if was_asked => "nothing was lost".to_owned(),
+        Some(0) => "no write is known to be lost".to_owned(),
+        Some(lost) => format!("estimated loss {}", bytes(lost)),
+        None => "the loss is unknown".to_owned(),
+    }
 }
 
 fn from_to(plan: &Plan) -> String {

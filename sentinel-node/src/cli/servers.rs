@@ -132,7 +132,7 @@ pub(super) fn boot_role(client: &Client, args: &BootRoleArgs) -> ExitCode {
         };
         // Standard output is reserved for the server's configuration line.
         if reason != printed {
-            progress.suspend(|| eprintln!("{reason}"));
+            progress.suspend(|| super::output::warn(&reason));
         }
         if !args.wait {
             return ExitCode::from(status);

@@ -35,7 +35,7 @@ pub(super) fn run(client: &Client, args: &StatusArgs) -> ExitCode {
                 ExitCode::from(if healthy { 0 } else { 2 })
             }
             Err(text) => {
-                eprintln!("{text}");
+                super::output::warn(&text);
                 ExitCode::FAILURE
             }
         };

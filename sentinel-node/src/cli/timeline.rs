@@ -10,7 +10,7 @@ use super::descriptions;
 use super::events::local_time;
 use super::http::{Client, url_encode};
 use super::output::{failed, json, print};
-use super::render::{bytes, duration, row, table};
+use super::render::{bytes, duration, loss, row, table};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TimelineArgs {
@@ -67,12 +67,11 @@ fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
         ));
     }
     let lost = |closed: &ClosedPlan| match closed.loss_bound_bytes {
-        Some(0) => "  nothing was lost\n".to_owned(),
-        Some(lost) => format!(
+        Some(lost @ 1..) => format!(
             "  estimated loss: {} (the replica's lag, plus an allowance for unseen writes)\n",
             bytes(lost)
         ),
-        None => "  the loss is unknown\n".to_owned(),
+        _ => format!("  {}\n", loss(closed)),
     };
     text.push_str(&closed.map_or_else(String::new, lost));
     text
@@ -100,7 +99,7 @@ mod tests {
             "clients are told the new address",
             "sentinel 3fbf9a41 saw it refusing connections for 120 ms",
             "10.0.0.3:6379 was not chosen: another replica ranked higher",
-            "nothing was lost",
+            "no write is known to be lost",
         ] {
             assert!(text.contains(words), "{words}: {text}");
         }

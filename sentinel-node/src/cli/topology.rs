@@ -126,6 +126,7 @@ fn state(server: &Instance) -> (bool, String) {
     }
     let behind = server.lag_bytes.map(|lag| format!("{} behind", bytes(lag)));
     match (server.link_up, behind) {
+        (Some(false), _) if server.syncing => (false, "up, synchronising with its master".to_owned()),
         (Some(false), _) => (false, "up, NO LINK to its master".to_owned()),
         (_, Some(behind)) => (true, format!("up, {behind}")),
         (_, None) => (true, "up".to_owned()),
@@ -152,6 +153,7 @@ mod tests {
             offset: 0,
             lag_bytes: follows.map(|_| 0),
             link_up: follows.map(|_| true),
+            syncing: false,
             follows: follows.map(address),
             priority: None,
         }

@@ -2,13 +2,14 @@
 
 use sentinel_core::decide::quorum::sync::Level;
 use sentinel_proto::MasterName;
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
 use crate::admin::why::Why;
 
 use super::http::{Client, url_encode};
-use super::output::print;
+use super::output::{failed, print};
 use super::render::{ago, duration};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -47,10 +48,7 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
             print(&text);
             ExitCode::from(if is_healthy { 0 } else { 2 })
         }
-        Err(text) => {
-            eprintln!("{text}");
-            ExitCode::FAILURE
-        }
+        Err(text) => failed(&text),
     }
 }
 
@@ -102,8 +100,16 @@ fn paragraph(why: &Why) -> String {
     if let Some(obstacle) = &why.obstacle {
         let _ = writeln!(text, "  what to do: {}", obstacle.remedy);
     }
+    let mut given: BTreeSet<&str> = why
+        .obstacle
+        .iter()
+        .map(|obstacle| obstacle.remedy.as_str())
+        .collect();
     for remark in &why.remarks {
-        let _ = writeln!(text, "  {}\n    what to do: {}", remark.text, remark.remedy);
+        let _ = writeln!(text, "  {}", remark.text);
+        if given.insert(&remark.remedy) {
+            let _ = writeln!(text, "    what to do: {}", remark.remedy);
+        }
     }
     for safeguard in &why.safeguards {
         let _ = match safeguard.remedy.as_str() {
@@ -124,7 +130,10 @@ fn paragraph(why: &Why) -> String {
         let crash = why
             .forecast
             .crash_notice_ms
-            .map(|ms| format!(", and a crash after {}", duration(ms)))
+            .map(|ms| match ms < why.forecast.notice_ms {
+                true => format!(", and a crash that closes its port after {}", duration(ms)),
+                false => ", and so is a crash".to_owned(),
+            })
             .unwrap_or_default();
         let _ = writeln!(
             text,

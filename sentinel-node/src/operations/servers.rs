@@ -91,7 +91,7 @@ impl Operations {
         let reader = self.reader();
         if reader.state.is_unjoined() || !reader.has_majority() {
             return Err(ControlError::NoMajority(
-                "no failover is possible now: SENTINEL RAFT MEMBERS shows which sentinels are missing"
+                "no failover is possible now: 'sentinel-node members' shows which sentinels are missing"
                     .to_owned(),
             ));
         }

@@ -341,6 +341,8 @@ pub struct InstanceView {
     pub run_id: SmolStr,
     /// Replica: link to its master is up.
     pub master_link_up: bool,
+    /// Replica: it is in a full sync, or waits for its master to begin one.
+    pub is_syncing: bool,
     /// Replica: how long that link has been down, in milliseconds, as last reported.
     pub master_link_down_ms: u64,
     /// Replica: the master that it replicates from; `None` until known.

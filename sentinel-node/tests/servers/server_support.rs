@@ -149,6 +149,7 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         info_text: Some(InfoText::new(b"role:master\r\n")),
         run_id: "r".repeat(40).into(),
         master_link_up: role == ReportedRole::Replica,
+        is_syncing: false,
         master_link_down_ms: 0,
         follows: (role == ReportedRole::Replica).then(|| at(6379)),
         priority: 100,

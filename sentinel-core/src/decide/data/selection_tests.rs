@@ -14,6 +14,7 @@ fn replica(port: u16) -> InstanceFacts {
     facts.run_id = format!("{port}").into();
     facts.report = Some(Report {
         written_after: crate::time::MonoTime::default(),
+        awaits_sync: false,
         role: ReportedRole::Replica,
         role_since: MonoTime(0),
         follows: Some(at(6379)),

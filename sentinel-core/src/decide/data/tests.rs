@@ -92,6 +92,7 @@ impl World {
             offset_at: now,
             received_after: None,
             written_after: MonoTime(0),
+            awaits_sync: false,
             at: now,
         };
         self.instances.insert(Arc::new(InstanceFacts {

@@ -8,7 +8,7 @@ use smol_str::SmolStr;
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
-use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSnapshot, Start};
+use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSnapshot, Start, has_writes};
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.
@@ -19,6 +19,8 @@ const LINK_DOWN_ERROR_MS: u64 = 1_000;
 const MIN_BYTES: u64 = 1_024;
 /// How old a reply may be when it is read.
 const IN_FLIGHT_MS: u64 = 250;
+/// A master without a write for this long gets no allowance for unseen writes.
+const IDLE_MS: u64 = 3_000;
 
 /// The hellos of Redis Sentinels that monitor a group.
 #[derive(Debug, Clone, Default)]
@@ -315,7 +317,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// An estimate, for display only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
-    /// last offset, plus twice its recent rate for the time that nobody observed.
+    /// last offset, plus twice its recent rate for the time that nobody observed. It is 0 if the group was idle.
     pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
         let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
         let snapshot = self
@@ -334,6 +336,13 @@ impl<'a> GroupView<'a> {
             .class_since
             .ms_since(reported_at)
             .saturating_add(IN_FLIGHT_MS);
+        let was_idle = facts
+            .report
+            .as_ref()
+            .is_some_and(|report| report.offset_at.ms_since(report.written_after) >= IDLE_MS);
+        if was_idle && known.is_exact && !has_writes(0, known.bytes) {
+            return Some(0);
+        }
         let rate = snapshot.memory.rate.max(MIN_BYTES).saturating_mul(2);
         let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
         known

@@ -82,7 +82,10 @@ pub(crate) fn safeguards(state: &State, group: &Group, observations: &GroupObser
             cause(
                 "not-enabled",
                 "failover is paused or not enabled",
-                "see 'sentinel-node why'",
+                format!(
+                    "run 'sentinel-node resume {}' if it is paused, and otherwise 'sentinel-node members'",
+                    group.name
+                ),
             )
         }),
     };

@@ -50,6 +50,10 @@ pub(crate) fn remedy_when_all_answer(master: &MasterName) -> String {
     )
 }
 
+pub(crate) fn remedy_when_one_is_missing(master: &MasterName) -> String {
+    format!("bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {master}")
+}
+
 /// Whether a replica has received from the master too recently for its link to count as silent.
 pub(crate) fn is_replicating(group: &Group, observations: &GroupObservations, now: MonoTime) -> bool {
     let reports = group
@@ -198,7 +202,7 @@ pub(crate) fn sync_health(
         });
     };
     findings.extend(ledger.alarm.iter().map(|server| Finding::new("sync-void", server, "it did not start parked, or was attached by someone else", Level::Void.text(),
-        format!("start every server through boot-role and check your data, then clear this alarm with SENTINEL SET {} durability sync", group.name))));
+        format!("start every server through boot-role and check your data, then clear this alarm with 'sentinel-node set {} durability=sync'", group.name))));
     let is_void = findings
         .iter()
         .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
@@ -222,7 +226,7 @@ pub(crate) fn sync_health(
             &group.name,
             "a sentinel has not stored durability sync yet",
             "that sentinel could recover the cluster automatically, without the guarantee",
-            "start or remove the sentinel that 'sentinel-node members' shows as missing",
+            "wait a few seconds. If this lasts, start or remove the sentinel that 'sentinel-node members' shows as missing",
         )
     }));
     let level = if is_void {
@@ -269,9 +273,7 @@ fn without_master(
     let remedy = match (remedy, blocker) {
         (Some(remedy), _) => remedy.to_owned(),
         (None, Some(blocker)) if all_answer(group, view, blocker) => remedy_when_all_answer(name),
-        (None, _) => format!(
-            "bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {name}"
-        ),
+        (None, _) => remedy_when_one_is_missing(name),
     };
     Some(weakness(master, what, remedy))
 }

@@ -68,6 +68,7 @@ impl World {
             link_down_ms: Some(0),
             received_after: None,
             written_after: MonoTime(0),
+            awaits_sync: false,
             last_io_s: None,
             last_io_at: self.now,
             offset: 5,

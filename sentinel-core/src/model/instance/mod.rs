@@ -52,8 +52,11 @@ pub struct Report {
     /// Replica: a time after which it certainly received data. A report was requested at this time, and a later report showed
     /// either that the link had come up, or a higher offset with the link up in both.
     pub received_after: Option<MonoTime>,
-    /// Like `received_after`, for data other than the master's periodic `PING`; 0 if there was none.
+    /// Like `received_after`, for data other than the master's periodic `PING`; 0 if there was none. For a master, when it
+    /// last reported such data.
     pub written_after: MonoTime,
+    /// Replica: its link is down, but it has a connection and waits for its sync to begin. For display only.
+    pub awaits_sync: bool,
     /// When role and link were last reported.
     pub at: MonoTime,
 }
@@ -95,7 +98,7 @@ impl Progress {
             self.received_after = asked.or(self.received_after);
         }
         if has_writes(self.offset, offset) {
-            self.written_after = asked.unwrap_or(self.written_after);
+            self.written_after = asked.unwrap_or(now);
         }
         (self.offset, self.offset_at, self.reported_at) = (offset, now, now);
     }

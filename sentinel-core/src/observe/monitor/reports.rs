@@ -186,10 +186,13 @@ impl Reports {
                 );
             }
             RoleReport::Replica { master, link, offset } => {
+                let awaits_sync = link == ReplicaLink::Handshake;
                 let link = match link {
                     ReplicaLink::Connected => ReplicationLink::Up,
                     ReplicaLink::Sync => ReplicationLink::Syncing,
-                    ReplicaLink::Connect | ReplicaLink::Connecting => ReplicationLink::Down,
+                    ReplicaLink::Connect | ReplicaLink::Connecting | ReplicaLink::Handshake => {
+                        ReplicationLink::Down
+                    }
                 };
                 self.report(
                     server,
@@ -198,6 +201,9 @@ impl Reports {
                     offset,
                     now,
                 );
+                if let Some(report) = &mut server.facts.report {
+                    report.awaits_sync = awaits_sync;
+                }
             }
             RoleReport::Sentinel { .. } => {}
         }
@@ -320,6 +326,9 @@ impl Reports {
             .map(|_| asked)
             .or_else(|| same.filter(streams).and_then(|r| r.received_after));
         let written_after = match moved.zip(offset) {
+            _ if role == ReportedRole::Master => same
+                .filter(|r| !has_writes(r.offset, offset.unwrap_or(0)))
+                .map_or(now, |r| r.written_after),
             Some((r, offset)) if has_writes(r.offset, offset) => asked,
             _ => same.filter(streams).map(|r| r.written_after).unwrap_or_default(),
         };
@@ -329,7 +338,11 @@ impl Reports {
             (None, Some(r)) if r.link == link => r.offset_at,
             (None, _) => MonoTime::default(),
         };
+        // Only ROLE shows it.
+        let awaits_sync =
+            link == ReplicationLink::Down && same.is_some_and(|r| r.awaits_sync && r.follows == follows);
         server.facts.report = Some(Report {
+            awaits_sync,
             role,
             role_since: same.map_or(now, |r| r.role_since),
             follows,

@@ -87,7 +87,7 @@ fn quorum_out_of_reach(state: &State, group: &Group) -> Option<Finding> {
             format!("the quorum is {odown_quorum}, but only {watchers} sentinels monitor the master"),
             "the quorum can never be reached, so no automatic failover is possible",
             format!(
-                "SENTINEL SET {} quorum {}, or start more sentinels",
+                "run 'sentinel-node set {} quorum={}', or start more sentinels",
                 group.name,
                 (watchers / 2).saturating_add(1)
             ),
@@ -247,7 +247,7 @@ fn short_failover_timeout(group: &Group) -> Option<Finding> {
             &group.name,
             format!("failover-timeout is only {timeout} ms"),
             "a slightly slow promotion is aborted",
-            format!("SENTINEL SET {} failover-timeout 60000", group.name),
+            format!("run 'sentinel-node set {} failover-timeout=60000'", group.name),
         )
     })
 }

@@ -63,10 +63,13 @@ function words(why, state, isOpen, notice) {
   if (!why) return null;
   // The notice at the top of the page has this remedy.
   const remedy = !(notice && why.obstacle?.reason === "no-majority") && why.obstacle?.remedy;
+  const given = new Set([remedy]);
+  const isNew = (advice) => !given.has(advice) && given.add(advice);
   return [
     h("p", { class: "summary" }, why.summary),
     remedy && h("p", { class: "remedy" }, h("strong", null, "What to do: "), remedy),
-    why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `, h("strong", null, "What to do: "), remark.remedy)),
+    why.remarks.map((remark) => h("p", { class: "remedy" }, `${remark.text}. `,
+      isNew(remark.remedy) && [h("strong", null, "What to do: "), remark.remedy])),
     (why.safeguards ?? []).map(({ option, text, remedy }) => remedy
       ? h("p", { class: "remedy" }, `${option} is not in force: ${text}. `, h("strong", null, "What to do: "), remedy)
       : h("p", { class: "summary" }, `${option} is in force: ${text}.`)),

@@ -38,7 +38,7 @@ function replica(instance, master) {
   const receives = instance.link_up && instance.follows === root.address;
   return h("tr", { "data-key": instance.address },
     h("th", { scope: "row" }, instance.address, h("small", null, "replica")),
-    isUp ? cell(receives ? "good" : "warn", receives ? "receives its writes" : "no link to it") : cell("none", "–"),
+    isUp ? cell(receives ? "good" : "warn", receives ? "receives its writes" : instance.syncing ? "synchronising" : "no link to it") : cell("none", "–"),
     cell("none", "", { colspan: replicas.length }));
 }
 

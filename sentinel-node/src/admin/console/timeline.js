@@ -55,7 +55,7 @@ function remarks(plan) {
   const said = [CAUSES[plan.cause] ?? plan.cause];
   if (plan.outcome !== undefined && plan.to) {
     const lost = plan.loss_bound_bytes;
-    said.push(lost === 0 ? "no write was lost" : lost === null ? "the loss is unknown" : `estimated loss: ${bytes(lost)}, including an allowance for unseen writes`);
+    said.push(lost === 0 ? (plan.cause === "odown" ? "no write is known to be lost" : "no write was lost") : lost === null ? "the loss is unknown" : `estimated loss: ${bytes(lost)}, including an allowance for unseen writes`);
   }
   return said.join("; ");
 }

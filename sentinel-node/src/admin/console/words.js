@@ -53,7 +53,7 @@ const EVIDENCE = {
   "persist-fail": "cannot save its data",
   "wrong-role": "has the wrong role",
   "auth": "refuses our password",
-  "foreign": "holds unrelated data",
+  "foreign": "is not known to have the group's data",
   "error-reply": "answers with errors",
   "our-fault": "this sentinel cannot connect",
 };
