@@ -6,7 +6,7 @@ x-environment: &environment
   SENTINEL_ADMIN_TOKEN: ${SENTINEL_ADMIN_TOKEN:?set SENTINEL_ADMIN_TOKEN}
 
 x-image: &image
-  image: ${SENTINEL_IMAGE:-sentinel-node:0.5.0}
+  image: ${SENTINEL_IMAGE:-sentinel-node:0.6.0}
   # It is in no public registry. Build or pull it first.
   pull_policy: never
 

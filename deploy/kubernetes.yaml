@@ -51,7 +51,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: sentinel } } }
       containers:
         - name: sentinel
-          image: sentinel-node:0.5.0
+          image: sentinel-node:0.6.0
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command:
             - sh
@@ -106,7 +106,7 @@ spec:
             - { topologyKey: kubernetes.io/hostname, labelSelector: { matchLabels: { app: redis } } }
       initContainers:
         - name: boot-role
-          image: sentinel-node:0.5.0
+          image: sentinel-node:0.6.0
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
           command:
             - sh

@@ -1,5 +1,5 @@
 # The image built from the project's Dockerfile.
-image: sentinel-node:0.5.0
+image: sentinel-node:0.6.0
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
 

@@ -3,9 +3,10 @@
 export HOME=$PWD KUBECONFIG=$PWD/kubeconfig REDIS_PREFIX=$ROOT/target/servers/redis-8
 
 # The images: only their /usr/local/bin.
-install -D "$1" images/sentinel-node:0.5.0/sentinel-node
+install -D "$1" images/sentinel-node:0.6.0/sentinel-node
 install -D "$ROOT/target/releases/b786344" images/sentinel-node:0.1.0/sentinel-node
 install -D "$ROOT/target/releases/957bfe04" images/sentinel-node:0.4.0/sentinel-node
+install -D "$ROOT/target/releases/80dbce7d" images/sentinel-node:0.5.0/sentinel-node
 for image in images/sentinel-node:*; do ln -s sentinel-node "$image/sentinelctl"; done
 mkdir images/redis:8.8.0
 ln -s "$REDIS_PREFIX"/bin/redis-* images/redis:8.8.0

@@ -1,6 +1,7 @@
 //! Runs `sentinel-node` subcommands against a test cluster, as an operator would.
 
 use std::io::Write as _;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -32,11 +33,21 @@ pub fn options() -> ClusterOptions {
 
 /// Runs a subcommand against sentinel `node`, with `typed` as its standard input.
 pub fn cli(cluster: &Cluster, node: usize, args: &[&str], typed: &str) -> Result<Answer> {
+    run_as("sentinel-node", cluster, node, args, typed)
+}
+
+/// Runs a subcommand against sentinel `node`, under the program's other name.
+pub fn sentinelctl(cluster: &Cluster, node: usize, args: &[&str]) -> Result<Answer> {
+    run_as("sentinelctl", cluster, node, args, "")
+}
+
+fn run_as(name: &str, cluster: &Cluster, node: usize, args: &[&str], typed: &str) -> Result<Answer> {
     let Program::Ours(program) = Program::from_environment()? else {
         bail!("only ours has a command line");
     };
     let admin = format!("127.0.0.1:{}", cluster.node(node)?.admin_port());
     let mut child = Command::new(program)
+        .arg0(name)
         .args(args)
         .args(["--admin", &admin])
         .env("SENTINEL_ADMIN_TOKEN", TOKEN)

@@ -18,6 +18,7 @@ mod limits;
 mod load_balancer;
 mod manual;
 mod pause;
+mod printed;
 mod procedures;
 mod rpc;
 mod sight;

@@ -51,7 +51,7 @@ fn steps(heading: &str) -> Result<Vec<String>> {
     Ok(numbered.map(|(_, step)| step.to_owned()).collect())
 }
 
-/// The `sentinel-node` commands in the table row of a task.
+/// The `sentinelctl` commands in the table row of a task.
 fn commands_of_task(name: &str, task: &str) -> Result<[String; 2]> {
     let page = page(name)?;
     let row = page
@@ -59,14 +59,14 @@ fn commands_of_task(name: &str, task: &str) -> Result<[String; 2]> {
         .find(|line| line.starts_with(&format!("| {task}")))
         .context("no such task")?;
     let commands: Vec<String> = commands(row)
-        .map(|command| format!("Run `sentinel-node {command}`"))
+        .map(|command| format!("Run `sentinelctl {command}`"))
         .collect();
     commands.try_into().ok().context("not two commands")
 }
 
 fn commands(text: &str) -> impl Iterator<Item = &str> {
     text.split('`')
-        .filter_map(|code| code.strip_prefix("sentinel-node "))
+        .filter_map(|code| code.strip_prefix("sentinelctl "))
 }
 
 fn copy_data(from: &Path, to: &Path) -> Result<()> {

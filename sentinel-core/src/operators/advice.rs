@@ -192,7 +192,7 @@ pub fn refusal_text(reason: RefusalReason) -> &'static str {
     match reason {
         RefusalReason::Down => "it is down: start it",
         RefusalReason::Disconnected => {
-            "this sentinel has no connection to it: check its network and password"
+            "this sentinel has no connection to it: start it, or check its network and password"
         }
         RefusalReason::StalePing => "it does not answer: check whether it hangs",
         RefusalReason::PriorityZero => "its replica-priority is 0",

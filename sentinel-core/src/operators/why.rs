@@ -211,7 +211,8 @@ impl GroupsCore {
                 now,
                 wall,
             )
-            .filter(|_| monitors_here(&self.state, self.me, name)),
+            .filter(|_| monitors_here(&self.state, self.me, name))
+            .map(crate::decide::quorum::sync::SyncHealth::without_consequences),
             server_notes: server_notes(group, observations, now, wall),
             safeguards: match monitors_here(&self.state, self.me, name) {
                 true => crate::decide::quorum::safeguards::safeguards(&self.state, group, observations),

@@ -12,6 +12,7 @@ use axum::routing::get;
 use metrics_exporter_prometheus::PrometheusHandle;
 use sentinel_core::commit::Author;
 use sentinel_core::commit::options::{ValueKind, option_named};
+use sentinel_core::membership::recovery::NO_MAJORITY_REMEDY;
 use sentinel_proto::MasterName;
 use serde::Deserialize;
 use utoipa_axum::router::OpenApiRouter;
@@ -260,7 +261,9 @@ pub(super) fn to_failure(error: &ControlError) -> Failure {
             "the change may have been applied: check 'sentinel-node audit' before you repeat it",
         ),
     };
-    Failure::new(status, error.to_string(), remedy)
+    // The Redis port has no field for a remedy, so some errors end with this one.
+    let text = error.to_string().replace(&format!("; {NO_MAJORITY_REMEDY}"), "");
+    Failure::new(status, text, remedy)
 }
 
 async fn unknown() -> Response {

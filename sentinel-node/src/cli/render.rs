@@ -141,6 +141,10 @@ fn instances(master: &Master) -> Vec<Vec<String>> {
     rows
 }
 
+pub(super) fn is_parked(instance: &Instance) -> bool {
+    instance.follows == Some(sentinel_proto::HostPort::parking_address().to_string())
+}
+
 fn link(instance: &Instance) -> &'static str {
     // The last report of a server that does not answer is outdated.
     match instance
@@ -149,6 +153,7 @@ fn link(instance: &Instance) -> &'static str {
     {
         None => "-",
         Some(true) => "up",
+        Some(false) if is_parked(instance) => "PARKED",
         Some(false) if instance.syncing => "syncing",
         Some(false) => "DOWN",
     }

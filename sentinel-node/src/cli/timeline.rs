@@ -39,7 +39,11 @@ pub(super) fn timeline(client: &Client, args: &TimelineArgs) -> ExitCode {
 
 fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
     let began = plan.started_at.map_or_else(|| "?".to_owned(), local_time);
-    let to = plan.to.as_deref().unwrap_or("not chosen yet");
+    let to = plan.to.as_deref().unwrap_or(if closed.is_some() {
+        "no other server"
+    } else {
+        "not chosen yet"
+    });
     let outcome = closed.map_or("in progress", |closed| descriptions::outcome(&closed.outcome));
     let mut text = format!(
         "{began}: {}, {} -> {to}: {outcome}\n",
@@ -73,7 +77,11 @@ fn describe(plan: &Plan, closed: Option<&ClosedPlan>) -> String {
         ),
         _ => format!("  {}\n", loss(closed)),
     };
-    text.push_str(&closed.map_or_else(String::new, lost));
+    text.push_str(
+        &closed
+            .filter(|_| plan.to.is_some())
+            .map_or_else(String::new, lost),
+    );
     text
 }
 

@@ -13,7 +13,7 @@ use super::downtime::line;
 use super::http::Client;
 use super::output::{failed, json, print};
 use super::per_master::get_per_master;
-use super::render::{bytes, duration};
+use super::render::{bytes, duration, is_parked};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TopologyArgs {
@@ -126,6 +126,7 @@ fn state(server: &Instance) -> (bool, String) {
     }
     let behind = server.lag_bytes.map(|lag| format!("{} behind", bytes(lag)));
     match (server.link_up, behind) {
+        (Some(false), _) if is_parked(server) => (false, "up, PARKED: read-only and detached".to_owned()),
         (Some(false), _) if server.syncing => (false, "up, synchronising with its master".to_owned()),
         (Some(false), _) => (false, "up, NO LINK to its master".to_owned()),
         (_, Some(behind)) => (true, format!("up, {behind}")),

@@ -105,7 +105,16 @@ fn paragraph(why: &Why) -> String {
         .iter()
         .map(|obstacle| obstacle.remedy.as_str())
         .collect();
-    for remark in &why.remarks {
+    let repeats_obstacle = |text: &str| {
+        why.obstacle
+            .as_ref()
+            .is_some_and(|obstacle| text.ends_with(&obstacle.text))
+    };
+    for remark in why
+        .remarks
+        .iter()
+        .filter(|remark| !repeats_obstacle(&remark.text))
+    {
         let _ = writeln!(text, "  {}", remark.text);
         if given.insert(&remark.remedy) {
             let _ = writeln!(text, "    what to do: {}", remark.remedy);

@@ -160,7 +160,29 @@ impl PidFile {
 impl Drop for PidFile {
     fn drop(&mut self) {
         tracing::info!("Removing the pid file.");
-        // It may have been removed manually.
-        let _ = std::fs::remove_file(&self.0);
+        // A successor can start while this process hands over its vote.
+        let owner = std::fs::read_to_string(&self.0)
+            .ok()
+            .and_then(|text| text.trim().parse().ok());
+        if owner.is_none_or(|pid: u32| pid == std::process::id()) {
+            let _ = std::fs::remove_file(&self.0);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_own_pid_file_is_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("pid");
+        drop(PidFile::write(&path));
+        assert!(!path.exists());
+        let own = PidFile::write(&path);
+        std::fs::write(&path, format!("{}\n", std::process::id() + 1)).unwrap();
+        drop(own);
+        assert!(path.exists());
     }
 }

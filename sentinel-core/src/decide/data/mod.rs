@@ -15,7 +15,7 @@
 //! `early.rs` says when a crashed master may be replaced before `down-after-milliseconds`.
 //! `gate.rs` constructs every `REPLICAOF`. `recording.rs` says what the Raft log must remember for the rules to work.
 //! Under `durability sync`, `sync.rs` replaces rules 1 to 4, and `best_copy.rs` chooses for `ACCEPT-LOSS`.
-//! `data-grace 0` turns rules 1 to 4 off. `INFO` cannot settle every case: `docs/DATA.md` lists the limits.
+//! `data-grace 0` turns rules 1 to 4 off. `INFO` cannot settle every case: `docs/reference/LIMITS.md` lists the limits.
 
 mod best_copy;
 pub(crate) mod early;

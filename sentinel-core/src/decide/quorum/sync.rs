@@ -37,6 +37,8 @@ pub(crate) fn cannot_confirm(
             .is_none_or(|closed| closed.plan.age_ms(wall) >= UNCONFIRMED_BACKOFF_MS)
 }
 
+const NOT_ATTACHED: &str = "this sync replica is not attached and caught up";
+
 /// Whether every server replies, so that waiting cannot remove the blocker.
 pub(crate) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker) -> bool {
     !matches!(blocker, Blocker::Unreachable(_))
@@ -179,6 +181,16 @@ pub struct SyncHealth {
     pub replicas: Vec<HostPort>,
 }
 
+impl SyncHealth {
+    /// Drops the findings that only follow from a hold: no replica can be attached without a master.
+    pub(crate) fn without_consequences(mut self) -> Self {
+        let is_held = self.level == Level::Held;
+        self.findings
+            .retain(|found| !is_held || found.what != NOT_ATTACHED);
+        self
+    }
+}
+
 /// The state of a group's guarantee; `None` for an `async` group.
 pub(crate) fn sync_health(
     state: &crate::commit::State,
@@ -302,7 +314,7 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
             ),
             Some(receipt) if sync::is_attached(view, ledger, server, receipt) => return None,
             Some(_) => (
-                "this sync replica is not attached and caught up",
+                NOT_ATTACHED,
                 "if this lasts, check its log and its link to the master".to_owned(),
             ),
         };

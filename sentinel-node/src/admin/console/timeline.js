@@ -13,7 +13,7 @@ const STEPS = {
   "revoked": "the old master stops accepting writes",
   "promoted": "the replica is promoted",
   "switched": "clients are told the new address",
-  "closed": "the other servers replicate from it",
+  "closed": "the failover ends",
   "first-write": "the new master receives its first write",
   "loss-counted": "the loss is recorded",
 };

@@ -9,6 +9,7 @@ export function condition(server) {
     return { kind: "bad", sign: "✕", text: `DOWN for ${duration(server.s_down_ms)}, ${evidence(server.evidence)}` };
   }
   if (server.evidence !== "alive") return { kind: "warn", sign: "!", text: evidence(server.evidence) };
+  if (server.follows === "127.0.0.1:0") return { kind: "warn", sign: "!", text: "up, parked" };
   if (server.syncing) return { kind: "warn", sign: "!", text: "up, synchronising with its master" };
   if (server.link_up === false) return { kind: "warn", sign: "!", text: "up, no link to its master" };
   const behind = server.lag_bytes === null ? "" : `, ${bytes(server.lag_bytes)} behind`;

@@ -92,7 +92,7 @@ impl fmt::Display for RunResult {
     }
 }
 
-/// A limit that `docs/DATA.md` states.
+/// A limit that `docs/reference/LIMITS.md` states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Limit {
     /// An early failover loses the last writes of a master that returns with them.
