@@ -201,10 +201,8 @@ fn planned_failovers_refuse_no_write() {
         group.await_safeguard("in-force")?;
         (0..3).try_for_each(|server| {
             let errors = group.server_cmd(server, "INFO errorstats")?;
-            Ok(ensure!(
-                !errors.contains("NOREPLICAS"),
-                "server {server}: {errors}"
-            ))
+            ensure!(!errors.contains("NOREPLICAS"), "server {server}: {errors}");
+            Ok(())
         })
     });
 }

@@ -52,10 +52,11 @@ fn parallel_syncs_holds_during_a_long_full_sync() {
                 master.command(&["SET", &key.to_string(), &"x".repeat(4_000)])?;
             }
             wait_for("the third has all keys", TIMEOUT, || {
-                Ok(ensure!(
+                ensure!(
                     cluster.servers[1].command(&["EXISTS", "159"])?.text()? == "1",
                     "not yet"
-                ))
+                );
+                Ok(())
             })?;
             cluster.servers[0].kill()?;
             cluster.servers[2].process()?.thaw()?;
@@ -67,7 +68,8 @@ fn parallel_syncs_holds_during_a_long_full_sync() {
                     .map(|replica| Ok(replica.info("replication")?["master_port"].clone()));
                 let masters: Vec<String> = masters.collect::<Result<_>>()?;
                 let count = masters.iter().filter(|port| **port == new.to_string()).count();
-                Ok(ensure!(count == wanted, "{count} replicas are repointed"))
+                ensure!(count == wanted, "{count} replicas are repointed");
+                Ok(())
             };
             wait_for("the first sync starts", TIMEOUT, || has_repointed(1))?;
             holds_for("the second waits", Duration::from_secs(13), || has_repointed(1))?;

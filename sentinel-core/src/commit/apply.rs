@@ -113,14 +113,7 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::SetDowntime(command) => super::downtime::set_downtime(state, command),
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::RecordFile(entry) => super::files::record(state, entry),
-        Command::Unfenced(master, servers) => {
-            super::safeguards::unfenced(state, master, servers).map(|()| Vec::new())
-        }
-        Command::TrustAof {
-            master,
-            version,
-            is_trusted,
-        } => super::safeguards::trust_aof(state, index, master, (*version, *is_trusted)).map(|()| Vec::new()),
+        Command::Unfenced(..) | Command::TrustAof { .. } => super::safeguards::apply(state, index, command),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
     }

@@ -6,7 +6,8 @@
 use sentinel_proto::types::{HostPort, MasterName};
 
 use super::apply::group_mut;
-use super::command::Rejection;
+use super::change::Change;
+use super::command::{Command, Rejection};
 use super::options::{GroupOptions, OptionChange};
 use super::provenance::Setting;
 use super::state::{Group, State};
@@ -49,11 +50,20 @@ pub(super) fn follow_merge(state: &mut State) {
     }
 }
 
-pub(super) fn unfenced(
-    state: &mut State,
-    master: &MasterName,
-    servers: &[HostPort],
-) -> Result<(), Rejection> {
+pub(super) fn apply(state: &mut State, index: u64, command: &Command) -> Result<Vec<Change>, Rejection> {
+    match command {
+        Command::Unfenced(master, servers) => unfenced(state, master, servers)?,
+        Command::TrustAof {
+            master,
+            version,
+            is_trusted,
+        } => trust_aof(state, index, master, (*version, *is_trusted))?,
+        _ => return Err(Rejection::WrongPhase),
+    }
+    Ok(Vec::new())
+}
+
+fn unfenced(state: &mut State, master: &MasterName, servers: &[HostPort]) -> Result<(), Rejection> {
     let group = group_mut(state, master)?;
     let left = group
         .servers_to_unfence()
@@ -63,7 +73,7 @@ pub(super) fn unfenced(
 }
 
 /// `version` is the ledger's when the master was asked. Trust is refused if the master may have changed since.
-pub(super) fn trust_aof(
+fn trust_aof(
     state: &mut State,
     index: u64,
     master: &MasterName,

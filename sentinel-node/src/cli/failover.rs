@@ -41,7 +41,7 @@ pub(super) struct FailoverArgs {
     /// The replica to promote, as host:port (default: the best)
     #[arg(long, conflicts_with = "coordinated")]
     pub(super) to: Option<HostPort>,
-    /// Promote it even if it lacks data that other servers have
+    /// Also promote it if it is empty, unrelated or protected, which --to alone refuses
     #[arg(long, requires = "to")]
     pub(super) accept_loss: bool,
     /// Use Redis's FAILOVER command

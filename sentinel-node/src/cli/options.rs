@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use sentinel_core::decide::quorum::sync::Level;
 use sentinel_proto::MasterName;
 
 use crate::admin::model::Health;
@@ -68,7 +69,11 @@ pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
                     .ok()
             };
             // The sentinels need a moment to store a new guarantee, and to check the servers for it.
-            let is_settling = |why: &Why| why.can_fail_over && super::why::obstacle(why).is_some();
+            let is_settling = |why: &Why| {
+                why.durability
+                    .as_ref()
+                    .is_some_and(|sync| sync.state != Level::Healthy.name())
+            };
             let sets_durability = args
                 .options
                 .iter()

@@ -94,8 +94,9 @@ fn page(all: &[Why]) -> String {
     sorted.into_iter().map(paragraph).collect::<Vec<_>>().join("\n")
 }
 
-fn paragraph(why: &Why) -> String {
-    let mut text = format!("{}\n", why.summary);
+/// The problems and their remedies, each once.
+fn advice(why: &Why) -> String {
+    let mut text = String::new();
     // Writing to a String cannot fail, here and below.
     if let Some(obstacle) = &why.obstacle {
         let _ = writeln!(text, "  what to do: {}", obstacle.remedy);
@@ -130,6 +131,11 @@ fn paragraph(why: &Why) -> String {
             ),
         };
     }
+    text
+}
+
+fn paragraph(why: &Why) -> String {
+    let mut text = format!("{}\n{}", why.summary, advice(why));
     if why.is_healthy() && why.can_fail_over {
         let last = why
             .forecast

@@ -289,7 +289,7 @@ pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock)
     Arc::new(move |group| {
         let each = group.servers().map(|address| {
             let (settings, clock) = (
-                LinkSettings::of(&group, address.clone(), &myid, &outgoing),
+                LinkSettings::of(group, address.clone(), &myid, &outgoing),
                 Arc::clone(&clock),
             );
             let has_fence = group.options.fences_master;

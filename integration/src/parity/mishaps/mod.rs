@@ -19,6 +19,7 @@ use anyhow::{Context, Result, ensure};
 use crate::harness::sentinel::Program;
 use crate::harness::time::{now, pause};
 use crate::harness::wait::wait_for_every;
+use clients::{Habit, SmallClient};
 pub use plan::Plan;
 use plan::{Stage, Timed};
 use site::Site;
@@ -69,17 +70,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
     plan.during(Stage::Running)
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(calm);
-    let forecasts = |site: &Site, state: &StepState| -> Vec<Forecast> {
-        let ask = |sentinels: &[usize]| -> Vec<Forecast> {
-            let asked = sentinels.iter().filter(|_| program.is_ours());
-            asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
-        };
-        // A suspended cluster refers to the one that manages the master, which the returned sentinels form.
-        let own = ask(&site.roster.sentinels);
-        let refers =
-            !state.returned.is_empty() && own.iter().all(|forecast| forecast.is_blocked_by("suspended"));
-        if refers { ask(&state.returned) } else { own }
-    };
+
     let (before, options, master) = (forecasts(&site, &state), options_in_force(&site), site.master());
     site.deployment.servers[master].discard();
     let killed_at = now();
@@ -95,24 +86,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         working,
     )
     .ok();
-    let stranded = || {
-        let stranded = small_clients
-            .iter()
-            .filter(|client| since.is_none() || !client.writes_to(site.master()));
-        stranded.map(|client| client.habit).collect::<Vec<_>>()
-    };
-    let have_followed = || {
-        (since.is_none() || stranded().is_empty())
-            .then(stranded)
-            .context("not yet")
-    };
-    let stranded = wait_for_every(
-        Duration::from_millis(200),
-        "the small clients follow",
-        FOLLOWING,
-        have_followed,
-    )
-    .unwrap_or_else(|_| stranded());
+    let stranded = stranded(&site, &small_clients, since.is_some());
     let written = site.client.finish()?;
     let lost = match since {
         Some(_) => written
@@ -138,6 +112,40 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         afterwards: forecasts(&site, &state),
         folder: site.deployment.base().to_owned(),
     })
+}
+
+/// What `why` predicts on each sentinel that manages the master.
+fn forecasts(site: &Site, state: &StepState) -> Vec<Forecast> {
+    let ask = |sentinels: &[usize]| -> Vec<Forecast> {
+        let asked = sentinels.iter().filter(|_| site.program.is_ours());
+        asked.map(|sentinel| Forecast::of(site.why(*sentinel))).collect()
+    };
+    // A suspended cluster refers to the one that manages the master, which the returned sentinels form.
+    let own = ask(&site.roster.sentinels);
+    let refers = !state.returned.is_empty() && own.iter().all(|forecast| forecast.is_blocked_by("suspended"));
+    if refers { ask(&state.returned) } else { own }
+}
+
+/// The small clients that do not reach the working master in time.
+fn stranded(site: &Site, clients: &[SmallClient], has_master: bool) -> Vec<Habit> {
+    let stranded = || {
+        let stranded = clients
+            .iter()
+            .filter(|client| !has_master || !client.writes_to(site.master()));
+        stranded.map(|client| client.habit).collect::<Vec<_>>()
+    };
+    let have_followed = || {
+        (!has_master || stranded().is_empty())
+            .then(stranded)
+            .context("not yet")
+    };
+    wait_for_every(
+        Duration::from_millis(200),
+        "the small clients follow",
+        FOLLOWING,
+        have_followed,
+    )
+    .unwrap_or_else(|_| stranded())
 }
 
 /// The values that the sentinels report for each option. One of ours that has no majority cannot learn a change, nor act on it.

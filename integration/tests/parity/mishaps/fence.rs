@@ -170,14 +170,15 @@ mod needs_root {
             wait_for_every(Duration::from_millis(1), "it takes writes alone", TIMEOUT, || {
                 let is_accepted = client.command(&["SET", "key", "1"])?.is_ok();
                 refusals.extend((!is_accepted).then(now));
-                Ok(ensure!(
+                ensure!(
                     is_accepted
                         && !client
                             .command(&["INFO", "replication"])?
                             .text()?
                             .contains("min_slaves"),
                     "not yet"
-                ))
+                );
+                Ok(())
             })?;
             println!(
                 "writes were refused for {:.1?}",

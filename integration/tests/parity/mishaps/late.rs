@@ -92,12 +92,14 @@ mod needs_root {
             case.cut_off(late)?;
             case.cut_off(case.site.servers[0].host)?;
             wait("the others fail over", || {
-                Ok(ensure!(case.site.named_by(1)? != 0, "not yet"))
+                ensure!(case.site.named_by(1)? != 0, "not yet");
+                Ok(())
             })?;
             case.apply(&Step::OpenPorts)?;
             case.cut_off(late)?;
             wait("the main client moves", || {
-                Ok(ensure!(case.site.master() != 0, "not yet"))
+                ensure!(case.site.master() != 0, "not yet");
+                Ok(())
             })?;
             case.never_names(0, case.site.master())?;
             case.apply(&Step::OpenPorts)?;
@@ -117,7 +119,8 @@ mod needs_root {
             let servers = &case.site.deployment.servers;
             let answer_stays = |wanted: Option<usize>| {
                 wait("the answer settles", || {
-                    Ok(ensure!(case.site.named_by(0).ok() == wanted, "not yet"))
+                    ensure!(case.site.named_by(0).ok() == wanted, "not yet");
+                    Ok(())
                 })?;
                 holds_for("the answer stays", Duration::from_secs(4), || {
                     servers.iter().try_for_each(|server| {
@@ -125,7 +128,8 @@ mod needs_root {
                             .command(&["PUBLISH", "__sentinel__:hello", &hello])
                             .map(drop)
                     })?;
-                    Ok(ensure!(case.site.named_by(0).ok() == wanted, "it has changed"))
+                    ensure!(case.site.named_by(0).ok() == wanted, "it has changed");
+                    Ok(())
                 })
             };
             answer_stays(Some(0))?;
@@ -140,7 +144,8 @@ mod needs_root {
         running(APART, |case| {
             case.promote_without_a_majority()?;
             wait("it names the replica", || {
-                Ok(ensure!(case.site.named_by(0)? == 1, "not yet"))
+                ensure!(case.site.named_by(0)? == 1, "not yet");
+                Ok(())
             })
         })?;
         running(APART, |case| {

@@ -70,10 +70,11 @@ mod needs_root {
                         TIMEOUT,
                         || {
                             let members = case.site.deployment.nodes[raft_leader].members()?.members;
-                            Ok(ensure!(
+                            ensure!(
                                 members.iter().filter(|member| role(&member.role)).count() == count,
                                 "{members:?}"
-                            ))
+                            );
+                            Ok(())
                         },
                     )
                 };

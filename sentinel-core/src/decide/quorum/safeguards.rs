@@ -119,6 +119,12 @@ fn fence(group: &Group, observations: &GroupObservations) -> Cause {
         .findings
         .iter()
         .find(|finding| finding.code == FENCE_UNSUITABLE);
+    let answers = |replica| {
+        observations
+            .instances
+            .get(replica)
+            .is_none_or(|facts| facts.sdown_since.is_none())
+    };
     match (fault, master.and_then(|facts| facts.snapshot.as_deref())) {
         (Some(fault), _) => cause(
             "unsuitable",
@@ -129,6 +135,11 @@ fn fence(group: &Group, observations: &GroupObservations) -> Cause {
             NO_MASTER,
             "the master does not answer",
             "wait for the failover, or start it",
+        ),
+        (None, Some(master)) if master.has_write_fence && !group.replicas.keys().any(answers) => cause(
+            IN_FORCE,
+            "no replica answers, so the master refuses writes until one returns, or most sentinels lower the fence",
+            "",
         ),
         (None, Some(master)) if master.has_write_fence => {
             cause(IN_FORCE, "the master stops taking writes if it is cut off", "")
