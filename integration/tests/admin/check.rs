@@ -22,6 +22,8 @@ fn findings(cluster: &Cluster) -> Result<Vec<Value>> {
 fn expect_findings(cluster: &Cluster, codes: &[&str]) -> Result<Vec<Value>> {
     wait_for(&format!("check finds {codes:?}"), TIMEOUT, || {
         let mut findings = findings(cluster)?;
+        // A value that was planted with `SENTINEL SET` also differs from the file.
+        findings.retain(|f| f["code"] != "file-differs");
         // Ignore findings that only repeat the obstacle of `why`: a fault that prevents a failover is reported twice.
         let why = get_json(cluster.node(0)?.admin_port(), "/v1/why")?;
         findings.retain(|f| {

@@ -191,7 +191,7 @@ fn edited_passwords_of_many_masters_wait_although_connections_are_scarce() {
 fn a_rewritten_file_does_not_drop_a_waiting_edit_silently() {
     run_case("a_rewritten_file_and_a_waiting_edit", &|world| {
         withhold_edits(world, 1, "sentinel rewrite-config yes\n")?;
-        await_lines(&world.nodes[0], "repeat the edit", 1)?;
+        await_lines(&world.nodes[0], "the edit is forgotten", 1)?;
         wait_for("the accepted password is written", TIMEOUT, || {
             ensure!(world.nodes[0].text()?.contains("auth-pass m0 new"));
             Ok(())
@@ -204,7 +204,7 @@ fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
     run_case("an_edit_that_had_to_wait", &|world| {
         withhold_edits(world, 1, "")?;
         let node = &mut world.nodes[0];
-        await_lines(node, "repeat the edit", 0)?;
+        await_lines(node, "the edit is forgotten", 0)?;
         node.expect_ok(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
         node.stop()?;
         restart_with(node, "sentinel parallel-syncs m0 7")?;

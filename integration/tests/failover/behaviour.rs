@@ -296,6 +296,15 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
         },
         |cluster| {
             let master = cluster.master_port()?;
+            let right = Access::Acl.credentials().context("no credentials")?;
+            let user = right.user.context("no user")?;
+            // A sentinel falls back on its file's password, so that must be wrong too.
+            let mut operator = cluster.server_at(master)?.client()?;
+            ensure!(
+                operator
+                    .command(&["ACL", "SETUSER", &user, "resetpass", ">rotated"])?
+                    .is_ok()
+            );
             let mut events = cluster.events()?;
             let set = [
                 "SENTINEL",
@@ -327,8 +336,6 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
                     node.index()
                 );
             }
-            let right = Access::Acl.credentials().context("no credentials")?;
-            let user = right.user.context("no user")?;
             let set = [
                 "SENTINEL",
                 "SET",
@@ -336,9 +343,19 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
                 "auth-user",
                 &user,
                 "auth-pass",
-                &right.password,
+                "rotated",
             ];
-            ensure!(cluster.node(0)?.command(&set)?.is_ok(), "SET was refused");
+            cluster.node(0)?.expect_ok(&set)?;
+            wait_for("the links are back", TIMEOUT, || {
+                let shown = flags(cluster, 0)?;
+                ensure!(shown == "master", "flags are {shown}");
+                Ok(())
+            })?;
+            ensure!(
+                operator
+                    .command(&["ACL", "SETUSER", &user, &format!(">{}", right.password)])?
+                    .is_ok()
+            );
             cluster.wait_ready()?;
             ensure!(cluster.master_port()? == master, "the master was changed");
             Ok(())

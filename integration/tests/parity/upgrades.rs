@@ -81,6 +81,23 @@ fn make_leader(d: &mut Topology, wanted: usize, programs: &[&Program; 3]) -> Res
     anyhow::bail!("sentinel {wanted} does not become the Raft leader")
 }
 
+/// An option that an older member could not read is refused until the upgrade is complete.
+fn expect_safeguard(d: &Topology, is_sync: bool, is_upgraded: bool) -> Result<()> {
+    let option = if is_sync {
+        "trust-aof"
+    } else {
+        "fence-isolated-master"
+    };
+    d.wait("the option is accepted or refused", || {
+        let reply = d.network.ask(0, "SET", &[option, "yes"])?;
+        let is_refused = reply
+            .error()
+            .is_some_and(|text| text.contains("finish the upgrade first"));
+        ensure!(if is_upgraded { reply.is_ok() } else { is_refused }, "{reply}");
+        Ok(())
+    })
+}
+
 fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
     with_servers(|d| {
         let (old, new) = (release(commit), d.program.clone());
@@ -117,6 +134,7 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             d.await_stable();
             d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             await_parallel_syncs(d, &format!("{stage}"))?;
+            expect_safeguard(d, is_sync, !programs.contains(&&old))?;
             let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
             // Servers must be parked (made replicas of an unreachable address) on port 0 only once no sentinel runs b786344.
             let parks_on_port_0 = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");

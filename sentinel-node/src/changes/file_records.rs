@@ -32,6 +32,7 @@ pub fn lines_of(masters: &[MasterConfig]) -> FileLines {
 pub async fn run(
     file: Arc<FileLines>,
     mut operator: Option<FileLines>,
+    applying: &tokio::sync::Mutex<()>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Attribution,
@@ -60,6 +61,7 @@ pub async fn run(
             }
         }
         if raft.is_leader() {
+            let _applying = applying.lock().await;
             apply_due(raft, via, &by).await;
         }
         let is_joining = operator.is_some() && !is_member;

@@ -175,8 +175,10 @@ async fn operator_lines(
 }
 
 /// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
+/// `applying` is shared with [`super::file_records::run`], which may find the same edit.
 pub async fn apply_withheld(
     mut edits: Vec<WithheldEdit>,
+    applying: &tokio::sync::Mutex<()>,
     facts: Option<LocalFacts>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
@@ -189,6 +191,7 @@ pub async fn apply_withheld(
     }
     while !edits.is_empty() {
         tokio::time::sleep(RECHECK_INTERVAL).await;
+        let _applying = applying.lock().await;
         let each = edits.iter().map(|edit| async {
             Some(propose_all(vec![edit.command_if_safe(raft, via).await?], raft, &by).await)
         });

@@ -500,11 +500,12 @@ async fn import_config(
     let facts = requests.is_none().then(|| source.facts.clone());
     let logins = seeding::correct_logins(source.config.masters.clone(), &raft, via, by);
     let rewriting = futures::future::OptionFuture::from(requests.map(|requests| source.run(requests)));
+    let applying = tokio::sync::Mutex::default();
     tokio::join!(
         rewriting,
         logins,
-        seeding::apply_withheld(seeded.withheld, facts, &raft, via, by),
-        file_records::run(file, seeded.operator, &raft, via, by)
+        seeding::apply_withheld(seeded.withheld, &applying, facts, &raft, via, by),
+        file_records::run(file, seeded.operator, &applying, &raft, via, by)
     );
 }
 

@@ -44,8 +44,9 @@ fn protected_and_unrelated_servers_are_reported_with_a_remedy() {
             write(cluster, replica, "own", 100)?;
             let remedy = expect_remark(cluster, replica, "data-held")?;
             ensure!(cli(cluster, 0, &["why"], "")?.text.contains(&remedy));
-            let (_, command) = remedy.rsplit_once("SENTINEL ").context("no command")?;
-            sentinel_ok(cluster, &command.split(' ').collect::<Vec<_>>())?;
+            let (_, command) = remedy.rsplit_once("'sentinel-node ").context("no command")?;
+            let command = Vec::from_iter(command.trim_end_matches('\'').split(' '));
+            ensure!(cli(cluster, 0, &command, "")?.status == 0, "{command:?}");
             wait_keys(cluster, replica, 100)?;
 
             let dir = UnrelatedServer::prepare(cluster, "stranger", 50)?;

@@ -90,13 +90,12 @@ mod needs_root {
             let (clients, late) = (case.site.small_clients(0), case.site.sentinels[0].host);
             case.await_clients(&clients)?;
             case.cut_off(late)?;
-            case.cut_off(case.site.servers[0].host)?;
+            case.site.hosts.set_plugged(case.site.servers[0].host, false)?;
             wait("the others fail over", || {
                 ensure!(case.site.named_by(1)? != 0, "not yet");
                 Ok(())
             })?;
-            case.apply(&Step::OpenPorts)?;
-            case.cut_off(late)?;
+            case.site.hosts.set_plugged(case.site.servers[0].host, true)?;
             wait("the main client moves", || {
                 ensure!(case.site.master() != 0, "not yet");
                 Ok(())

@@ -15,6 +15,8 @@ use crate::time::MonoTime;
 
 /// A sentinel has missed a switch if its opinion is still about the old master after this long.
 const MISSED_MS: u64 = 1_000;
+/// A sentinel that has the new address may withhold it until it has confirmed its state, or has seen the servers' new roles.
+const CONFIRMED_MS: u64 = 1_000;
 /// By this time after the demotion, a sentinel without a majority has reconnected to the servers and seen their new roles.
 const LATE_ADDRESS_MS: u64 = 6_000;
 
@@ -27,6 +29,8 @@ pub(crate) struct Demoted {
     stragglers: Option<BTreeSet<NodeId>>,
     /// When the stragglers serve the new address without having caught up.
     served_at: Option<MonoTime>,
+    /// When those that have caught up serve it.
+    confirmed_at: Option<MonoTime>,
     must_close: bool,
 }
 
@@ -51,6 +55,7 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
             config_epoch: cx.group.config_epoch,
             stragglers: None,
             served_at: Some(cx.now.plus(cx.with_slack(LATE_ADDRESS_MS))),
+            confirmed_at: None,
             must_close: false,
         }));
     }
@@ -66,7 +71,9 @@ pub(crate) fn step(cx: &mut Context<'_>) {
         demoted.update(cx);
         demoted.close_clients(cx);
     }
-    let is_over = !demoted.must_close && demoted.stragglers.as_ref().is_some_and(BTreeSet::is_empty);
+    let is_over = !demoted.must_close
+        && demoted.confirmed_at.is_none()
+        && demoted.stragglers.as_ref().is_some_and(BTreeSet::is_empty);
     cx.work.repairs.demoted = (!is_over).then_some(demoted);
 }
 
@@ -84,10 +91,15 @@ impl Demoted {
                 .filter(|node| !is_current(node))
                 .collect()
         });
-        self.must_close |= stragglers.iter().any(is_current);
+        if stragglers.iter().any(is_current) {
+            self.confirmed_at = Some(cx.now.plus(cx.with_slack(CONFIRMED_MS)));
+        }
         stragglers.retain(|node| !is_current(node) && state.members.contains_key(node));
         if !stragglers.is_empty() && cx.not_before(self.served_at).is_ok() {
             self.must_close |= self.served_at.take().is_some();
+        }
+        if cx.not_before(self.confirmed_at).is_ok() {
+            self.must_close |= self.confirmed_at.take().is_some();
         }
     }
 
@@ -98,7 +110,11 @@ impl Demoted {
         // A server in any other state has lost its clients, or loses them at its next role change.
         let need = reported(cx.observations, &self.server, &cx.group.address, cx.now);
         let is_replica = matches!(need, Need::Nothing | Need::AwaitLink);
-        self.must_close = is_replica && !cx.send(&self.server, Operation::CloseClients);
+        let is_slow = need == Need::Unknown
+            && cx
+                .facts(&self.server)
+                .is_some_and(|facts| facts.sdown_since.is_none());
+        self.must_close = is_slow || is_replica && !cx.send(&self.server, Operation::CloseClients);
         if self.must_close {
             cx.wake_in(ASK_AGAIN_MS);
         }
