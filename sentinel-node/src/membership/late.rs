@@ -1,34 +1,44 @@
-//! Gives the core's [`Sources`] the monitors' observations, while no majority confirms this sentinel's state.
+//! Gives the core's [`Sources`] the monitors' observations, while no majority confirms this sentinel's state, or its cluster is suspended.
 
 use std::collections::BTreeMap;
 
 use sentinel_core::clients::late_address::Sources;
+use sentinel_core::commit::Suspension;
 use sentinel_core::membership::MembershipCore;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::HostPort;
+use sentinel_proto::{HostPort, MasterName};
 
 use crate::views::instances::observation;
 use crate::views::view::{LateAddresses, NodeView};
 
 /// Updates the addresses that the gateway is to serve. `has_sync` says that the file has `durability sync`.
 pub(super) fn update(core: &MembershipCore, view: &NodeView, has_sync: bool, now: MonoTime) {
-    let wanted = match view.freshness.is_fresh() {
-        true => LateAddresses::new(),
-        false => find(core, view, has_sync, now),
-    };
+    let wanted = find(core, view, has_sync, now);
     view.found_addresses
         .send_if_modified(|found| std::mem::replace(found, wanted) != *found);
 }
 
 fn find(core: &MembershipCore, view: &NodeView, has_sync: bool, now: MonoTime) -> LateAddresses {
-    let (state, current) = (view.state.load(), view.found_addresses.borrow().clone());
+    let (is_fresh, state) = (view.freshness.is_fresh(), view.state.load());
+    // A majority proves nothing about a master that another cluster manages.
+    let suspensions = &state.membership.suspended;
+    let is_managed_elsewhere =
+        |name: &MasterName| matches!(suspensions.get(name), Some(Suspension::ForCluster(_)));
+    if is_fresh && !suspensions.keys().any(is_managed_elsewhere) {
+        return LateAddresses::new();
+    }
+    let current = view.found_addresses.borrow().clone();
     let sources = Sources {
         peers: &core.related_statements(now),
         cluster_id: state.membership.cluster_id,
         may_infer: !has_sync && !view.freshness.has_majority() && !view.freshness.is_catching_up(),
         hostnames: &view.resolver.names(),
     };
-    let found = state.groups.values().filter_map(|group| {
+    let doubtful = state
+        .groups
+        .values()
+        .filter(|group| !is_fresh || is_managed_elsewhere(&group.name));
+    let found = doubtful.filter_map(|group| {
         let own = group
             .servers()
             .filter(|server| !view.is_foreign(&group.name, server));

@@ -107,6 +107,36 @@ mod needs_root {
     }
 
     #[test]
+    fn a_suspended_cluster_names_the_master_that_the_other_has_promoted() -> Result<()> {
+        running(APART, |case| {
+            case.apply(&Step::ReplaceSentinels(vec![0, 1, 2]))?;
+            case.await_ready()?;
+            case.apply(&Step::Return)?;
+            let all = 0..case.site.deployment.nodes.len();
+            wait("one cluster is suspended", || {
+                let nodes = case.site.deployment.nodes.iter();
+                ensure!(
+                    nodes.filter(|node| node.logged("+suspended") > 0).count() == 3,
+                    "not yet"
+                );
+                Ok(())
+            })?;
+            case.site.deployment.servers[0].discard();
+            wait("all six name another master", || {
+                let named = all
+                    .clone()
+                    .map(|sentinel| case.site.named_by(sentinel))
+                    .collect::<Result<Vec<_>>>()?;
+                ensure!(
+                    named.iter().all(|server| *server != 0 && *server == named[0]),
+                    "{named:?}"
+                );
+                Ok(())
+            })
+        })
+    }
+
+    #[test]
     fn a_forged_hello_changes_no_answer_of_a_late_sentinel() -> Result<()> {
         running(APART, |case| {
             let myid = case.site.deployment.nodes[1].myid()?;
