@@ -286,6 +286,12 @@ fn the_events_of_a_failover_come_in_sentinels_order_on_every_node() {
     );
 }
 
+fn set_login(cluster: &Cluster, user: &str, password: &str) -> Result<()> {
+    cluster
+        .node(0)?
+        .expect_ok(&["SENTINEL", "SET", GROUP, "auth-user", user, "auth-pass", password])
+}
+
 #[test]
 fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
     scenario(
@@ -306,16 +312,7 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
                     .is_ok()
             );
             let mut events = cluster.events()?;
-            let set = [
-                "SENTINEL",
-                "SET",
-                GROUP,
-                "auth-user",
-                "nobody",
-                "auth-pass",
-                "wrong",
-            ];
-            ensure!(cluster.node(0)?.command(&set)?.is_ok(), "SET was refused");
+            set_login(cluster, "nobody", "wrong")?;
             for node in cluster.running() {
                 wait_for("the links are gone", TIMEOUT, || {
                     let shown = flags(cluster, node)?;
@@ -336,16 +333,7 @@ fn new_credentials_reconnect_and_a_wrong_password_causes_no_failover() {
                     node.index()
                 );
             }
-            let set = [
-                "SENTINEL",
-                "SET",
-                GROUP,
-                "auth-user",
-                &user,
-                "auth-pass",
-                "rotated",
-            ];
-            cluster.node(0)?.expect_ok(&set)?;
+            set_login(cluster, &user, "rotated")?;
             wait_for("the links are back", TIMEOUT, || {
                 let shown = flags(cluster, 0)?;
                 ensure!(shown == "master", "flags are {shown}");
