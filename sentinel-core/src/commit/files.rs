@@ -64,14 +64,18 @@ impl RecordFile {
         let predecessors = match state.files.get(&own.myid) {
             Some(record) if is_record_of(record, lines) => return None,
             Some(_) => vec![own.myid.clone()],
-            // Files that differ while the cluster forms have not changed.
-            None if state.membership.enabled.is_empty() => Vec::new(),
             None => {
                 let voters = voters.iter().filter_map(|node| state.members.get(node));
                 let recorded = voters.filter(|voter| state.files.contains_key(&voter.myid));
                 let (here, elsewhere): (Vec<_>, Vec<_>) =
                     recorded.partition(|voter| voter.address == own.address);
-                let replaced = if here.is_empty() { elsewhere } else { here };
+                // While the cluster forms, a sentinel at a new address replaces nobody, so its file has not changed.
+                let is_forming = state.membership.enabled.is_empty();
+                let replaced = if here.is_empty() && !is_forming {
+                    elsewhere
+                } else {
+                    here
+                };
                 replaced.iter().map(|voter| voter.myid.clone()).collect()
             }
         };

@@ -129,6 +129,14 @@ fn replacing_the_one_file_that_differs_ends_its_value() {
 }
 
 #[test]
+fn a_change_applies_while_the_cluster_forms() {
+    let mut cluster = Cluster::new(&[DownAfterMs(60)]);
+    Arc::make_mut(&mut cluster.state.membership).enabled = Default::default();
+    assert_eq!(cluster.replace(1, 0, &[DownAfterMs(5)]).down_after_ms, 60);
+    assert_eq!(cluster.replace(2, 0, &[DownAfterMs(5)]).down_after_ms, 5);
+}
+
+#[test]
 fn the_last_file_to_change_applies_when_all_agree() {
     let mut cluster = Cluster::new(&[]);
     (1..=2).for_each(|port| drop(cluster.replace(port, 0, &[DownAfterMs(5)])));
