@@ -78,6 +78,7 @@ fn see_failover(cluster: &mut Cluster, page: &mut Browser) -> Result<u16> {
     let headline = format!("127.0.0.1:{new} took the place of 127.0.0.1:{old}");
     page.wait_text(".headline", &headline, TIMEOUT)?;
     page.wait_text(".timeline", "clients are told the new address", TIMEOUT)?;
+    wait_for_end_of_failover(page)?;
     page.wait_text(".tree .bad", &format!("127.0.0.1:{old}"), TIMEOUT)?;
     page.wait_text("#events", "+switch-master", TIMEOUT)?;
     Ok(new)
@@ -138,7 +139,19 @@ fn switch_over(cluster: &mut Cluster, page: &mut Browser, master: u16) -> Result
     let now = cluster.wait_new_master(master, TIMEOUT)?;
     ensure!(next == format!("127.0.0.1:{now}"), "{now} is the master");
     page.wait_text(".parts", "requested by an operator", TIMEOUT)?;
-    page.wait_text("#changes", &format!("SENTINEL FAILOVER {GROUP} TO"), TIMEOUT)
+    wait_for_end_of_failover(page)?;
+    wait_for_change(page, &format!("SENTINEL FAILOVER {GROUP} TO"))
+}
+
+/// A failover continues after the switch, until the replicas are attached. Meanwhile, a pause or another failover is refused.
+fn wait_for_end_of_failover(page: &mut Browser) -> Result<()> {
+    page.wait_text(".timeline", "the failover ends", TIMEOUT)
+}
+
+/// Waits for a line in the audit log. A refused command has none, and leaves its reason in the dialog.
+fn wait_for_change(page: &mut Browser, change: &str) -> Result<()> {
+    let logged = page.wait_text("#changes", change, TIMEOUT);
+    logged.with_context(|| format!("the dialog: {:?}", page.text("dialog")))
 }
 
 /// Starts and ends a downtime for the dead server.
@@ -181,9 +194,9 @@ fn press_and_confirm(page: &mut Browser, button: &str, confirmation: &str) -> Re
 
 fn pause_and_resume(page: &mut Browser) -> Result<()> {
     press_and_confirm(page, "[data-do=pause]", &format!("Pause {GROUP}"))?;
-    page.wait_text("#changes", &format!("SENTINEL PAUSE {GROUP}"), TIMEOUT)?;
+    wait_for_change(page, &format!("SENTINEL PAUSE {GROUP}"))?;
     press_and_confirm(page, "[data-do=resume]", &format!("Resume {GROUP}"))?;
-    page.wait_text("#changes", &format!("RESUME {GROUP}"), TIMEOUT)
+    wait_for_change(page, &format!("RESUME {GROUP}"))
 }
 
 /// Drains the master, so that it can be stopped.
