@@ -10,7 +10,7 @@ use sentinel_proto::peer::Statement;
 use sentinel_proto::types::HostPort;
 
 use super::stale_reads::{ServerObservation, was_promoted};
-use crate::commit::{Group, KnownReplica};
+use crate::commit::{Group, KnownReplica, State, Suspension};
 use crate::model::hostnames::Hostnames;
 use crate::model::instance::ReportedRole;
 
@@ -50,6 +50,20 @@ impl LateAddress {
         }
         group
     }
+}
+
+/// The groups whose stored address may be outdated: all of them, unless a majority has confirmed the state (`is_fresh`).
+/// Even that proves nothing about a master that another cluster manages.
+#[must_use]
+pub fn doubtful_groups(state: &State, is_fresh: bool) -> Vec<&Arc<Group>> {
+    if !is_fresh {
+        return state.groups.values().collect();
+    }
+    let suspensions = state.membership.suspended.iter();
+    suspensions
+        .filter(|(_, suspension)| matches!(suspension, Suspension::ForCluster(_)))
+        .filter_map(|(name, _)| state.groups.get(name))
+        .collect()
 }
 
 /// What a sentinel without a majority knows besides its log.

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use sentinel_core::clients::late_address::Sources;
-use sentinel_core::commit::Suspension;
+use sentinel_core::clients::late_address::{Sources, doubtful_groups};
 use sentinel_core::membership::MembershipCore;
 use sentinel_core::time::MonoTime;
-use sentinel_proto::{HostPort, MasterName};
+use sentinel_proto::HostPort;
 
 use crate::views::instances::observation;
 use crate::views::view::{LateAddresses, NodeView};
@@ -20,11 +19,8 @@ pub(super) fn update(core: &MembershipCore, view: &NodeView, has_sync: bool, now
 
 fn find(core: &MembershipCore, view: &NodeView, has_sync: bool, now: MonoTime) -> LateAddresses {
     let (is_fresh, state) = (view.freshness.is_fresh(), view.state.load());
-    // A majority proves nothing about a master that another cluster manages.
-    let suspensions = &state.membership.suspended;
-    let is_managed_elsewhere =
-        |name: &MasterName| matches!(suspensions.get(name), Some(Suspension::ForCluster(_)));
-    if is_fresh && !suspensions.keys().any(is_managed_elsewhere) {
+    let doubtful = doubtful_groups(&state, is_fresh);
+    if doubtful.is_empty() {
         return LateAddresses::new();
     }
     let current = view.found_addresses.borrow().clone();
@@ -34,11 +30,7 @@ fn find(core: &MembershipCore, view: &NodeView, has_sync: bool, now: MonoTime) -
         may_infer: !has_sync && !view.freshness.has_majority() && !view.freshness.is_catching_up(),
         hostnames: &view.resolver.names(),
     };
-    let doubtful = state
-        .groups
-        .values()
-        .filter(|group| !is_fresh || is_managed_elsewhere(&group.name));
-    let found = doubtful.filter_map(|group| {
+    let found = doubtful.into_iter().filter_map(|group| {
         let own = group
             .servers()
             .filter(|server| !view.is_foreign(&group.name, server));
