@@ -138,7 +138,8 @@ fn a_failover_is_reported_as_done_and_a_waiting_replica_as_synchronising() {
 fn a_group_that_is_held_after_a_power_cut_gets_one_piece_of_advice() {
     scenario("held_after_a_power_cut", options(), |cluster| {
         cluster.require_ours();
-        expect_text(cluster, &["set", GROUP, "durability=sync"], "Done")?;
+        let enabled = sentinelctl(cluster, 0, &["set", GROUP, "durability=sync"])?;
+        ensure!(enabled.status == 0 && enabled.errors.is_empty(), "{enabled:?}");
         expect_text(cluster, &["why"], "Durability sync is healthy")?;
         cluster.servers.iter_mut().try_for_each(|server| server.kill())?;
         let parked = ["--replicaof", "127.0.0.1", "0"].map(str::to_owned);

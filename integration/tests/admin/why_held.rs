@@ -350,6 +350,36 @@ fn a_forming_cluster_reports_why_failover_is_disabled() {
 }
 
 #[test]
+fn a_stuck_failover_points_to_the_log_that_explains_it() {
+    let name = "a_stuck_failover_points_to_the_log_that_explains_it";
+    let mut options = options();
+    options.settings.failover_timeout_ms = 180_000;
+    scenario(name, options, |cluster| {
+        let master = cluster.master_port()?;
+        let rights = |cluster: &Cluster, rules: [&str; 2]| {
+            replicas_ok(
+                cluster,
+                master,
+                &["ACL", "SETUSER", "default", rules[0], rules[1]],
+            )
+        };
+        rights(cluster, ["-slaveof", "-replicaof"])?;
+        cluster.server_at_mut(master)?.process()?.kill9()?;
+        wait_for("why names a log that has the refusal", TIMEOUT, || {
+            let summary = why(cluster, 0)?["summary"].to_string();
+            let is_named = |port: u16| summary.contains(&format!("log of sentinel 127.0.0.1:{port}"));
+            let named = cluster.nodes.iter().find(|node| is_named(node.port()));
+            let log = named.context(summary.clone())?.log();
+            ensure!(log.contains("refused to become the master: "), "{log}");
+            println!("{summary}");
+            Ok(())
+        })?;
+        rights(cluster, ["+slaveof", "+replicaof"])?;
+        cluster.wait_new_master(master, TIMEOUT).map(drop)
+    });
+}
+
+#[test]
 fn a_failed_attempt_is_reported_and_retried() {
     let name = "a_failed_attempt_is_reported_and_retried";
     scenario(name, options(), |cluster| {

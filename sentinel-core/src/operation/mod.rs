@@ -151,6 +151,31 @@ pub enum Operation {
 }
 
 impl Operation {
+    /// What the server is asked to do, as it continues "refused to".
+    #[must_use]
+    pub fn request_text(&self) -> String {
+        let fixed = match self {
+            Self::Follow { master, .. } | Self::TakeBack { master, .. } => {
+                return format!("replicate from {master}");
+            }
+            Self::HandOver { to, .. } => return format!("hand over to {to}"),
+            Self::Promote { .. } | Self::StepUp { .. } | Self::Unpark { .. } => "become the master",
+            Self::StepDown { .. } | Self::Park { .. } | Self::Protect { .. } => "become read-only",
+            Self::CutConnections { .. } => "close the connections of the former failover leader",
+            Self::PauseWrites { .. } => "pause writes",
+            Self::ResumeWrites => "resume writes",
+            Self::RewriteFile => "rewrite its file",
+            Self::CloseClients => "close its clients",
+            Self::ReadWriteFence => "report min-replicas-to-write",
+            Self::SetWriteFence(_) | Self::RemoveWriteFence => "set min-replicas-to-write",
+            Self::KillScript => "end a script",
+            Self::ReadRole | Self::ReadReplication | Self::ReadAll => "report its state",
+            Self::AbortHandOver => "abort its handover",
+            Self::Release { .. } => "complete the handover",
+        };
+        fixed.to_owned()
+    }
+
     /// What to check before a role change; `None` for other operations.
     #[must_use]
     pub fn recheck(&self) -> Option<&Recheck> {

@@ -96,6 +96,9 @@ impl Obstacle {
             Self::Delayed(Delay::NotEnabled(DisabledReason::NotEnabled)) => {
                 "failover is not enabled yet".to_owned()
             }
+            Self::Delayed(Delay::Backoff) => {
+                "the last attempt failed, and the next is not due yet".to_owned()
+            }
             Self::Delayed(delay) => delay.to_string(),
         }
     }
@@ -134,7 +137,10 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
             )
         }
         Delay::Reports | Delay::ServesAgain => "wait a moment".to_owned(),
-        Delay::Backoff => "wait for the retry; the Raft leader's log shows what failed".to_owned(),
+        Delay::Backoff => format!(
+            "wait for the retry. 'sentinel-node timeline {master}' shows how the attempt ended, and the sentinels' logs show \
+             any command that a server refused"
+        ),
         Delay::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Delay::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
         Delay::Awaiting(_) | Delay::AwaitingElsewhere => format!(
@@ -172,7 +178,10 @@ fn remedy_of_disabled_reason(why: DisabledReason, master: &MasterName) -> String
          'sentinel-node members' shows why this one has not joined"
                 .to_owned()
         }
-        DisabledReason::Dissolved(_) => "wait for its members to join the other cluster".to_owned(),
+        DisabledReason::Dissolved(_) => {
+            "wait for its members to join the other cluster; 'sentinel-node members' shows their progress"
+                .to_owned()
+        }
         DisabledReason::Merging => "wait a moment".to_owned(),
         DisabledReason::NotEnabled => {
             "start the missing sentinels: 'sentinel-node members' lists them".to_owned()
@@ -269,9 +278,14 @@ impl Explanation {
                 "If it died now, it would not be replaced: {}{end}.",
                 obstacle.text()
             ),
-            (None, true) => match &self.forecast.target {
-                Some(target) => format!("{target} takes its place."),
-                None => "Another sentinel is choosing the new master.".to_owned(),
+            (None, true) => match (&self.stall, &self.forecast.target) {
+                (Some(stall), _) => format!(
+                    "The failover has taken {} s so far. Read the log of sentinel {}, which leads it, and run 'sentinel-node check'.",
+                    stall.age_ms / 1_000,
+                    stall.failover_leader
+                ),
+                (None, Some(target)) => format!("{target} takes its place."),
+                (None, None) => "Another sentinel is choosing the new master.".to_owned(),
             },
             (None, false) => format!("If it died now, {}.", self.successor()),
         }

@@ -87,6 +87,18 @@ pub struct Forecast {
     pub switch_ms: Option<u64>,
 }
 
+/// A failover that has not switched the master after this long is reported as stalled.
+const STALLED_MS: u64 = 5_000;
+
+/// A failover that takes unusually long.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stall {
+    /// The time since it was opened.
+    pub age_ms: u64,
+    /// The address of the failover leader, whose log has the servers' refusals.
+    pub failover_leader: HostPort,
+}
+
 /// A master's state, and whether and how it would be failed over.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
@@ -106,6 +118,8 @@ pub struct Explanation {
     pub obstacle: Option<Obstacle>,
     /// How much longer the obstacle lasts at most; `None` if it has no time limit.
     pub until_ms: Option<u64>,
+    /// Set if the current failover has stalled.
+    pub stall: Option<Stall>,
     /// The expected result of a failover.
     pub forecast: Forecast,
     /// Other problems that need an operator's attention.
@@ -204,6 +218,7 @@ impl GroupsCore {
             forecast,
             obstacle,
             until_ms,
+            stall: self.stall(group, wall).filter(|_| stage == Stage::FailingOver),
             sync_health: crate::decide::quorum::sync::sync_health(
                 &self.state,
                 group,
@@ -218,6 +233,16 @@ impl GroupsCore {
                 true => crate::decide::quorum::safeguards::safeguards(&self.state, group, observations),
                 false => Vec::new(),
             },
+        })
+    }
+
+    fn stall(&self, group: &Group, wall: WallTime) -> Option<Stall> {
+        let plan = group.plan.as_ref()?;
+        let age_ms = wall.ms_since(plan.at(Step::Opened)?);
+        let failover_leader = self.state.members.get(&plan.failover_leader)?.address.clone();
+        (age_ms >= STALLED_MS).then_some(Stall {
+            age_ms,
+            failover_leader,
         })
     }
 

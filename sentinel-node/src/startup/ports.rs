@@ -88,7 +88,9 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             match &result {
                 // A refused `CONFIG REWRITE` matters only after the promotion, and is logged then.
                 OperationResult::Refused(_) if asked == Operation::RewriteFile => {}
-                OperationResult::Refused(why) => tracing::warn!("{master}: {asked:?} was refused: {why}"),
+                OperationResult::Refused(why) => {
+                    tracing::warn!("{master}: {instance} refused to {}: {why}", asked.request_text());
+                }
                 OperationResult::Unfit(why) => {
                     tracing::warn!("{master}: {instance} was not reconfigured: {}", why.name());
                 }

@@ -39,6 +39,7 @@ fn explained(asked: Option<&MasterName>) -> Vec<Explanation> {
         return Vec::new();
     }
     vec![Explanation {
+        stall: None,
         safeguards: Vec::new(),
         master: name("m"),
         address: at(6379),
