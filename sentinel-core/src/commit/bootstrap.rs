@@ -51,11 +51,7 @@ pub fn rebuilt(
             .included
             .insert(survivor.membership.cluster_id, committed);
     }
-    restamp_tail(
-        &mut state,
-        (survivor.membership.cluster_id, committed),
-        cluster_id,
-    );
+    restamp_tail(&mut state, (survivor.membership.cluster_id, committed));
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.cluster_id);
     if membership.predecessors.len() > PREDECESSORS_KEPT {
@@ -68,18 +64,20 @@ pub fn rebuilt(
     state
 }
 
-/// The old cluster may never commit the tail of its log, so those changes are stamped as made by `cluster_id`.
-fn restamp_tail(state: &mut State, (old, committed): (u64, u64), cluster_id: u64) {
+/// The old cluster may never commit the tail of its log, so those changes are stamped as inherited.
+fn restamp_tail(state: &mut State, (old, committed): (u64, u64)) {
     let is_uncommitted = |stamp: &Stamp| stamp.cluster_id == old && stamp.index > committed;
     for group in state
         .groups
         .values_mut()
         .filter(|group| group.stamps.values().any(is_uncommitted))
     {
-        let stamps = Arc::make_mut(group).stamps.values_mut();
-        stamps
-            .filter(|stamp| is_uncommitted(stamp))
-            .for_each(|stamp| *stamp = Stamp { cluster_id, index: 0 });
+        let super::Group { name, stamps, .. } = Arc::make_mut(group);
+        for (setting, stamp) in stamps.iter_mut().filter(|(_, stamp)| is_uncommitted(stamp)) {
+            *stamp = stamp.inherited(name, setting);
+            let included = &mut Arc::make_mut(&mut state.provenance).included;
+            included.insert(stamp.cluster_id, stamp.index);
+        }
     }
 }
 
@@ -136,12 +134,6 @@ pub fn departed(mut settings: State, (former, committed): (&State, u64)) -> Stat
             .groups
             .insert(group.name.clone(), Arc::new(unjoined(group)));
     }
-    // Use an ID that no cluster has, so that every cluster treats these changes as unseen.
-    restamp_tail(
-        &mut settings,
-        (membership.cluster_id, committed),
-        !membership.cluster_id,
-    );
     settings.current_epoch = former.current_epoch;
     Arc::make_mut(&mut settings.membership).monitored_by_all = membership.monitored_by_all.clone();
     let mut included: BTreeMap<u64, u64> = membership
@@ -165,5 +157,6 @@ pub fn departed(mut settings: State, (former, committed): (&State, u64)) -> Stat
         paused: paused.map(|(name, _)| name.clone()).collect(),
     });
     settings.provenance = Arc::new(Provenance { included, departure });
+    restamp_tail(&mut settings, (membership.cluster_id, committed));
     settings
 }

@@ -3,6 +3,8 @@
 //! Each setting has the stamp of the entry that last changed it, and each state knows how much of every other cluster's log it
 //! contains. A stamp that a state has not seen marks a change that was made elsewhere after the two diverged. This also holds for
 //! siblings, and for chains of recoveries.
+//!
+//! A recovery also inherits entries that may never be committed. Their changes get an [inherited](Stamp::inherited) stamp.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,6 +25,18 @@ pub struct Stamp {
     pub cluster_id: u64,
     /// The entry's index.
     pub index: u64,
+}
+
+impl Stamp {
+    /// The stamp for a copy of this change, taken before the entry was known to be committed. Its cluster may still put another
+    /// entry at that index, so the copy counts as coming from a cluster of its own. All copies of one change get the same stamp.
+    #[must_use]
+    pub fn inherited(self, master: &MasterName, setting: &Setting) -> Self {
+        let Self { cluster_id, index } = self;
+        let hash = sha1_smol::Sha1::from(format!("{cluster_id} {index} {master} {setting:?}")).digest();
+        let cluster_id = hash.bytes().iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
+        Self { cluster_id, index }
+    }
 }
 
 /// A setting of a master whose changes are stamped.
@@ -57,7 +71,7 @@ pub type Stamps = super::sparse_map::SparseMap<Setting, Stamp>;
 /// Records how much of other clusters' logs a state contains.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
-    /// For each predecessor and each merged cluster, the last index that this state contains.
+    /// For each predecessor, each merged cluster and each inherited change, the last index that this state contains.
     pub included: BTreeMap<u64, u64>,
     /// Present in the settings of a sentinel that has left its cluster for another branch of it.
     pub departure: Option<Departure>,
@@ -85,6 +99,21 @@ impl State {
             false => self.provenance.included.get(&stamp.cluster_id),
         };
         last.is_some_and(|last| stamp.index <= *last)
+    }
+
+    /// Whether this state contains a change in any form, or has a committed entry in its place.
+    #[must_use]
+    pub fn has_passed(&self, stamp: Stamp, master: &MasterName, setting: &Setting) -> bool {
+        let is_original = |cluster_id: &u64| {
+            let original = Stamp {
+                cluster_id: *cluster_id,
+                ..stamp
+            };
+            self.has_seen(original) && original.inherited(master, setting) == stamp
+        };
+        self.has_seen(stamp)
+            || self.has_seen(stamp.inherited(master, setting))
+            || self.provenance.included.keys().any(is_original)
     }
 
     /// Whether this state contains every entry that a departed sentinel has from its former cluster.

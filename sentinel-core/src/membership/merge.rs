@@ -56,8 +56,20 @@ impl MasterMerge<'_> {
         stamps.into_iter().flatten().copied().any(is_unseen)
     }
 
+    /// Whether the other cluster has changed a setting, and this one has not since the value that the other replaced.
     fn only_they_changed(&self, setting: &Setting) -> bool {
-        (self.they_changed(setting) || self.they_changed(&Setting::Monitor)) && !self.we_changed(setting)
+        let name = &self.their_group.name;
+        let our_stamp = |setting| self.our_group()?.stamps.get(setting);
+        let is_passed =
+            |setting| our_stamp(setting).is_none_or(|stamp| self.theirs.has_passed(*stamp, name, setting));
+        // Their copy of our entry differs only if this cluster replaced it.
+        let is_copy = our_stamp(setting).is_some_and(|stamp| {
+            self.their_group.stamps.get(setting) == Some(&stamp.inherited(name, setting))
+        });
+        (self.they_changed(setting) || self.they_changed(&Setting::Monitor))
+            && !is_copy
+            && is_passed(setting)
+            && is_passed(&Setting::Monitor)
     }
 
     fn is_paused_there(&self) -> bool {
@@ -335,3 +347,7 @@ pub(super) fn removed_there<'a>(
         .map(|group| &group.name)
         .filter(move |name| !has(name))
 }
+
+#[cfg(test)]
+#[path = "merge_tests.rs"]
+mod tests;
