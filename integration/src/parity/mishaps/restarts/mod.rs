@@ -1,6 +1,7 @@
 //! Compares `sentinel-node` with Redis Sentinel while servers and hosts restart under a writing client. Redis Sentinel often keeps
 //! data by doing nothing, so this searches for writes that only our faster failover loses.
 
+mod logs;
 pub mod plan;
 mod timeline;
 mod verdict;
@@ -16,7 +17,7 @@ use crate::harness::sample;
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::time::now;
 use crate::harness::wait::wait_for_every;
-use crate::parity::{MAX_EXTRA_OUTAGE, RULE_REACTION_MS};
+use crate::parity::MAX_EXTRA_OUTAGE;
 use plan::Persistence;
 pub use plan::Plan;
 pub use verdict::{Comparison, Limit, compare};
@@ -92,6 +93,12 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         true => Fate::Held,
     };
     let writes = written.acknowledged.iter();
+    let logs: Vec<String> = site
+        .deployment
+        .servers
+        .iter()
+        .map(|server| server.log())
+        .collect();
     Ok(RunResult {
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
@@ -101,11 +108,9 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
             let failovers = site.admin(*sentinel, &format!("/v1/masters/{GROUP}"));
             failovers.is_ok_and(|failovers| failovers.to_string().contains("not-awaited"))
         }),
-        has_copied_a_restarted_master: site
-            .deployment
-            .servers
-            .iter()
-            .any(|server| was_copied_at_once(&server.log())),
+        has_copied_a_restarted_master: logs.iter().any(|log| logs::was_copied_at_once(log)),
+        has_lost_a_lone_successor: logs.iter().any(|log| logs::has_died_uncopied(log)),
+        first_syncs: logs::syncs_as_first_master(&logs[0]),
         history,
         folder: site.deployment.base().to_owned(),
     })
@@ -144,28 +149,4 @@ fn is_attached(site: &Site) -> Result<()> {
 fn describe(site: &Site, error: &anyhow::Error) -> String {
     let why = site.why(site.roster.sentinels[0]).unwrap_or_default();
     format!("{error:#}; why: {} {}", why["summary"], why["remarks"])
-}
-
-/// Whether a server's log shows that a restarted process, which no sentinel had promoted, began to send a full copy at once.
-fn was_copied_at_once(log: &str) -> bool {
-    // A line begins like "7:M 03 Jan 2027 09:55:27.123".
-    let ms_of_day = |line: &str| {
-        let mut parts = line.split(' ').nth(4)?.split([':', '.']).map(str::parse::<u64>);
-        let units = [3_600_000, 60_000, 1_000, 1];
-        units
-            .into_iter()
-            .map(|unit| Some(unit * parts.next()?.ok()?))
-            .sum::<Option<u64>>()
-    };
-    log.split("Redis is starting").skip(2).any(|process| {
-        let unpromoted = process.split("MASTER MODE enabled").next().unwrap_or_default();
-        let time_of = |text| {
-            unpromoted
-                .lines()
-                .find(|line| line.contains(text))
-                .and_then(ms_of_day)
-        };
-        let times = time_of("Ready to accept connections").zip(time_of("Starting BGSAVE for SYNC"));
-        times.is_some_and(|(ready, copied)| copied.abs_diff(ready) <= RULE_REACTION_MS)
-    })
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -65,6 +65,8 @@ pub(super) struct History {
     pub(super) exits: Vec<(i64, usize)>,
     /// The servers that a crashing request ended.
     pub(super) crashed: Vec<usize>,
+    /// The most servers that one request ended, with its retries.
+    pub(super) most_crashes: usize,
     pub(super) starts: Vec<i64>,
 }
 
@@ -75,8 +77,8 @@ struct Timeline<'a> {
     servers: Vec<State>,
     /// A server that ends by itself is restarted after this long.
     restart_ms: i64,
-    /// The clients that send crashing requests.
-    requests: Vec<JoinHandle<()>>,
+    /// The clients that send crashing requests. Each returns how many of its attempts struck.
+    requests: Vec<JoinHandle<usize>>,
     history: History,
 }
 
@@ -95,6 +97,7 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
             first_event: now() + Duration::from_millis(lead_ms),
             exits: Vec::new(),
             crashed: Vec::new(),
+            most_crashes: 0,
             starts: Vec::new(),
         },
     };
@@ -106,7 +109,11 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
             Replica::Current | Replica::Stopped { .. } => {}
         }
     }
-    Ok(timeline.history)
+    let crashes = timeline.requests.into_iter().flat_map(JoinHandle::join);
+    Ok(History {
+        most_crashes: crashes.max().unwrap_or(0),
+        ..timeline.history
+    })
 }
 
 fn schedule(plan: &Plan, down_after_ms: i64) -> BTreeMap<i64, Vec<Action>> {
@@ -360,19 +367,22 @@ impl Timeline<'_> {
         let crash = |mut master: Client| {
             // On a busy machine the memory test delays the exit until all retries are over.
             let _ = master.command(&["CONFIG", "SET", "crash-memcheck-enabled", "no"]);
-            let _ = master.command(&["DEBUG", "SEGFAULT"]);
+            master.command(&["DEBUG", "SEGFAULT"]).is_err()
         };
         self.requests.push(std::thread::spawn(move || {
             let Ok(master) = wait_for("a master", REQUEST_TIMEOUT, &mut first) else {
-                return;
+                return 0;
             };
             std::thread::scope(|scope| {
-                scope.spawn(|| crash(master));
+                let mut attempts = vec![scope.spawn(|| crash(master))];
                 for mut connect in [second, third] {
                     pause_ms(retry_ms);
-                    scope.spawn(move || (0..3).find_map(|_| connect().ok()).map(crash));
+                    attempts
+                        .push(scope.spawn(move || (0..3).find_map(|_| connect().ok()).is_some_and(crash)));
                 }
-            });
+                let results = attempts.into_iter().flat_map(ScopedJoinHandle::join);
+                results.filter(|has_struck| *has_struck).count()
+            })
         }));
     }
 

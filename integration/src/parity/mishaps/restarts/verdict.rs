@@ -24,6 +24,8 @@ const SAME_TIME_MS: i64 = 50;
 const JITTER_MS: i64 = 250;
 /// What an early failover can lose, according to the manual.
 const EARLY_LOSS_MS: i64 = 1_300;
+/// How long a new master stays without a copy: the default `repl-diskless-sync-delay`, and the time to fail over.
+const UNCOPIED_MS: i64 = 6_000;
 
 /// What became of an acknowledged write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +48,10 @@ pub struct RunResult {
     pub(super) has_outwaited_a_server: bool,
     /// A replica began a full sync from a restarted server within the time that the sentinels need to react.
     pub(super) has_copied_a_restarted_master: bool,
+    /// A promoted server ended before any other had replicated from it.
+    pub(super) has_lost_a_lone_successor: bool,
+    /// For each process of the first master until it was replaced, how many full syncs it completed.
+    pub(super) first_syncs: Vec<usize>,
     pub(super) history: History,
     pub folder: PathBuf,
 }
@@ -105,16 +111,19 @@ pub enum Limit {
     LateReturn,
     /// Without an AOF, one copy is left after a request has crashed the master and its early successor.
     LastCopy,
+    /// Without an AOF, the successor of a restarted master has the only copy until the first full sync.
+    LoneSuccessor,
 }
 
 impl Limit {
     /// Every limit.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::EarlyFailover,
         Self::RestartedMaster,
         Self::ImmediateSync,
         Self::LateReturn,
         Self::LastCopy,
+        Self::LoneSuccessor,
     ];
 
     /// The limit, if any, under which the write of this time may be destroyed.
@@ -123,6 +132,7 @@ impl Limit {
             exits,
             starts,
             crashed,
+            most_crashes,
             ..
         } = &ours.history;
         let precedes_exit = exits
@@ -131,13 +141,16 @@ impl Limit {
         let follows_start =
             (starts.iter()).any(|start| u64::try_from(at - start).is_ok_and(|ms| ms <= RULE_REACTION_MS));
         let has_no_aof = matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
-        // The request crashed two of three servers, and then the third went down.
+        // One request crashed two of three servers, and then something else ended the third.
         let has_lost_last_copy = plan.replicas.len() == 2
-            && crashed.len() == 2
-            && exits
-                .iter()
-                .skip(2)
-                .any(|(exit, server)| at <= *exit && !crashed.contains(server));
+            && *most_crashes == 2
+            && crashed.get(..2).is_some_and(|struck| {
+                (exits.iter().skip(2)).any(|(exit, server)| at <= *exit && !struck.contains(server))
+            });
+        let is_uncopied = |start: &i64| {
+            (exits.iter())
+                .any(|(exit, _)| (*start..=exit + SAME_TIME_MS).contains(&at) && exit - start <= UNCOPIED_MS)
+        };
         let limits = [
             (
                 plan.setup.has_crash_detection && precedes_exit,
@@ -151,6 +164,10 @@ impl Limit {
             (
                 plan.setup.has_crash_detection && has_no_aof && has_lost_last_copy,
                 Self::LastCopy,
+            ),
+            (
+                has_no_aof && ours.has_lost_a_lone_successor && starts.iter().any(is_uncopied),
+                Self::LoneSuccessor,
             ),
         ];
         limits
@@ -167,6 +184,7 @@ impl fmt::Display for Limit {
             Self::ImmediateSync => "Replicas without a sync delay copy a restarted master",
             Self::LateReturn => "A server that returns after data-grace needs an operator",
             Self::LastCopy => "A retried crash leaves one copy without an AOF, and that server failed too",
+            Self::LoneSuccessor => "A restarted master's successor fails before its first full sync",
         })
     }
 }
@@ -180,6 +198,8 @@ enum Verdict {
     Destroys(usize),
     /// Only Redis Sentinel kept everything unattended.
     NeedsOperator,
+    /// A full sync beat the master's end only under Redis Sentinel, before either side had acted. The pair shows nothing.
+    Incomparable,
 }
 
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
@@ -190,7 +210,11 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     let excess: Vec<Option<Limit>> = excess.map(|at| Limit::of_write(plan, ours, at)).collect();
     let unexplained = excess.iter().filter(|limit| limit.is_none()).count();
     if unexplained > IN_FLIGHT {
-        return Verdict::Destroys(unexplained);
+        let mut syncs = ours.first_syncs.iter().zip(&stock.first_syncs);
+        return match syncs.any(|(ours, stock)| ours < stock) {
+            true => Verdict::Incomparable,
+            false => Verdict::Destroys(unexplained),
+        };
     }
     let mut limits: BTreeSet<Limit> = excess
         .iter()
@@ -215,7 +239,7 @@ impl Comparison {
     fn differences(&self) -> impl Iterator<Item = &(RunResult, RunResult, Verdict)> {
         self.0
             .iter()
-            .filter(|(.., verdict)| !matches!(verdict, Verdict::Ok(_)))
+            .filter(|(.., verdict)| matches!(verdict, Verdict::Destroys(_) | Verdict::NeedsOperator))
     }
 
     /// Whether the seed passes.
@@ -257,6 +281,7 @@ impl fmt::Display for Comparison {
         let (differences, runs) = (self.differences().count(), self.0.len());
         match verdict {
             Verdict::Ok(_) => f.write_str("ok")?,
+            Verdict::Incomparable => write!(f, "ok, the first of {runs} was incomparable")?,
             _ if self.is_acceptable() => write!(f, "ok, {verdict:?} in {differences} of {runs}")?,
             _ => write!(f, "WORSE, {verdict:?} in {differences} of {runs}")?,
         }
@@ -277,8 +302,10 @@ pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
         let panicked = |_| anyhow!("a run panicked");
         let (ours, stock) = (ours.map_err(panicked)??, stock.map_err(panicked)??);
         let verdict = judge(plan, &ours, &stock);
+        let is_incomparable = verdict == Verdict::Incomparable;
         comparison.0.push((ours, stock, verdict));
-        if !(1..DIFFERENCES).contains(&comparison.differences().count()) || comparison.0.len() == REPEATS {
+        let is_open = is_incomparable || (1..DIFFERENCES).contains(&comparison.differences().count());
+        if !is_open || comparison.0.len() == REPEATS {
             return Ok(comparison);
         }
     }
