@@ -10,6 +10,7 @@ use sentinel_proto::HostPort;
 
 use super::GroupView;
 use super::selection::{Criteria, select};
+use crate::deadlines::ANSWERING_MS;
 use crate::model::instance::ReplicationLink;
 use crate::time::MonoTime;
 
@@ -19,8 +20,10 @@ const REATTACH_WITHIN_MS: u64 = 60_000;
 /// Why a crashed master is replaced only after `down-after-milliseconds`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CrashDelay {
-    /// The last failover replaced this master less than a minute ago, and it is not a replica yet.
+    /// The last automatic failover replaced this master less than a minute ago, and it is not a replica yet.
     RecentFailover(HostPort),
+    /// The master was silent before it crashed, and may have taken writes that nobody saw.
+    WasSilent,
     /// No replica that can be promoted is current.
     NoCurrentReplica,
     /// Only this replica is current, and it has no AOF.
@@ -34,6 +37,9 @@ impl fmt::Display for CrashDelay {
                 f,
                 "{old} was replaced less than a minute ago, and is not attached again"
             ),
+            Self::WasSilent => {
+                f.write_str("the master is silent, and may be taking writes that no sentinel sees")
+            }
             Self::NoCurrentReplica => {
                 f.write_str("no replica that can be promoted has the master's latest writes")
             }
@@ -59,6 +65,9 @@ pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Opti
     if view.group.ledger.is_some() || select(view, criteria).chosen.is_some() {
         return None;
     }
+    if was_silent(view) {
+        return Some(CrashDelay::WasSilent);
+    }
     let last_copy = current_replicas(view).find(|replica| !may_be_promoted(view, replica));
     Some(
         last_copy
@@ -68,10 +77,23 @@ pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Opti
 }
 
 fn recently_replaced<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
-    let last = view.switches().next()?;
+    let last = view.switches().find(|plan| !plan.cause.is_requested())?;
     let old = &last.old_address;
-    let is_attached = view.record(old).is_some_and(|record| record.in_sync) || view.stayed_in_sync(old);
-    (!last.cause.is_requested() && last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
+    let is_attached = *old == view.group.address
+        || view.record(old).is_some_and(|record| record.in_sync)
+        || view.stayed_in_sync(old);
+    (last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
+}
+
+/// Whether this sentinel lost the master well before its crash, and so knows no recent offset.
+fn was_silent(view: &GroupView<'_>) -> bool {
+    view.instances.get(&view.group.address).is_some_and(|facts| {
+        let limit_ms = ANSWERING_MS.saturating_add(facts.round_trip_ms.saturating_mul(2));
+        facts.silent_since.is_some_and(|since| {
+            facts.class_since.ms_since(since) > limit_ms
+                || view.now.ms_since(since) >= view.group.options.down_after_ms
+        })
+    })
 }
 
 /// Whether an early failover may choose this replica: it is current, and its data would outlive a crash of its own.
@@ -93,12 +115,10 @@ fn current_replicas<'a>(view: &GroupView<'a>) -> impl Iterator<Item = &'a HostPo
 
 /// Whether a replica was linked until the crash, and has the master's last seen offset within the lag limit.
 fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
-    let master = view.instances.get(&view.group.address);
-    // A sentinel that lost the master long before its crash knows no recent offset.
-    let master = master.filter(|facts| {
-        let silent_ms = facts.silent_since.map_or(0, |since| view.now.ms_since(since));
-        silent_ms < view.group.options.down_after_ms
-    });
+    let master = view
+        .instances
+        .get(&view.group.address)
+        .filter(|_| !was_silent(view));
     let own = view
         .instances
         .get(replica)

@@ -122,7 +122,11 @@ impl World {
 
     fn is_second_early_failover(&self, old: usize) -> bool {
         let unattached = self.invariants.best_copy.unattached;
-        self.is_early(old) && unattached.is_some_and(|(_, at)| self.now - at < REATTACH_WITHIN_MS)
+        // A plan against an unrelated server never waits, and may be committed after that server has ended.
+        let was_foreign = self.invariants.best_copy.foreign.contains(&old);
+        self.is_early(old)
+            && !was_foreign
+            && unattached.is_some_and(|(_, at)| self.now - at < REATTACH_WITHIN_MS)
     }
 
     fn complaint_about_choice(&self, plan: &Plan, old: usize, chosen: &Process) -> Option<&'static str> {

@@ -18,6 +18,9 @@ const RECENT_FAULT_MS: u64 = 3_000;
 /// A link that was restored within this time may postdate the decision, because the commit can be late.
 const RECENT_LINK_MS: u64 = 2_000;
 
+/// A master that answers is replaced once its writes have not reached the replicas for two seconds, by a clock that may be fast.
+const STUCK_LINK_MS: u64 = 1_800;
+
 /// Redis reports a replica's last I/O in whole seconds, so traffic in the first second of silence cannot be detected.
 const LAST_IO_RESOLUTION_MS: u64 = 1_000;
 
@@ -130,7 +133,13 @@ impl World {
             let detectable_from = since.max(self.silent_since(node, master) + LAST_IO_RESOLUTION_MS);
             // A replica that runs a script replies only with BUSY.
             let process = self.servers.process(*replica).filter(|p| !p.is_busy(self.now));
+            // A link that has only just been made, and delays the stream by seconds, has delivered nothing but the handshake.
+            let is_stuck = node.is_some_and(|node| self.answering(node, master).is_some())
+                && self.now >= self.invariants.last_io.previous(*replica) + STUCK_LINK_MS
+                && (process.zip(self.servers.process(master)))
+                    .is_some_and(|(own, master)| own.offset < master.offset);
             connected
+                && !is_stuck
                 && heard
                 && process.is_some()
                 && self.invariants.last_io.previous(*replica) > detectable_from
