@@ -62,9 +62,12 @@ pub(super) fn choose(
             receipt.keys,
         )
     });
-    fullest
-        .map(|(server, _)| server.clone())
-        .ok_or(NoChoice::NoGoodReplica)
+    let (fullest, Receipt { position, .. }) = fullest.ok_or(NoChoice::NoGoodReplica)?;
+    // Old snapshots may share an ID that the ledger has forgotten.
+    let later = loaded()
+        .filter(|(_, other)| other.position.id == position.id && other.position.offset > position.offset)
+        .max_by_key(|(_, other)| other.position.offset);
+    Ok(later.map_or(fullest, |(server, _)| server).clone())
 }
 
 /// Whether a survivor lacks writes that the master had before its restart; `None` if it is not known to be current either.

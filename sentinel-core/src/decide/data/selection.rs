@@ -150,7 +150,7 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
     refuse_if(replica.sdown_since.is_some(), Reason::Down)?;
     refuse_if(!replica.connected, Reason::Disconnected)?;
     refuse_if(!replica.answers(view.now, STALE_PING_MS), Reason::StalePing)?;
-    refuse_if(replica.priority == 0, Reason::PriorityZero)?;
+    refuse_if(replica.priority == 0 && !is_successor, Reason::PriorityZero)?;
     let report = replica.report.as_ref().ok_or(Reason::StaleReport)?;
     let reported_at = replica
         .snapshot

@@ -19,6 +19,8 @@ use super::Kind;
 
 /// A sentinel reads the master's offset once a second, and allows a lag of half a second or 1 KiB beyond that.
 const EARLY_LOSS: (u64, u64) = (2_500, 4_096);
+/// The manual's limit for `ACCEPT-LOSS`: a replica that was cut off this recently can pass for current.
+const UNSEEN_MS: u64 = 1_000;
 /// Covers the sampling, drifting clocks, and the rounding of Redis's link ages.
 const MARGIN_MS: u64 = 1_500;
 const REATTACH_WITHIN_MS: u64 = 50_000;
@@ -45,7 +47,11 @@ impl World {
             };
             let is_master = process.is_master();
             let is_reached = (0..self.nodes.len()).all(|node| self.answering(node, server).is_some());
-            let serves = is_master && is_reached && !process.is_busy(self.now) && !process.disk_full;
+            // A process that ends before any sentinel has connected to it has answered nobody.
+            let is_known = (0..self.nodes.len())
+                .any(|node| self.facts(node, server).is_some_and(|facts| facts.connected));
+            let serves =
+                is_master && is_reached && is_known && !process.is_busy(self.now) && !process.disk_full;
             let copies = &mut self.invariants.best_copy;
             match self.servers.list[server].is_foreign() {
                 true => copies.foreign.insert(server),
@@ -110,6 +116,19 @@ impl World {
         self.servers.history.excess(other, data).0
     }
 
+    /// The time from the first client write that `data` lacks to the end of `other`; `None` if it lacks none.
+    fn lost_ms(&self, data: Point, other: Point) -> Option<u64> {
+        if self.lacks(data, other) == 0 {
+            return None;
+        }
+        let history = &self.servers.history;
+        let mut first_lost = history.towards(history.common(data, other), other);
+        while !matches!(history.step(first_lost).kind, Step::Write | Step::Flush) {
+            first_lost = history.towards(first_lost, other);
+        }
+        Some(history.step(other).at - history.step(first_lost).at)
+    }
+
     /// How long a server has not answered.
     fn absent_ms(&self, server: usize) -> u64 {
         let answered_at = self.invariants.best_copy.answered_at.get(&server);
@@ -130,23 +149,14 @@ impl World {
     }
 
     fn complaint_about_choice(&self, plan: &Plan, old: usize, chosen: &Process) -> Option<&'static str> {
-        let (history, server) = (&self.servers.history, &self.servers.list[old]);
+        let server = &self.servers.list[old];
         let master = server.process.as_ref().filter(|master| master.is_master());
         let best = master.map_or(server.last_data, |master| master.data);
-        if self.lacks(chosen.data, best) == 0
-            || server.is_foreign()
-            || self.invariants.best_copy.foreign.contains(&old)
-        {
+        if server.is_foreign() || self.invariants.best_copy.foreign.contains(&old) {
             return None;
         }
-        let mut first_lost = history.towards(history.common(chosen.data, best), best);
-        while !matches!(history.step(first_lost).kind, Step::Write | Step::Flush) {
-            first_lost = history.towards(first_lost, best);
-        }
-        let (lost_ms, lost_bytes) = (
-            history.step(best).at - history.step(first_lost).at,
-            history.excess(best, chosen.data).1,
-        );
+        let lost_ms = self.lost_ms(chosen.data, best)?;
+        let lost_bytes = self.servers.history.excess(best, chosen.data).1;
         let absent_ms = self.absent_ms(old);
         let unlinked_ms = (chosen.upstream)
             .and_then(|upstream| Some(self.now - upstream.down_since.filter(|_| !chosen.is_linked())?));
@@ -191,9 +201,18 @@ impl World {
             else {
                 return false;
             };
+            // A route that has just been repaired has no connection yet.
+            if !self.facts(node, *server).is_some_and(|facts| facts.connected) {
+                return false;
+            }
             let settings = &self.servers.list[*server].settings;
             let is_known = match settings.persistence {
-                Persistence::Aof => *server == master && settings.fsyncs_always,
+                // An AOF has no offset, so only writes that a sentinel has had time to see are known.
+                Persistence::Aof => {
+                    *server == master
+                        && settings.fsyncs_always
+                        && self.lost_ms(data, process.data) > Some(UNSEEN_MS)
+                }
                 Persistence::Rdb | Persistence::Nothing => {
                     has_position(process)
                         && Some(process.id) == self.servers.process(kept).map(|kept| kept.id)
