@@ -150,7 +150,12 @@ fn check(view: &GroupView<'_>, replica: &InstanceFacts, criteria: Criteria<'_>) 
     refuse_if(replica.sdown_since.is_some(), Reason::Down)?;
     refuse_if(!replica.connected, Reason::Disconnected)?;
     refuse_if(!replica.answers(view.now, STALE_PING_MS), Reason::StalePing)?;
-    refuse_if(replica.priority == 0 && !is_successor, Reason::PriorityZero)?;
+    // A handover can complete after its plan has been closed, and after the priority has changed.
+    let is_handed_over = is_successor
+        && (group.history.iter().next_back()).is_some_and(|closed| {
+            closed.plan.cause.is_requested() && closed.plan.phase.replica() == Some(address)
+        });
+    refuse_if(replica.priority == 0 && !is_handed_over, Reason::PriorityZero)?;
     let report = replica.report.as_ref().ok_or(Reason::StaleReport)?;
     let reported_at = replica
         .snapshot
