@@ -164,6 +164,38 @@ fn restarts(is_empty: bool) -> Result<()> {
     })
 }
 
+/// Only the client reaches the master. The partition heals as the master crashes.
+fn crashes_in_a_partition(conditions: &str) -> Result<()> {
+    let setup = Setup {
+        persistence: integration::parity::Persistence::Aof,
+        ..setup(conditions)?
+    };
+    with_crash_detection(setup, |d, firewall| {
+        let master = d.master()?;
+        let ip = d.network.ip(master);
+        let cut = [("saddr", "daddr"), ("daddr", "saddr")];
+        firewall.set(&cut.map(|(end, other)| format!("ip {end} {ip} ip {other} != 127.0.0.1 drop")))?;
+        let replicated = d.client.acknowledged();
+        d.wait("the master has taken four seconds of writes", || {
+            ensure!(d.client.acknowledged() >= replicated + 200);
+            Ok(())
+        })?;
+        Death::Process.inject(d, firewall, master)?;
+        d.wait("every sentinel has seen the crash", || {
+            let nodes = &d.deployment.nodes[..ALL.len()];
+            ensure!(nodes.iter().all(|node| node.logged("+sdown master") > 0));
+            Ok(())
+        })?;
+        no_failover_for(d, 3)?;
+        d.start_server(master)?;
+        d.await_stable();
+        let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?;
+        ensure!(lost.len() <= IN_FLIGHT, "{} writes are lost", lost.len());
+        d.start_client();
+        Ok(())
+    })
+}
+
 mod needs_root {
     use super::*;
 
@@ -191,6 +223,27 @@ mod needs_root {
                 Ok(())
             },
         )
+    }
+
+    #[test]
+    fn a_long_round_trip_is_not_taken_for_a_silence_before_the_crash() -> Result<()> {
+        [Death::Process, Death::Container]
+            .into_iter()
+            .try_for_each(|death| {
+                with_crash_detection(setup("rtt=300,tls")?, |d, firewall| {
+                    let old = d.master()?;
+                    death.inject(d, firewall, old)?;
+                    ensure!(d.await_failover(old));
+                    Ok(())
+                })
+            })
+    }
+
+    #[test]
+    fn a_master_that_crashes_in_a_partition_returns_with_its_writes() -> Result<()> {
+        ["none", "rtt=300,tls"]
+            .into_iter()
+            .try_for_each(crashes_in_a_partition)
     }
 
     #[test]

@@ -7,6 +7,7 @@ use sentinel_proto::types::{NodeId, PublicKey, SentinelId, WallTime};
 
 use super::*;
 use crate::commit::bootstrap::{departed, rebuilt};
+use crate::commit::provenance::Stamp;
 use crate::commit::{Author, Command, GroupOptions, Member, Outcome, apply};
 
 const INHERITED: u64 = 2_000;
@@ -115,4 +116,21 @@ fn an_entry_that_the_old_cluster_replaced_is_a_concurrent_change() {
         [OptionChange::DownAfterMs(INHERITED)]
     );
     assert_eq!(taken(&set_down_after(&first(), LATER), &successor), []);
+}
+
+/// The stamp hashes the names of `Setting`'s variants. If a release computed another one, it would take one change for two.
+#[test]
+fn every_release_gives_an_inherited_change_the_same_stamp() {
+    let stamp = Stamp {
+        cluster_id: 1,
+        index: 2,
+    };
+    for (setting, cluster_id) in [
+        (Setting::Monitor, 0x203c_6e29_23dc_cbc4),
+        (Setting::Address, 0x3c39_a6f7_4b90_f84e),
+        (Setting::Pause, 0x4ffd_926a_acdc_7337),
+        (Setting::Option("quorum".into()), 0xd653_1357_0f5d_73bd),
+    ] {
+        assert_eq!(stamp.inherited(&name(), &setting), Stamp { cluster_id, ..stamp });
+    }
 }

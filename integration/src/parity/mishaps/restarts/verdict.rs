@@ -242,10 +242,11 @@ impl Comparison {
             .filter(|(.., verdict)| matches!(verdict, Verdict::Destroys(_) | Verdict::NeedsOperator))
     }
 
-    /// Whether the seed passes.
+    /// Whether the seed passes. It cannot pass without one comparable pair that agrees.
     #[must_use]
     pub fn is_acceptable(&self) -> bool {
-        self.differences().count() < DIFFERENCES
+        let has_agreed = (self.0.iter()).any(|(.., verdict)| matches!(verdict, Verdict::Ok(_)));
+        has_agreed && self.differences().count() < DIFFERENCES
     }
 
     /// The limits that any of the runs relied on.
@@ -281,7 +282,10 @@ impl fmt::Display for Comparison {
         let (differences, runs) = (self.differences().count(), self.0.len());
         match verdict {
             Verdict::Ok(_) => f.write_str("ok")?,
-            Verdict::Incomparable => write!(f, "ok, the first of {runs} was incomparable")?,
+            Verdict::Incomparable if self.is_acceptable() => {
+                write!(f, "ok, the first of {runs} was incomparable")?;
+            }
+            Verdict::Incomparable => write!(f, "UNDECIDED, all {runs} were incomparable")?,
             _ if self.is_acceptable() => write!(f, "ok, {verdict:?} in {differences} of {runs}")?,
             _ => write!(f, "WORSE, {verdict:?} in {differences} of {runs}")?,
         }
