@@ -1,6 +1,7 @@
 //! Tests `--handover`, with which a new proxy takes over the ports of a running one.
 
-use std::process::Command;
+use std::os::unix::net::UnixListener;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use anyhow::{Result, ensure};
@@ -94,4 +95,27 @@ fn an_unrelated_or_broken_proxy_takes_nothing_over() {
         proxy.start_successor()?;
         proxy.await_metric("ready 1")
     });
+}
+
+/// systemd waits for a service to stop only if its main process was systemd's child when it was declared.
+#[test]
+fn a_detached_proxy_is_no_child_of_the_command_that_waits_for_it() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let predecessor = UnixListener::bind(folder.path().join("socket"))?;
+    predecessor.set_nonblocking(true)?;
+    let command = Command::new(Program::ours()?)
+        .args(words(
+            "proxy m 127.0.0.1:1 --handover socket --detach --sentinel 127.0.0.1:2",
+        ))
+        .current_dir(&folder)
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let (connection, _) = wait("the proxy asks for the sockets", || Ok(predecessor.accept()?))?;
+    let proxy = rustix::net::sockopt::socket_peercred(&connection)?.pid;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", proxy.as_raw_nonzero()))?;
+    let is_child = status.contains(&format!("PPid:\t{}\n", command.id()));
+    drop(connection);
+    let output = command.wait_with_output()?;
+    ensure!(!is_child && !output.status.success(), "{status}");
+    contains(String::from_utf8(output.stderr)?, "the proxy did not start")
 }

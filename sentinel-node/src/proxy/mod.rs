@@ -60,6 +60,7 @@ pub(crate) fn run(args: &ProxyArgs) -> anyhow::Result<()> {
     if args.detach && !detach::is_detached() {
         return detach::start();
     }
+    detach::await_adoption();
     let inherited = listeners::from_systemd();
     crate::log::init(&Config::new(), SystemClock::start())
         .map_err(|error| anyhow::anyhow!("cannot start the log: {error}"))?;
