@@ -89,18 +89,26 @@ pub enum Habit {
     Subscribes,
 }
 
+/// A server's reply to a write.
+#[derive(Debug, Clone, Copy)]
+struct Reply {
+    server: usize,
+    is_ok: bool,
+    at: Instant,
+}
+
 /// A client that writes until it is dropped.
 #[derive(Debug)]
 pub struct SmallClient {
     pub habit: Habit,
-    last_write: watch::Receiver<Option<(usize, Instant)>>,
+    last_reply: watch::Receiver<Option<Reply>>,
     _running: Sender<()>,
 }
 
 impl SmallClient {
     /// `first` is the slot of the sentinel that heads its list.
     pub(super) fn start(habit: Habit, first: usize, directory: SharedDirectory) -> Self {
-        let ((running, stopped), (written, last_write)) = (channel(), watch::channel(None));
+        let ((running, stopped), (replies, last_reply)) = (channel(), watch::channel(None));
         let mut session = Session {
             directory,
             first,
@@ -114,14 +122,14 @@ impl SmallClient {
                     Habit::AsksFirst => session.ask_if_closed(),
                     Habit::Subscribes => session.listen(),
                 }
-                if let Some(server) = session.write() {
-                    written.send_replace(Some((server, now())));
+                if let Some(reply) = session.write() {
+                    replies.send_replace(Some(reply));
                 }
             }
         });
         Self {
             habit,
-            last_write,
+            last_reply,
             _running: running,
         }
     }
@@ -129,9 +137,17 @@ impl SmallClient {
     /// Whether this server is accepting its writes.
     #[must_use]
     pub fn writes_to(&self, server: usize) -> bool {
-        self.last_write
-            .borrow()
-            .is_some_and(|(to, at)| to == server && now().saturating_duration_since(at) < RECENT)
+        self.recent_reply()
+            .is_some_and(|reply| reply.is_ok && reply.server == server)
+    }
+
+    /// The server that is answering it, if only with errors.
+    pub(super) fn server(&self) -> Option<usize> {
+        self.recent_reply().map(|reply| reply.server)
+    }
+
+    fn recent_reply(&self) -> Option<Reply> {
+        (*self.last_reply.borrow()).filter(|reply| now().saturating_duration_since(reply.at) < RECENT)
     }
 }
 
@@ -195,13 +211,16 @@ impl Session {
         Ok(sentinel)
     }
 
-    /// Returns the server, if it has accepted the write.
-    fn write(&mut self) -> Option<usize> {
+    fn write(&mut self) -> Option<Reply> {
         let reconnect = || connect(&self.directory, self.address.as_ref()?, REPLY_TIMEOUT).ok();
         let (server, mut client) = self.server.take().or_else(reconnect)?;
         let reply = client.command(&["SET", "small-client", "1"]).ok()?;
         self.server = Some((server, client));
-        reply.is_ok().then_some(server)
+        Some(Reply {
+            server,
+            is_ok: reply.is_ok(),
+            at: now(),
+        })
     }
 }
 

@@ -87,6 +87,16 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
     )
     .ok();
     let stranded = stranded(&site, &small_clients, since.is_some());
+    let is_misled = |client: &SmallClient| {
+        client
+            .server()
+            .is_some_and(|server| state.is_reused(&site, server))
+    };
+    let misled = small_clients
+        .iter()
+        .filter(|client| is_misled(client))
+        .map(|client| client.habit)
+        .collect();
     let written = site.client.finish()?;
     let lost = match since {
         Some(_) => written
@@ -107,6 +117,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         outage: since.map(|since| since.saturating_duration_since(killed_at)),
         lost,
         stranded,
+        misled,
         options,
         before,
         afterwards: forecasts(&site, &state),

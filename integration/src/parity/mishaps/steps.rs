@@ -45,6 +45,12 @@ pub struct StepState {
 }
 
 impl StepState {
+    /// Whether the second deployment has a server at the address of this one.
+    pub(super) fn is_reused(&self, site: &Site, server: usize) -> bool {
+        let mut foreign = self.second.iter().flat_map(|second| &second.servers);
+        foreign.any(|other| site.servers[*other].host == site.servers[server].host)
+    }
+
     /// The master, then the replicas.
     fn roles(&self, site: &Site) -> Vec<usize> {
         let Some(slot) = self.killed else {

@@ -60,6 +60,8 @@ pub(super) struct RunResult {
     pub(super) lost: usize,
     /// The small clients that do not write to this master.
     pub(super) stranded: Vec<Habit>,
+    /// The small clients that are connected to another deployment's server.
+    pub(super) misled: Vec<Habit>,
     /// The values that the sentinels report for each option, before the kill.
     pub(super) options: BTreeMap<&'static str, BTreeSet<String>>,
     /// Each sentinel's forecast before the kill, and at the end. Empty for Redis Sentinel.
@@ -96,9 +98,11 @@ impl fmt::Display for RunResult {
         match self.outage {
             Some(outage) => {
                 write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost)?;
-                self.stranded
-                    .iter()
-                    .try_for_each(|habit| write!(f, ", {habit:?} stranded"))
+                self.stranded.iter().try_for_each(|habit| {
+                    let is_misled = self.misled.contains(habit);
+                    let place = if is_misled { " at an unrelated server" } else { "" };
+                    write!(f, ", {habit:?} stranded{place}")
+                })
             }
             None => f.write_str("no master"),
         }
@@ -211,7 +215,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         (Some(own), Some(other)) if own > other + MAX_EXTRA_OUTAGE => Verdict::Late,
         (Some(_), Some(_)) if ours.lost > stock.lost + IN_FLIGHT => Verdict::Lossy,
         (Some(_), Some(_)) if ours.stranded.iter().any(|habit| !stock.stranded.contains(habit)) => {
-            stranding_exception(plan, ours).map_or(Verdict::Stranded, Verdict::Exception)
+            stranding_exception(plan, ours, stock).map_or(Verdict::Stranded, Verdict::Exception)
         }
         _ => wrong_value(plan, ours, stock).map_or(Verdict::Ok, Verdict::WrongValue),
     };
@@ -240,8 +244,14 @@ fn wrong_value(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Option<&'sta
         .map(|(option, _)| *option)
 }
 
-/// Redis Sentinel corrects a wrong `monitor` line from the hellos that other sentinels send it, which anybody could forge.
-fn stranding_exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
+/// The documented limitation, if any, that explains why a small client is stranded only under `sentinel-node`.
+fn stranding_exception(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Option<&'static str> {
+    // Redis Sentinel takes that server from the other deployment, and closes its clients.
+    let is_explained = |habit| ours.misled.contains(habit) || stock.stranded.contains(habit);
+    if ours.stranded.iter().all(is_explained) {
+        return Some("an unrelated server keeps its clients");
+    }
+    // Redis Sentinel corrects a wrong `monitor` line from the hellos that other sentinels send it, which anybody could forge.
     let first = plan.first_sentinel;
     let names_no_server = plan.has(|step| matches!(step, Step::Differ(slot, Mistake::Loopback | Mistake::UnusedAddress) if *slot == first));
     (names_no_server && ours.afterwards.get(first)?.is_blocked_by("lone"))
