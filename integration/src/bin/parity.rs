@@ -180,6 +180,9 @@ fn compare(row: &Row, program: &Program) -> bool {
             (true, "ok".to_owned())
         }
         (Ok(_), Ok(_), Some(rule)) => (true, format!("rule {rule}")),
+        (Ok(ours), Ok(stock), _) if ours.only_loses_after_a_restart(stock) => {
+            (true, "early failover".to_owned())
+        }
         (Ok(ours), Ok(stock), _) if row.is_planned && ours.only_pauses_more_than(stock) => {
             (true, "write pause".to_owned())
         }

@@ -50,6 +50,8 @@ pub struct Outcome {
     pub masters: usize,
     /// Acknowledged writes that the final master lacks.
     pub lost: usize,
+    /// Those of them that a master accepted just after its restart, with crash detection on.
+    pub lost_after_restart: usize,
     /// The steps of a sequence that lost more than the writes in flight.
     pub lossy_steps: usize,
     /// Seconds in which the client could not write.
@@ -71,6 +73,14 @@ impl Outcome {
     #[must_use]
     pub fn only_pauses_more_than(&self, other: &Self) -> bool {
         self.is_healthy() && self.lost == 0 && self.outage_s <= other.outage_s + OUTAGE_NOISE_S + PAUSE_S
+    }
+
+    /// Whether the only disadvantage is a stated limit: a master that restarts during an early failover accepts writes until it
+    /// is demoted. Chance decides whether a restart takes that long.
+    #[must_use]
+    pub fn only_loses_after_a_restart(&self, other: &Self) -> bool {
+        let lost = self.lost - self.lost_after_restart;
+        self.is_healthy() && !Self { lost, ..*self }.is_worse_than(other)
     }
 
     /// Whether data rule `rule` kept the loss and the outage within bounds. Only rule 2, which awaits an unreachable server that
@@ -172,7 +182,14 @@ fn measure(
     let masters = deployment.writable_masters();
     // The number of lost writes, by the step during which they were acknowledged.
     let mut missing = std::collections::BTreeMap::<usize, usize>::new();
-    for write in written.lost(&mut deployment.connect(master)?)? {
+    let lost = written.lost(&mut deployment.connect(master)?)?;
+    let follows_a_restart = |at| {
+        let window = Duration::from_millis(RULE_REACTION_MS);
+        setup.has_crash_detection
+            && (deployment.master_restarts.iter()).any(|start| (*start..*start + window).contains(at))
+    };
+    let lost_after_restart = lost.iter().filter(|write| follows_a_restart(&write.at)).count();
+    for write in lost {
         *missing
             .entry(deployment.step_ends.partition_point(|end| *end < write.at))
             .or_default() += 1;
@@ -182,6 +199,7 @@ fn measure(
     Ok(Outcome {
         masters,
         lost: missing.values().sum(),
+        lost_after_restart,
         lossy_steps: missing.values().filter(|lost| **lost > IN_FLIGHT).count(),
         outage_s: written.outage(Duration::from_millis(250)).as_secs_f64(),
         needs_operator,
@@ -197,6 +215,7 @@ mod tests {
         Outcome {
             masters: 1,
             lost,
+            lost_after_restart: 0,
             lossy_steps: (lost > IN_FLIGHT) as usize,
             outage_s,
             needs_operator: false,
@@ -215,6 +234,20 @@ mod tests {
         assert!(!follows(1, outcome(0, 20.0)));
         assert!(follows(2, outcome(0, 20.0)));
         assert!(!follows(2, outcome(0, 40.0)));
+    }
+
+    #[test]
+    fn a_restart_excuses_only_the_writes_just_after_it() {
+        let is_excused = |lost, outage_s| {
+            let ours = Outcome {
+                lost_after_restart: 7,
+                ..outcome(lost, outage_s)
+            };
+            ours.only_loses_after_a_restart(&outcome(0, 1.0))
+        };
+        assert!(is_excused(7, 1.2));
+        assert!(!is_excused(11, 1.2));
+        assert!(!is_excused(7, 5.0));
     }
 
     #[test]

@@ -41,6 +41,7 @@ pub fn crash_master(d: &mut Topology) -> Result<()> {
 pub(super) fn restart_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.stop(master)?;
+    d.master_restarts.push(crate::harness::time::now());
     d.start_server(master)
 }
 

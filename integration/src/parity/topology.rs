@@ -182,6 +182,8 @@ pub struct Topology {
     pub client: Writer,
     /// When each step of a sequence ended.
     pub(super) step_ends: Vec<std::time::Instant>,
+    /// When a master was started again, without waiting for a failover.
+    pub(super) master_restarts: Vec<std::time::Instant>,
     pub network: Arc<Network>,
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
@@ -254,6 +256,7 @@ impl Topology {
             has_token: true,
             client: Writer::default(),
             step_ends: Vec::new(),
+            master_restarts: Vec::new(),
             network,
             setup,
             is_stuck: false,
