@@ -87,16 +87,7 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
     )
     .ok();
     let stranded = stranded(&site, &small_clients, since.is_some());
-    let is_misled = |client: &SmallClient| {
-        client
-            .server()
-            .is_some_and(|server| state.is_reused(&site, server))
-    };
-    let misled = small_clients
-        .iter()
-        .filter(|client| is_misled(client))
-        .map(|client| client.habit)
-        .collect();
+    let misled = misled(&site, &state, &small_clients);
     let written = site.client.finish()?;
     let lost = match since {
         Some(_) => written
@@ -198,4 +189,18 @@ fn working_since(site: &Site, from: Instant) -> Result<Instant> {
         "not yet"
     );
     Ok(since)
+}
+
+/// The small clients that are connected to the second deployment.
+fn misled(site: &Site, state: &StepState, clients: &[SmallClient]) -> Vec<Habit> {
+    let is_misled = |client: &&SmallClient| {
+        client
+            .server()
+            .is_some_and(|server| state.is_reused(site, server))
+    };
+    clients
+        .iter()
+        .filter(is_misled)
+        .map(|client| client.habit)
+        .collect()
 }

@@ -280,6 +280,12 @@ fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
     let is_full_early = plan
         .during(Stage::Forming)
         .any(|timed| matches!(timed.step, Step::Shortage(_, Shortage::FullDisk)));
+    // Space that is freed after the master's death comes too late for sentinels that never started.
+    let is_freed_late = plan
+        .during(Stage::Outage)
+        .any(|timed| matches!(timed.step, Step::EndShortage(_, Shortage::FullDisk)));
+    let never_started =
+        ours.before.iter().all(|forecast| *forecast == Forecast::NoAnswer) && is_blocked_by("lone");
     // Without a password, replacements that know only a dead server cannot earn trust.
     let loses_majority = !plan.setup.has_passwords && plan.during(Stage::Outage).any(|timed| matches!(&timed.step, Step::ReplaceSentinels(lost) if lost.len() * 2 > plan.setup.sentinels));
     [
@@ -295,6 +301,10 @@ fn exception(plan: &Plan, ours: &RunResult) -> Option<&'static str> {
         (
             plan.lasts(Shortage::FullDisk) && (is_full_early || plan.has(is_joining)),
             "disks are full before the log exists",
+        ),
+        (
+            is_freed_late && never_started,
+            "a new sentinel does not start on a full disk",
         ),
     ]
     .into_iter()
