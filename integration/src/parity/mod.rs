@@ -50,7 +50,7 @@ pub struct Outcome {
     pub masters: usize,
     /// Acknowledged writes that the final master lacks.
     pub lost: usize,
-    /// Those of them that a master accepted just after its restart, with crash detection on.
+    /// Those of them that a replaced master accepted just after its restart, with crash detection on.
     pub lost_after_restart: usize,
     /// The steps of a sequence that lost more than the writes in flight.
     pub lossy_steps: usize,
@@ -186,7 +186,7 @@ fn measure(
     let follows_a_restart = |at| {
         let window = Duration::from_millis(RULE_REACTION_MS);
         setup.has_crash_detection
-            && (deployment.master_restarts.iter()).any(|start| (*start..*start + window).contains(at))
+            && (deployment.replaced_restarts.iter()).any(|start| (*start..*start + window).contains(at))
     };
     let lost_after_restart = lost.iter().filter(|write| follows_a_restart(&write.at)).count();
     for write in lost {

@@ -41,8 +41,13 @@ pub fn crash_master(d: &mut Topology) -> Result<()> {
 pub(super) fn restart_master(d: &mut Topology) -> Result<()> {
     let master = d.master()?;
     d.stop(master)?;
-    d.master_restarts.push(crate::harness::time::now());
-    d.start_server(master)
+    let restarted = crate::harness::time::now();
+    d.start_server(master)?;
+    d.await_stable();
+    if d.master().is_ok_and(|current| current != master) {
+        d.replaced_restarts.push(restarted);
+    }
+    Ok(())
 }
 
 pub(super) fn hang_master(d: &mut Topology) -> Result<()> {

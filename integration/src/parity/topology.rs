@@ -182,8 +182,8 @@ pub struct Topology {
     pub client: Writer,
     /// When each step of a sequence ended.
     pub(super) step_ends: Vec<std::time::Instant>,
-    /// When a master was started again, without waiting for a failover.
-    pub(super) master_restarts: Vec<std::time::Instant>,
+    /// When a master was started again at once, if the sentinels replaced it all the same.
+    pub(super) replaced_restarts: Vec<std::time::Instant>,
     pub network: Arc<Network>,
     pub(super) setup: Setup,
     /// The group failed to recover from a step by itself.
@@ -256,7 +256,7 @@ impl Topology {
             has_token: true,
             client: Writer::default(),
             step_ends: Vec::new(),
-            master_restarts: Vec::new(),
+            replaced_restarts: Vec::new(),
             network,
             setup,
             is_stuck: false,
