@@ -61,7 +61,8 @@ impl Strategy for Automatic {
     ) -> Option<PlanOutcome> {
         let promotion = &mut self.promotion;
         // A master that loads its data is judged afterwards, with no plan open.
-        let has_recovered = has_recovered(cx, plan) || promotion.has_failed(cx) && is_loading(cx, plan);
+        let has_recovered =
+            has_recovered(cx, plan) || is_substitute_due(cx, plan, promotion) && is_loading(cx, plan);
         if !has_recovered
             && rollback
                 .take_if(|outcome| *outcome == PlanOutcome::MasterReturned)
@@ -104,8 +105,8 @@ fn promote(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow
 fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Flow {
     match (has_recovered, may_be_promoted(cx, promotion)) {
         (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
-        (false, _) if promotion.has_failed(cx) && is_recovering(cx) => cx.wait(REEVALUATE_MS),
-        (true, _) if promotion.has_failed(cx) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
+        (false, _) if is_substitute_due(cx, plan, promotion) && is_recovering(cx) => cx.wait(REEVALUATE_MS),
+        (true, _) if is_substitute_due(cx, plan, promotion) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
         (true, None) => cx.wait(REEVALUATE_MS),
         // No leader has sent a promotion, so there is nothing to roll back.
         (true, Some(false)) if plan.leader_generation <= 1 => {
@@ -118,6 +119,12 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
         }
         _ => Ok(()),
     }
+}
+
+/// Whether the next promotion would go to a replica other than the first choice. That can be replaced without having failed, and
+/// the master can return while the new choice is being committed.
+fn is_substitute_due(cx: &Context<'_>, plan: &Plan, promotion: &Promotion) -> bool {
+    promotion.has_failed(cx) || !plan.failed.is_empty() && promotion.is_untouched(cx)
 }
 
 /// Whether the replica may already have been promoted. `None` until it has reported its role to a leader that inherited the plan.

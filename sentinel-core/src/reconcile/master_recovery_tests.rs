@@ -6,6 +6,7 @@ use sentinel_proto::peer::Opinion;
 use super::*;
 use crate::commit::EvidenceNote;
 use crate::commit::payload::OpenFailover;
+use crate::model::history::Record;
 
 fn opened_with(class: EvidenceClass) -> World {
     opened_by(World::new(), ME, class)
@@ -168,4 +169,96 @@ fn an_unannounced_promotion_is_undone_when_the_master_recovers() {
         );
         assert!(world.group().plan.is_none(), "{transcript}");
     }
+}
+
+/// The master is down, and the first choice went away just before its promotion arrived.
+fn with_unreachable_choice() -> World {
+    let mut world = World::new();
+    let record = Record {
+        in_sync: true,
+        run_id: "process-6379".into(),
+        position: None,
+        keys: 10,
+        persists: true,
+        has_aof: true,
+        was_master: true,
+        config_file: Default::default(),
+        executable: Default::default(),
+        seen: WallTime(1),
+    };
+    let group = Arc::make_mut(world.state.groups.get_mut(&name()).unwrap());
+    Arc::make_mut(&mut group.lineage).servers.insert(at(6379), record);
+    world.input(GroupsInput::State(Arc::new(world.state.clone())));
+    world.run(3_000);
+    world.servers.get_mut(&at(6379)).unwrap().up = false;
+    world.probe();
+    world.before = Some(|world, instance, operation| {
+        if is_promotion(operation) {
+            world.servers.get_mut(instance).unwrap().up = false;
+            world.before = None;
+        }
+    });
+    commit_plan(&mut world, ME, ME, EvidenceClass::Silent);
+    assert!(
+        world.transcript.contains("6380 unreachable"),
+        "{}",
+        world.transcript
+    );
+    world
+}
+
+fn restart(world: &mut World, port: u16) {
+    let server = world.servers.get_mut(&at(port)).unwrap();
+    (server.up, server.run_id) = (true, format!("second-{port}"));
+}
+
+fn assert_master(world: &World, port: u16) {
+    let transcript = &world.transcript;
+    assert_eq!(world.group().address, at(port), "{transcript}");
+    assert_eq!(
+        transcript.contains("6381 SLAVEOF NO ONE"),
+        port == 6381,
+        "{transcript}"
+    );
+    assert!(world.group().plan.is_none(), "{transcript}");
+}
+
+/// The first choice answers again, so it has not failed. It is given up only when it is compared with the other replica.
+#[test]
+fn no_substitute_is_promoted_over_a_restarted_master() {
+    let changes: [fn(&mut Server); 3] = [|s| s.offset = 50, |s| s.keys = 0, |s| s.priority = 0];
+    for (change, is_back) in changes.into_iter().flat_map(|c| [(c, true), (c, false)]) {
+        let mut world = with_unreachable_choice();
+        restart(&mut world, 6380);
+        change(world.servers.get_mut(&at(6380)).unwrap());
+        if is_back {
+            restart(&mut world, 6379);
+        }
+        world.probe();
+        world.run(3_000);
+        assert_master(&world, if is_back { 6379 } else { 6381 });
+    }
+}
+
+/// The new choice was proposed while the master was still down.
+#[test]
+fn a_master_that_returns_while_a_substitute_is_committed_stays() {
+    let mut world = with_unreachable_choice();
+    world.commits = false;
+    world.run(1_000);
+    restart(&mut world, 6379);
+    let plan = world.group().plan.clone().unwrap();
+    world.probe();
+    assert!(world.commit(&Command::Choose(Choose {
+        master: name(),
+        failover_epoch: plan.failover_epoch,
+        leader_generation: plan.leader_generation,
+        replica: at(6381),
+        failed: Some(at(6380)),
+        refused: vec![],
+        at: WallTime(world.now.0),
+    })));
+    world.commits = true;
+    world.run(3_000);
+    assert_master(&world, 6379);
 }

@@ -196,7 +196,7 @@ impl Promotion {
     }
 
     /// No promotion can still take effect. A promoted server has a new replication ID, so it looks unrelated for a moment.
-    fn is_untouched(&self, cx: &Context<'_>) -> bool {
+    pub(crate) fn is_untouched(&self, cx: &Context<'_>) -> bool {
         self.status == Status::Replica || cx.work.term.origin == Origin::Own && !cx.work.term.has_sent()
     }
 
