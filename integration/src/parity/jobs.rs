@@ -179,6 +179,32 @@ impl Framework {
         })
     }
 
+    /// Waits until the worker has run the newest job. A worker with a backlog is never idle, so one exit would cause the next.
+    fn catch_up(&mut self) -> Result<()> {
+        self.await_job()?;
+        let accepted = std::fs::read_to_string(self.file("accepted")).unwrap_or_default();
+        let Some(newest) = accepted.lines().next_back() else {
+            return Ok(());
+        };
+        wait_for("the worker catches up", Duration::from_secs(90), || {
+            self.supervise()?;
+            ensure!(line_counts(&self.file("ran")).contains_key(newest));
+            Ok(())
+        })
+    }
+
+    /// Starts a producer and waits for its jobs. RQ's exits if the master is down when it starts.
+    fn start_producer(&self) -> Result<Process> {
+        let accepted = || line_counts(&self.file("accepted")).len();
+        let (before, producer) = (accepted(), self.spawn("producer")?);
+        wait_for("the producer adds jobs", Duration::from_secs(90), || {
+            // The first may be that of `await_job`.
+            ensure!(accepted() > before + 1, "{}", tail(&self.file("producer"), 20));
+            Ok(())
+        })?;
+        Ok(producer)
+    }
+
     fn counts(&self) -> Counts {
         let ran = line_counts(&self.file("ran"));
         let accepted = line_counts(&self.file("accepted"));
@@ -256,17 +282,17 @@ pub fn run_jobs(scenario: &JobScenario, setup: Setup, program: &Program) -> Resu
     }
     frameworks.iter_mut().try_for_each(Framework::await_job)?;
     let busy = frameworks.iter().filter(|_| scenario.is_busy);
-    let producers: Vec<Process> = busy
-        .map(|framework| framework.spawn("producer"))
-        .collect::<Result<_>>()?;
+    let mut producers: Vec<Process> = busy.map(Framework::start_producer).collect::<Result<_>>()?;
     let errors = errors_during(&mut d, |d| {
         (0..scenario.failovers).try_for_each(|_| {
             (scenario.operation)(d)?;
             d.await_stable();
             ensure!(!d.is_stuck, "the group did not recover\n{}", d.logs());
-            frameworks.iter_mut().try_for_each(Framework::await_job)
+            frameworks.iter_mut().try_for_each(Framework::catch_up)
         })
     })?;
+    let is_running = |producer: &mut Process| producer.exit_status().is_none();
+    ensure!(producers.iter_mut().all(is_running), "a producer has exited");
     drop(producers);
     frameworks.iter_mut().for_each(Framework::drain);
     Ok(JobOutcome {
