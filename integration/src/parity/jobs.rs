@@ -179,16 +179,17 @@ impl Framework {
         })
     }
 
-    /// Waits until the worker has run the newest job. A worker with a backlog is never idle, so one exit would cause the next.
+    /// Waits until the worker has no backlog, including the jobs that arrive meanwhile.
+    ///
+    /// A worker with a backlog is never idle, so the next crash would always interrupt a job, before any sentinel acts.
     fn catch_up(&mut self) -> Result<()> {
         self.await_job()?;
-        let accepted = std::fs::read_to_string(self.file("accepted")).unwrap_or_default();
-        let Some(newest) = accepted.lines().next_back() else {
-            return Ok(());
-        };
         wait_for("the worker catches up", Duration::from_secs(90), || {
             self.supervise()?;
-            ensure!(line_counts(&self.file("ran")).contains_key(newest));
+            let accepted = std::fs::read_to_string(self.file("accepted")).unwrap_or_default();
+            let ran = line_counts(&self.file("ran"));
+            let newest = accepted.lines().next_back();
+            ensure!(newest.is_none_or(|job| ran.contains_key(job)));
             Ok(())
         })
     }
