@@ -62,8 +62,8 @@ pub struct JobOutcome {
 impl JobOutcome {
     /// Whether any count is worse than in `other`. A job may be in flight when its connection closes.
     ///
-    /// Under either implementation, a busy worker exits by chance in about one failover of eight. Extra exits therefore count
-    /// only if they exceed half the failovers. With ten failovers, chance causes that in fewer than one run of a thousand.
+    /// Under either implementation, a busy worker exits if a failover interrupts a job, which is likelier on a busy machine.
+    /// Extra exits therefore count only if they exceed half the failovers. Chance can still cause that, mostly with few failovers.
     #[must_use]
     pub fn is_worse_than(&self, other: &Self, scenario: &JobScenario) -> bool {
         let by_chance = if scenario.is_busy {
