@@ -9,6 +9,7 @@ mod conditions;
 mod crashes;
 mod mishaps;
 mod restarts;
+mod returned_master;
 mod sidecars;
 mod surroundings;
 mod upgrades;

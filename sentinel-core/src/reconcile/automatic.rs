@@ -1,8 +1,8 @@
 //! Runs an automatic failover, which replaces a master that is objectively down.
 //!
 //! The plan (the log's record of the failover) may be committed seconds after it was proposed. If the master has recovered by then,
-//! it stays the master. If it restarts during the plan, it stays unless the chosen replica can be promoted: no other replica is
-//! tried, and a confirmed promotion is not undone.
+//! it stays the master. If it restarts during the plan, it stays unless the chosen replica was already sent its promotion: no other
+//! replica is tried, and a confirmed promotion is not undone.
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::info::ReportedRole;
@@ -113,6 +113,8 @@ fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_rec
             cx.close(plan, PlanOutcome::MasterReturned);
             Err(Stop::Wait)
         }
+        // The rollback cancels a predecessor's promotion that has not arrived yet.
+        (true, Some(false)) if serves(cx, plan) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
         // Until the switch is proposed, clients write only to the old master, so a promotion can be undone.
         (true, _) if !promotion.is_switch_proposed && still_serves(cx, plan) => {
             Err(Stop::Abort(PlanOutcome::MasterReturned))
@@ -141,11 +143,15 @@ fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
     Some(report.filter(|report| report.at > term.started)?.role == ReportedRole::Master)
 }
 
-/// Whether the old master answers as a master, and is still the process that the log has recorded.
+/// Whether the old master answers as a master.
+fn serves(cx: &Context<'_>, plan: &Plan) -> bool {
+    cx.facts(&plan.old_address)
+        .is_some_and(|f| f.is_reachable(cx.now, ANSWERING_MS) && f.role() == Some(ReportedRole::Master))
+}
+
+/// Whether it [`serves`], and is still the process that the log has recorded.
 fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
-    let serves =
-        |f: &InstanceFacts| f.is_reachable(cx.now, ANSWERING_MS) && f.role() == Some(ReportedRole::Master);
-    cx.facts(&plan.old_address).is_some_and(serves) && cx.view().is_recorded_process(&plan.old_address)
+    serves(cx, plan) && cx.view().is_recorded_process(&plan.old_address)
 }
 
 fn is_loading(cx: &Context<'_>, plan: &Plan) -> bool {

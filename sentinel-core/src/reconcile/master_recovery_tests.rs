@@ -171,8 +171,8 @@ fn an_unannounced_promotion_is_undone_when_the_master_recovers() {
     }
 }
 
-/// The master is down, and the first choice went away just before its promotion arrived.
-fn with_unreachable_choice() -> World {
+/// The master is down, and the log has recorded its process.
+fn with_crashed_master() -> World {
     let mut world = World::new();
     let record = Record {
         in_sync: true,
@@ -192,6 +192,12 @@ fn with_unreachable_choice() -> World {
     world.run(3_000);
     world.servers.get_mut(&at(6379)).unwrap().up = false;
     world.probe();
+    world
+}
+
+/// The first choice went away just before its promotion arrived.
+fn with_unreachable_choice() -> World {
+    let mut world = with_crashed_master();
     world.before = Some(|world, instance, operation| {
         if is_promotion(operation) {
             world.servers.get_mut(instance).unwrap().up = false;
@@ -261,4 +267,23 @@ fn a_master_that_returns_while_a_substitute_is_committed_stays() {
     world.commits = true;
     world.run(3_000);
     assert_master(&world, 6379);
+}
+
+/// The failover leader died after its choice. A promotion that it has sent is kept, because the master's file may be incomplete.
+#[test]
+fn a_successor_promotes_no_replica_over_a_restarted_master() {
+    for (is_back, is_promoted) in [(true, false), (true, true), (false, false)] {
+        let mut world = with_crashed_master();
+        commit_plan(&mut world, OTHER, ME, EvidenceClass::Silent);
+        if is_promoted {
+            world.servers.get_mut(&at(6380)).unwrap().follows = None;
+        }
+        if is_back {
+            restart(&mut world, 6379);
+        }
+        world.probe();
+        world.input(GroupsInput::Peers(BTreeSet::from([NodeId(3)])));
+        world.run(3_000);
+        assert_master(&world, if is_back && !is_promoted { 6379 } else { 6380 });
+    }
 }
