@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::events::Events;
@@ -30,9 +30,9 @@ fn half_open_links_are_replaced_and_cost_no_failover() {
 }
 
 /// Checks that the new link has carried a reply. Losing two links without a reply in between would mean an unreachable server.
-fn answered_since(reconnected: Instant, last_ok_ms: &str) -> Result<()> {
+fn answered_within(since_reconnect: Duration, last_ok_ms: &str) -> Result<()> {
     let ago = Duration::from_millis(last_ok_ms.parse()?);
-    ensure!(ago < reconnected.elapsed(), "the last answer came {ago:?} ago");
+    ensure!(ago < since_reconnect, "the last answer came {ago:?} ago");
     Ok(())
 }
 
@@ -75,18 +75,11 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
     let mut events = Events::new();
     events.subscribe(index, node_port)?;
     for round in 0..3 {
-        // The last round disables HELLO. Without RESP3, hello messages need a third connection.
-        let expected = if round == 2 { 3 } else { 2 };
-        if round == 2 {
-            let before = relay.accepted();
+        // Without RESP3, hello messages need a third connection. It is made in the second round, and dies in the third.
+        let expected = if round == 0 { 2 } else { 3 };
+        if round == 1 {
             let words = ["SENTINEL", "SET", "proxied", "rename-command", "HELLO", "none"];
-            let reply = cluster.node(0)?.command(&words)?;
-            ensure!(reply.is_ok(), "{words:?} was answered {reply}");
-            wait_for("a link for hellos is made", TIMEOUT, || {
-                let links = relay.accepted() - before;
-                ensure!(links >= 3, "{links}");
-                Ok(())
-            })?;
+            cluster.node(0)?.expect_ok(&words)?;
         }
         let before = relay.accepted();
         first_alive.store(relay.accepted(), Ordering::Relaxed);
@@ -101,7 +94,7 @@ fn half_open(cluster: &mut Cluster) -> Result<()> {
         )?;
         let reconnected = now();
         wait_for("the new link carried an answer", TIMEOUT, || {
-            answered_since(reconnected, &field("last-ok-ping-reply")?)
+            answered_within(reconnected.elapsed(), &field("last-ok-ping-reply")?)
         })?;
         wait_for("it is healthy", TIMEOUT, healthy)?;
     }

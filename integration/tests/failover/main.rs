@@ -8,6 +8,7 @@
 mod auto_failover;
 mod behaviour;
 mod busy_master;
+mod changed_options;
 mod coordinated_failover;
 mod cut_off;
 mod cycle;

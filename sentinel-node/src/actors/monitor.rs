@@ -324,9 +324,13 @@ impl Handler<Assign> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: Assign, ctx: &mut Context<Self>) {
-        if self.link.change_settings(message.settings) {
-            self.probe.request(ProbeRequest::Disconnect);
-            self.input(MonitorInput::Disconnected, ctx);
+        if let Some(old) = self.link.change_settings(&message.settings) {
+            if !old.connects_like(&message.settings) {
+                self.probe.request(ProbeRequest::Disconnect);
+                self.input(MonitorInput::Disconnected, ctx);
+            } else if old.renamed != message.settings.renamed {
+                self.input(MonitorInput::Renamed, ctx);
+            }
         }
         if message.assignment.expects_commands() {
             self.link.preconnect();

@@ -104,11 +104,13 @@ impl CommandTask {
         }
     }
 
-    /// Returns the current settings. Drops the connection if it is closed, used other settings, or leads to an outdated IP.
+    /// Returns the current settings. Drops the connection if it is closed, used another login, or leads to an outdated IP.
     fn refresh_settings(&mut self) -> Arc<LinkSettings> {
         let current = self.settings.load_full();
         let usable = |(with, connection): &Link| {
-            **with == *current && !connection.is_closed() && !current.has_moved_from(connection.peer_ip)
+            with.connects_like(&current)
+                && !connection.is_closed()
+                && !current.has_moved_from(connection.peer_ip)
         };
         self.link = self.link.take().filter(usable);
         current

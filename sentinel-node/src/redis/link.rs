@@ -81,6 +81,13 @@ impl LinkSettings {
         }
     }
 
+    /// Whether a connection that was made with `other` still serves. It is then kept, because the server may accept no new one.
+    #[must_use]
+    pub fn connects_like(&self, other: &Self) -> bool {
+        (&self.address, &self.user, &self.password, &self.outgoing)
+            == (&other.address, &other.user, &other.password, &other.outgoing)
+    }
+
     /// Whether the server's host name no longer resolves to the IP of a connection. Container networks reuse IPs.
     pub(super) fn has_moved_from(&self, ip: Option<std::net::IpAddr>) -> bool {
         ip.filter(|_| self.address.ip().is_none()).is_some_and(|ip| {
@@ -208,14 +215,11 @@ impl LinkHandle {
         self.0.settings.load().address.clone()
     }
 
-    /// Replaces the settings for future connections. Returns whether they changed, in which case the caller should reconnect.
+    /// Replaces the settings. If they differ, returns the old ones, so that the caller can decide whether to reconnect.
     #[must_use]
-    pub fn change_settings(&self, settings: Arc<LinkSettings>) -> bool {
-        let differ = *self.0.settings.load() != settings;
-        if differ {
-            self.0.settings.store(settings);
-        }
-        differ
+    pub fn change_settings(&self, settings: &Arc<LinkSettings>) -> Option<Arc<LinkSettings>> {
+        let differ = *self.0.settings.load() != *settings;
+        differ.then(|| self.0.settings.swap(Arc::clone(settings)))
     }
 
     /// Opens the command connection ahead of the first operation. It is closed again when idle.

@@ -75,6 +75,7 @@ enum Sent {
 /// An open connection and the commands in flight on it.
 struct Session {
     generation: u64,
+    /// The settings of the login, or of the last attempt to subscribe. Commands take their names from the current ones.
     settings: Arc<LinkSettings>,
     connection: PipelinedConnection,
     unanswered: VecDeque<Sent>,
@@ -245,7 +246,7 @@ impl Probe {
             } => match self.session.as_mut().filter(|p| p.generation == generation) {
                 Some(session) => {
                     self.connecting = None;
-                    session.probe(with_role);
+                    session.probe(&self.settings.load(), with_role);
                 }
                 None => self.closed_generation = Some(generation),
             },
@@ -359,6 +360,7 @@ impl Probe {
         if let Some(warning) = self.warnings.on_ping(&ping) {
             tracing::warn!("{} {warning}", self.settings.load().address);
         }
+        self.refusal.take_if(|r| r.settings != *self.settings.load());
         if self.refusal.is_none() {
             self.subscribe();
         }
@@ -388,7 +390,7 @@ impl Probe {
     /// Starts the subscription to hellos, unless this connection has one already.
     fn subscribe(&mut self) {
         if let Some(session) = self.session.as_mut().filter(|p| !p.tried_subscribe) {
-            session.tried_subscribe = true;
+            (session.tried_subscribe, session.settings) = (true, self.settings.load_full());
             session.queue(Sent::Resp3, &[self.settings.load().name("HELLO"), "3"]);
         }
     }
@@ -495,7 +497,7 @@ impl Session {
         unanswered.any(|asked| matches!(asked, Sent::Info { .. }))
     }
 
-    fn probe(&mut self, with_role: bool) {
+    fn probe(&mut self, current: &LinkSettings, with_role: bool) {
         if let Some((_, probes)) = self.resolved.as_deref_mut() {
             *probes = probes.saturating_add(1);
             self.settings
@@ -503,15 +505,10 @@ impl Session {
                 .resolver()
                 .keep_fresh(&self.settings.address.host, *probes < NEW_FOR_PROBES);
         }
-        self.queue_simple(Sent::Ping { with_role }, "PING");
+        self.queue(Sent::Ping { with_role }, &[current.name("PING")]);
         if with_role {
-            self.queue_simple(Sent::Role, "ROLE");
+            self.queue(Sent::Role, &[current.name("ROLE")]);
         }
-    }
-
-    fn queue_simple(&mut self, kind: Sent, command: &str) {
-        self.connection.queue(&[self.settings.name(command)]);
-        self.unanswered.push_back(kind);
     }
 
     fn queue(&mut self, kind: Sent, words: &[&str]) {

@@ -281,9 +281,15 @@ async fn a_server_without_resp3_is_remembered_until_the_settings_change() {
         let mut settings = world.fake.settings();
         settings.renamed.insert("HELLO".to_owned(), "hi".to_owned());
         world.settings.store(Arc::new(settings));
-        let mut peer = world.connect().await;
         world.probe(&mut peer, "+PONG\r\n").await.unwrap();
         peer.expect(&["hi", "3"]).await;
+        peer.send(refusal).await;
+        world.assert_only_probes(&mut peer).await;
+
+        world.settings.store(Arc::new(world.fake.settings()));
+        let mut peer = world.connect().await;
+        world.probe(&mut peer, "+PONG\r\n").await.unwrap();
+        peer.expect(&["HELLO", "3"]).await;
     }
 }
 

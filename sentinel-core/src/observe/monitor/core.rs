@@ -112,9 +112,9 @@ impl MonitorCore {
                 self.silence.end_local_fault(&mut server.facts, now);
                 self.link.connected(server);
                 server.forget_process();
-                self.schedule.set_role_refused(false);
-                self.schedule.ask_everything(now);
+                self.schedule.start_over(now);
             }
+            MonitorInput::Renamed => self.schedule.start_over(now),
             MonitorInput::LinkFailed { generation, failure } if generation == self.link.generation() => {
                 self.link.announce_failure(server, failure, effects);
                 self.link.update_crash_evidence(
@@ -134,7 +134,7 @@ impl MonitorCore {
                 match role {
                     RoleAnswer::Role(role) if may_change_facts => self.take_role(role, now, effects),
                     RoleAnswer::Role(role) => self.reports.take_offset(&mut self.server, &role, now),
-                    RoleAnswer::Refused => self.schedule.set_role_refused(true),
+                    RoleAnswer::Refused => self.schedule.role_was_refused(),
                     RoleAnswer::NotAsked | RoleAnswer::Unusable => {}
                 }
             }

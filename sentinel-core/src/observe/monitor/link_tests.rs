@@ -118,3 +118,19 @@ fn only_the_duration_of_a_local_fault_is_discounted() {
         assert!((200..=1_100).contains(&took), "{then:?}: {took}");
     }
 }
+
+#[test]
+fn a_rename_forgets_that_role_was_refused_and_keeps_the_link() {
+    let mut world = World::new(assignment(1_000));
+    world.give(MonitorInput::Probed {
+        generation: world.core.generation(),
+        ping: Ok("PONG".into()),
+        role: RoleAnswer::Refused,
+    });
+    world.run(5_000);
+    assert!(world.core.schedule.is_role_refused());
+    world.give(MonitorInput::Renamed);
+    world.run(5_000);
+    assert!(!world.core.schedule.is_role_refused());
+    assert_eq!((world.connects, world.events), (1, vec![]));
+}

@@ -51,8 +51,14 @@ impl Schedule {
         self.role_refused
     }
 
-    pub(super) fn set_role_refused(&mut self, is_refused: bool) {
-        self.role_refused = is_refused;
+    pub(super) fn role_was_refused(&mut self) {
+        self.role_refused = true;
+    }
+
+    /// Asks for everything at once, including a `ROLE` that was refused.
+    pub(super) fn start_over(&mut self, now: MonoTime) {
+        self.role_refused = false;
+        self.ask_everything(now);
     }
 
     pub(super) fn want_full_info(&mut self) {

@@ -628,7 +628,7 @@ fn with_many_groups_probes_are_staggered_and_info_shares_their_slot() {
         assignment.number = 20 * n;
         assignment.conditions.has_many_groups = true;
         let mut core = MonitorCore::new(assignment.master_address.clone(), assignment, START);
-        core.schedule.set_role_refused(true);
+        core.schedule.role_was_refused();
         let first = core.server.assignment.slots().next_probe(START);
         assert!(first.ms_since(START) <= 400 && first.0 % 50 == 0, "{first:?}");
         assert_eq!(

@@ -207,6 +207,8 @@ pub enum MonitorInput {
     FullInfo(Box<InstanceReport>),
     /// This sentinel has closed the probe link itself.
     Disconnected,
+    /// `rename-command` has changed, so a command that the server refused may now work.
+    Renamed,
     /// The host name no longer resolves to the IP of the probe link, so its replies were those of another server.
     Moved,
     /// New results of host name lookups.
