@@ -22,7 +22,7 @@ SCRIPTS = .ci/run $(filter-out tools/debian,$(wildcard tools/*)) tools/debian/p*
 .PHONY: help demo cluster dist deps \
 	test test-all test-rest test-deps check fix reference \
 	parity chaos sim sim-long fuzz soak proxy-test servers-test crash-test console-test \
-	bench bench-proxy bench-scale bench-latency rare-code \
+	bench bench-proxy bench-scale bench-latency \
 	release-check upgrade-test dist-test container-test rotation-test msrv-check audit
 
 ##@ Try it and install it
@@ -171,18 +171,15 @@ bench-latency: deps ## Reaction times in the scenarios of the tests, beside redi
 	$(BUILD) --release
 	@tools/bench-latency
 
-rare-code:
-	@echo "make rare-code is no longer needed: the build uses no linker script."
-
 ##@ Release it
 
 release-check: ## The long checks that CI leaves out, with one table of results (PARTS="upgrade parity ...")
 	@tools/release-check $(PARTS)
 
-upgrade-test: deps ## Build the released commits from git history, and upgrade running clusters from each
-	@tools/build-releases
+upgrade-test: deps ## Upgrade running clusters of the previous release, and see an older one refused
+	@tools/build-releases 80dbce7d
 	@tools/install-servers
-	SENTINEL_TEST_EARLIER=$(CURDIR)/target/releases/1247ca4 $(CARGO) test --workspace --tests -- --ignored upgrades:: earlier_build:: mixed_versions_
+	$(CARGO) test --workspace --tests -- --ignored upgrades:: mixed_versions_
 
 dist-test: deps dist ## Install the package, the tarball and the git checkout, and fail over with each (needs root)
 	@tools/install-deps.sh network sentinel systemd

@@ -48,7 +48,7 @@ tests:
           - exp_labels: { severity: critical, job: db, master: m }
             exp_annotations:
               summary: m may lose confirmed writes
-              description: "An assumption of durability sync is broken. See 'sentinel-node why m'.  a:1: own (fix it)."
+              description: "An assumption of durability sync is broken. See 'sentinelctl why m'.  a:1: own (fix it)."
 
   - name: proxies and certificates
     interval: 1m

@@ -4,14 +4,11 @@ export HOME=$PWD KUBECONFIG=$PWD/kubeconfig REDIS_PREFIX=$ROOT/target/servers/re
 
 # The images: only their /usr/local/bin.
 install -D "$1" images/sentinel-node:0.6.0/sentinel-node
-install -D "$ROOT/target/releases/b786344" images/sentinel-node:0.1.0/sentinel-node
-install -D "$ROOT/target/releases/957bfe04" images/sentinel-node:0.4.0/sentinel-node
-install -D "$ROOT/target/releases/80dbce7d" images/sentinel-node:0.5.0/sentinel-node
+install -D "$ROOT/target/releases/ffc65577" images/sentinel-node:previous/sentinel-node
 for image in images/sentinel-node:*; do ln -s sentinel-node "$image/sentinelctl"; done
 mkdir images/redis:8.8.0
 ln -s "$REDIS_PREFIX"/bin/redis-* images/redis:8.8.0
 printf '#!/bin/sh\necho "The entrypoint ran."\nexec "$@"\n' | install /dev/stdin images/redis:8.8.0/docker-entrypoint.sh
-ln -s redis:8.8.0 images/redis:8
 echo 0 >dns-cache
 
 etcd --data-dir /run/etcd >etcd.out 2>&1 &

@@ -12,7 +12,7 @@
 //! | `SENTINEL_TEST_LATENCY` | A file to which tests append the durations that they measure |
 //! | `SENTINEL_TEST_SEED` | The only seed that a randomized test runs |
 //! | `SENTINEL_TEST_ONLY` | The only case to run, in a test that has several concurrent cases |
-//! | `SENTINEL_TEST_EARLIER` | A `sentinel-node` of release 1247ca4, for testing upgrades of its data directories |
+//! | `SENTINEL_TEST_OLDER` | The commit in `target/releases` that `make upgrade-test` uses as an unsupported release. Default: 0.5.0 |
 //! | `SENTINEL_TEST_BUILT` | If set, a test does not ask Cargo to bring `sentinel-node` up to date |
 //! | `SENTINEL_TEST_KEEP` | If set, keep the directories of a run and print their paths |
 #![cfg_attr(

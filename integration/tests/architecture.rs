@@ -14,7 +14,7 @@ use serde_json::Value;
 
 /// The normal dependencies, direct or transitive, that `sentinel-proto` and `sentinel-core` may have. Procedural macros
 /// count, but their own dependencies do not.
-const PURE_MAY_USE: [&str; 14] = [
+const PURE_MAY_USE: [&str; 15] = [
     "arrayvec",
     "bytes",
     "itoa",
@@ -22,6 +22,7 @@ const PURE_MAY_USE: [&str; 14] = [
     "memchr",
     "sentinel-proto",
     "serde",
+    "serde_bytes",
     "serde_core",
     "serde_derive",
     "sha1_smol",

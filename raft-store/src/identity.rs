@@ -111,7 +111,6 @@ pub struct DataDir {
     identity: Identity,
     generation: Generation,
     boot: u64,
-    first_start: bool,
     lock: Arc<File>,
     /// Called after each durable step of a generation change.
     #[cfg(test)]
@@ -133,7 +132,6 @@ impl DataDir {
             legacy::convert(path, &fingerprint, options)?;
         }
         let stored = sealed::read_value::<Identity>(&identity_file, Kind::Identity)?;
-        let first_start = stored.is_none();
         let identity = match stored {
             Some(identity) => check_identity(path, identity, fingerprint, options)?,
             None => new_identity(path, fingerprint, options)?,
@@ -157,7 +155,6 @@ impl DataDir {
             identity,
             generation,
             boot,
-            first_start,
             lock: Arc::new(lock),
             #[cfg(test)]
             after_step: StepHook::default(),
@@ -204,12 +201,6 @@ impl DataDir {
     #[must_use]
     pub fn boot_count(&self) -> u64 {
         self.boot
-    }
-
-    /// Whether this start created the identity.
-    #[must_use]
-    pub fn is_first_start(&self) -> bool {
-        self.first_start
     }
 
     /// The settings stored while the node was not joined, or else `base`, from its configuration file. Blocks on the disk.

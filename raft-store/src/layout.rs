@@ -38,7 +38,7 @@ const PROTECTED: u32 = 4;
 const LEDGERS: u32 = 5;
 /// [`State::recovery`].
 const RECOVERY: u32 = 6;
-/// The strays of all ledgers: replicas that were released without being fenced.
+/// The strays of all ledgers: replicas that were released without being parked.
 const STRAYS: u32 = 7;
 /// For all groups, the servers that `drain` is preparing to be stopped.
 const DRAINING: u32 = 8;

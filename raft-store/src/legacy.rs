@@ -104,7 +104,7 @@ pub(crate) fn convert(
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub fn read_unconverted(dir: &Path) -> Result<Option<State>, OpenError> {
+pub(crate) fn read_unconverted(dir: &Path) -> Result<Option<State>, OpenError> {
     let file = dir.join(IDENTITY);
     if !sealed::is_of_kind(&file, Kind::OldIdentity)? {
         return Ok(None);
@@ -120,12 +120,6 @@ pub fn read_unconverted(dir: &Path) -> Result<Option<State>, OpenError> {
     .unwrap_or_default();
     state.members.remove(&old.node);
     Ok(Some(state))
-}
-
-/// Whether a directory was converted from release 1247ca4.
-#[must_use]
-pub fn was_converted(dir: &Path) -> bool {
-    generation::path(dir, OLD_GENERATION).exists()
 }
 
 /// Moves the old files into `gen-0` after the conversion.

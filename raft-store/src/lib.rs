@@ -70,7 +70,6 @@ pub use facts::LocalFacts;
 pub use generation::Generation;
 pub use handle::{Authority, Proposal, RaftHandle};
 pub use identity::{DataDir, DirOptions};
-pub use legacy::{read_unconverted, was_converted};
 pub use members::ChangeError;
 pub use offline::read_state;
 pub use outlet::Applied;

@@ -92,11 +92,7 @@ impl Peers {
     pub(crate) async fn call(&self, to: u64, body: Request, deadline: Duration) -> Result<Reply, CallError> {
         let envelope = Envelope {
             // The XOR names the receiver, so that a node that has rejoined cannot answer for its former Raft ID.
-            cluster_id: if self.transport.checks_receiver(NodeId(to)) {
-                self.cluster_id ^ to
-            } else {
-                self.cluster_id
-            },
+            cluster_id: self.cluster_id ^ to,
             from: self.me,
             body,
         };

@@ -18,6 +18,7 @@ use std::time::Duration;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::raft::linearizable_read::LinearizerOption;
 use sentinel_core::commit::{Command, Outcome, limits};
+use sentinel_proto::peer::OLDEST_LOG_VERSION;
 use sentinel_proto::types::NodeId;
 
 use crate::clock::{Instant, now};
@@ -92,8 +93,21 @@ impl ClusterEngine {
         if let Err(why) = limits::check(&command) {
             return Proposal::Rejected(why);
         }
-        let began = now();
         let until = self.request_deadline(deadline);
+        // No older peer is connected, so this need not wait for the members that are away.
+        if !self.state().supports(OLDEST_LOG_VERSION) {
+            let raise = Command::RaiseLogVersion {
+                version: OLDEST_LOG_VERSION,
+            };
+            if let Proposal::NoMajority(why) | Proposal::Unknown(why) = self.submit(raise, until).await {
+                return Proposal::NoMajority(why);
+            }
+        }
+        self.submit(command, until).await
+    }
+
+    async fn submit(&self, command: Command, until: RequestDeadline) -> Proposal {
+        let began = now();
         let mut hint = None;
         loop {
             if let Some(failed) = self.observer.status().failed {
@@ -253,10 +267,6 @@ impl ClusterEngine {
         match self.ask_leader(raft_leader, request, until).await {
             Ok(Reply::ReadIndex(index)) => index,
             Ok(_) => Err("the answer is to another request".to_owned()),
-            // Earlier releases cannot decode `ReadIndexSoon`.
-            Err(CallError::Refused(why)) if how == Confirm::NextHeartbeat && why.starts_with("request: ") => {
-                Box::pin(self.ask_read_index(raft_leader, Confirm::AtOnce, until)).await
-            }
             Err(CallError::Transport(e)) => Err(format!("the Raft leader {raft_leader}: {e}")),
             Err(CallError::Refused(why) | CallError::Garbled(why)) => {
                 Err(format!("the Raft leader {raft_leader}: {why}"))

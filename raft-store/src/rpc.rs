@@ -17,7 +17,7 @@ use crate::wire::{Append, Appended, SnapshotMeta, Transfer, TransferError, Vote,
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope {
     /// The sender's cluster ID, XOR the receiver's Raft ID. A sentinel that has rejoined keeps its connections, and must not
-    /// answer for its former ID. Release c481cb4 sends and expects the plain cluster ID.
+    /// answer for its former ID.
     pub(crate) cluster_id: u64,
     /// The sender's Raft ID, which must match the authenticated peer.
     pub(crate) from: u64,

@@ -39,16 +39,7 @@ pub(crate) async fn serve(engine: &Engine, from: NodeId, request: &[u8]) -> Vec<
 
 impl ClusterEngine {
     async fn check_and_answer(&self, envelope: Envelope) -> Reply {
-        let has_rejoined = || {
-            self.observer.generation.former_memberships.iter().any(|left| {
-                left.cluster_id == self.cluster_id && left.why == sentinel_proto::peer::LeaveReason::Removed
-            })
-        };
-        // A request carries the cluster ID XOR the receiver's Raft ID. Release c481cb4 sends the plain cluster ID, which a node
-        // that has rejoined refuses, because the request may be meant for its former Raft ID.
-        if envelope.cluster_id != self.cluster_id ^ self.me.0
-            && (envelope.cluster_id != self.cluster_id || has_rejoined())
-        {
+        if envelope.cluster_id != self.cluster_id ^ self.me.0 {
             return Reply::Refused(format!(
                 "this node belongs to cluster {:016x} as {}; the request is for another",
                 self.cluster_id, self.me

@@ -39,10 +39,4 @@ pub trait Transport: Send + Sync + 'static {
         let _ = target;
         true
     }
-
-    /// Whether `target` understands requests that name their receiver. Release c481cb4 does not.
-    fn checks_receiver(&self, target: NodeId) -> bool {
-        let _ = target;
-        true
-    }
 }

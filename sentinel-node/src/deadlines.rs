@@ -53,9 +53,6 @@ pub(crate) const LOOKUP: Duration = Duration::from_secs(1);
 /// The last log lines of a process that is exiting.
 pub(crate) const LOG_FLUSH: Duration = Duration::from_secs(1);
 
-/// Until a cluster that has just been bootstrapped accepts audit entries.
-pub(crate) const AUDIT_READY: Duration = Duration::from_millis(500);
-
 /// Until the Raft status shows a membership change.
 pub(crate) const MEMBERSHIP_VISIBLE: Duration = Duration::from_secs(1);
 

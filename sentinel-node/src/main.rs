@@ -112,7 +112,7 @@ fn read_stdin(wanted: bool) -> Result<String, String> {
     if !wanted {
         return Ok(String::new());
     }
-    config::decode(config::read_limited(std::io::stdin(), config::MAX_FILE_BYTES)?)
+    config::decode(&config::read_limited(std::io::stdin(), config::MAX_FILE_BYTES)?)
 }
 
 fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {

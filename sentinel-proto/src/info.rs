@@ -48,8 +48,6 @@ pub struct InstanceReport {
     pub run_id: Option<SmolStr>,
     /// `config_file`; empty when the server runs without one.
     pub config_file: Option<SmolStr>,
-    /// `executable`: path of the server's program.
-    pub executable: Option<SmolStr>,
     /// `redis_version` (a Valkey server gives its Redis compatibility version here).
     pub version: Option<String>,
     /// `valkey_version`.
@@ -224,7 +222,6 @@ impl InstanceReport {
         match key {
             "run_id" => self.run_id = text(value),
             "config_file" => self.config_file = Some(value.into()),
-            "executable" => self.executable = text(value),
             "redis_version" => self.version = text(value),
             "valkey_version" => self.valkey_version = text(value),
             "kvrocks_version" => self.kvrocks_version = text(value),

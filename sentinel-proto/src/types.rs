@@ -252,12 +252,13 @@ pub struct HostPort {
     pub port: u16,
 }
 
+/// A server is *parked* by making it a replica of this address. Nothing listens on port 0, so it stays read-only with its data.
+pub static PARKING_ADDRESS: HostPort = HostPort {
+    host: SmolStr::new_inline("127.0.0.1"),
+    port: 0,
+};
+
 impl HostPort {
-    /// A server is *parked* by making it a replica of this address. Nothing listens on port 0, so it stays read-only with its data.
-    #[must_use]
-    pub fn parking_address() -> Self {
-        Self::new("127.0.0.1", 0)
-    }
     /// Joins a host and a port. IP literals are stored in canonical form, v4-mapped IPv6 as IPv4.
     #[must_use]
     pub fn new(host: impl AsRef<str>, port: u16) -> Self {

@@ -11,7 +11,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.master }} is down, and has not been replaced"
-          description: "The failover is blocked. 'sentinel-node why {{ $labels.master }}' shows the reason and the remedy."
+          description: "The failover is blocked. 'sentinelctl why {{ $labels.master }}' shows the reason and the remedy."
 
       - alert: RedisFailoverStuck
         expr: max by (cluster, namespace, job, master) (sentinel_master_failover_open) == 1
@@ -27,7 +27,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.master }} cannot fail over ({{ $labels.reason }})"
-          description: "'sentinel-node why {{ $labels.master }}' says what to do."
+          description: "'sentinelctl why {{ $labels.master }}' says what to do."
 
       - alert: RedisMasterFailedOver
         expr: max by (cluster, namespace, job, master) (changes(sentinel_master_config_epoch[10m])) > 0
@@ -42,7 +42,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The sentinel {{ $labels.instance }} does not reach a majority of the others"
-          description: "Without a majority nothing is failed over. 'sentinel-node members' shows which are missing. If they are lost for good, run 'sentinel-node recover' on a survivor."
+          description: "Without a majority nothing is failed over. 'sentinelctl members' shows which are missing. If they are lost for good, run 'sentinelctl recover' on a survivor."
 
       - alert: SentinelRecoveredAutomatically
         expr: sentinel_auto_recovered_timestamp_seconds > 0 unless time() - sentinel_auto_recovered_timestamp_seconds > 3600
@@ -57,7 +57,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot reach another sentinel"
-          description: "'sentinel-node members' names it. Start it. If its host is lost, start a new sentinel and run 'SENTINEL RESET *'."
+          description: "'sentinelctl members' names it. Start it. If its host is lost, start a new sentinel and run 'SENTINEL RESET *'."
 
       - alert: SentinelActsNot
         expr: max by (cluster, namespace, job, master) (sentinel_settled == 0 or sentinel_suspended == 1)
@@ -65,7 +65,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Failover is not enabled for {{ $labels.master }}"
-          description: "'sentinel-node members' shows the reason."
+          description: "'sentinelctl members' shows the reason."
 
       - alert: SentinelPausedForLong
         expr: max by (cluster, namespace, job, master) (sentinel_paused) == 1
@@ -73,7 +73,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.master }} has been paused for hours and cannot fail over"
-          description: "When the maintenance is done, run 'sentinel-node resume {{ $labels.master }}'."
+          description: "When the maintenance is done, run 'sentinelctl resume {{ $labels.master }}'."
 
       - alert: SentinelStalls
         expr: avg_over_time(sentinel_tilt[10m]) > 0.1
@@ -88,7 +88,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.server }} of {{ $labels.master }} waits for your decision: {{ $labels.reason }}"
-          description: "'sentinel-node why {{ $labels.master }}' names the commands."
+          description: "'sentinelctl why {{ $labels.master }}' names the commands."
 
       - alert: RedisSeveralMasters
         expr: max by (cluster, namespace, job, master) (sentinel_masters_observed) > 1
@@ -96,7 +96,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Several servers of {{ $labels.master }} take writes"
-          description: "'sentinel-node topology {{ $labels.master }}' lists them; 'sentinel-node why' shows what prevents the repair."
+          description: "'sentinelctl topology {{ $labels.master }}' lists them; 'sentinelctl why' shows what prevents the repair."
 
       - alert: SentinelLogUnwritable
         expr: sentinel_raft_storage_failed == 1
@@ -127,7 +127,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A round trip from {{ $labels.instance }} to the sentinel {{ $labels.member }} takes {{ $value | humanizeDuration }}"
-          description: "A majority of the sentinels must be within 300 ms of each other. 'sentinel-node members' shows the round trips."
+          description: "A majority of the sentinels must be within 300 ms of each other. 'sentinelctl members' shows the round trips."
 
       - alert: SentinelsAbsent
         expr: group by (cluster, namespace, job) (last_over_time(sentinel_applied_index[6h])) unless on (cluster, namespace, job) sentinel_applied_index or absent_over_time(sentinel_applied_index[6h])
@@ -135,7 +135,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No sentinel{{ with $labels.job }} of {{ . }}{{ end }} reports metrics"
-          description: "Nothing fails over while all sentinels are down. Start them, or repair the scrape job. 'sentinel-node members' shows which run."
+          description: "Nothing fails over while all sentinels are down. Start them, or repair the scrape job. 'sentinelctl members' shows which run."
 
       - alert: RedisDurabilityPending
         expr: max by (cluster, namespace, job, master) (sentinel_durability_state{state="pending"}) == 1
@@ -144,7 +144,7 @@ groups:
         annotations:
           summary: "Durability sync is configured for {{ $labels.master }}, but not in force"
           description: >-
-            A failover can lose writes. See 'sentinel-node why {{ $labels.master }}'.
+            A failover can lose writes. See 'sentinelctl why {{ $labels.master }}'.
             {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{cluster=%q,namespace=%q,job=%q,master=%q})" $labels.cluster $labels.namespace $labels.job $labels.master | query }}
             {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: "Another failure may stop {{ $labels.master }}"
           description: >-
-            Confirmed writes are safe, but a failover may not work. See 'sentinel-node why {{ $labels.master }}'.
+            Confirmed writes are safe, but a failover may not work. See 'sentinelctl why {{ $labels.master }}'.
             {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{cluster=%q,namespace=%q,job=%q,master=%q})" $labels.cluster $labels.namespace $labels.job $labels.master | query }}
             {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
@@ -166,7 +166,7 @@ groups:
         annotations:
           summary: "{{ $labels.master }} is down, and no server is proven to have every confirmed write"
           description: >-
-            Only accept the loss if no server can be brought back. See 'sentinel-node why {{ $labels.master }}'.
+            Only accept the loss if no server can be brought back. See 'sentinelctl why {{ $labels.master }}'.
             {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{cluster=%q,namespace=%q,job=%q,master=%q})" $labels.cluster $labels.namespace $labels.job $labels.master | query }}
             {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 
@@ -176,7 +176,7 @@ groups:
         annotations:
           summary: "{{ $labels.master }} may lose confirmed writes"
           description: >-
-            An assumption of durability sync is broken. See 'sentinel-node why {{ $labels.master }}'.
+            An assumption of durability sync is broken. See 'sentinelctl why {{ $labels.master }}'.
             {{ range printf "max by (server, cause, remedy) (sentinel_durability_problem{cluster=%q,namespace=%q,job=%q,master=%q})" $labels.cluster $labels.namespace $labels.job $labels.master | query }}
             {{ .Labels.server }}: {{ .Labels.cause }} ({{ .Labels.remedy }}).{{ end }}
 

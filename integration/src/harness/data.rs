@@ -202,7 +202,7 @@ impl Cluster {
     }
 }
 
-/// Waits until a server is fenced as a replica of port 0, which keeps its data and makes it read-only.
+/// Waits until a server is parked as a replica of port 0, which keeps its data and makes it read-only.
 pub fn wait_protected(cluster: &Cluster, port: u16) -> Result<()> {
     wait_for("it is protected", TIMEOUT, || {
         let info = cluster.server_at(port)?.info("replication")?;

@@ -1,4 +1,4 @@
-//! Tests `sentinel-node check`: it reports nothing for a healthy deployment, finds each injected fault, and changes nothing.
+//! Tests `sentinelctl check`: it reports nothing for a healthy deployment, finds each injected fault, and changes nothing.
 
 use std::time::Duration;
 
@@ -119,7 +119,7 @@ fn planted_faults_are_found() {
             expect_remedy(
                 cluster,
                 code,
-                &format!("sentinel-node set {GROUP} {}={}", fix[0], fix[1]),
+                &format!("sentinelctl set {GROUP} {}={}", fix[0], fix[1]),
             )?;
             set(cluster, &fix)?;
             expect_findings(cluster, &[])?;
@@ -262,7 +262,7 @@ fn faults_of_the_installation_are_found() {
         server.launch_through(&format!(
             "exec {program} --port {first} --bind 127.0.0.1 --dir {dir} --logfile redis.log --replicaof 127.0.0.1 {master}"
         ))?;
-        expect_remedy(cluster, "no-config-file", "sentinel-node boot-role")?;
+        expect_remedy(cluster, "no-config-file", "sentinelctl boot-role")?;
         let server = cluster.server_at_mut(first)?;
         server.process()?.kill9()?;
         server.restart()?;

@@ -1,4 +1,4 @@
-//! Tests `sentinel-node apply`, `auto` and `set`, including the undo commands that `apply` prints.
+//! Tests `sentinelctl apply`, `auto` and `set`, including the undo commands that `apply` prints.
 
 use std::time::Duration;
 

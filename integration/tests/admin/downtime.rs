@@ -90,9 +90,7 @@ fn a_downtime_suppresses_failover_until_it_expires() {
         let found = cli(cluster, 1, &["check", GROUP], "")?;
         ensure!(!found.text.contains("unreachable"), "{found:?}");
         let (_, metrics) = integration::harness::http::get(cluster.node(0)?.admin_port(), "/metrics")?;
-        let line = format!(
-            "sentinel_instance_downtime{{master=\"{GROUP}\",instance=\"127.0.0.1:{other}\",server=\"127.0.0.1:{other}\"}} 1"
-        );
+        let line = format!("sentinel_instance_downtime{{master=\"{GROUP}\",server=\"127.0.0.1:{other}\"}} 1");
         ensure!(metrics.contains(&line), "no line {line}");
         let listed = cluster.node(2)?.command(&["SENTINEL", "DOWNTIME"])?;
         let listed = listed.array()?.first().context("none")?.pairs()?;

@@ -1,4 +1,4 @@
-//! Tests `sentinel-node drain`, which takes a Redis server out of service while clients keep writing.
+//! Tests `sentinelctl drain`, which takes a Redis server out of service while clients keep writing.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Tests the admin API and `sentinel-node status` on a running deployment, before and after a failover.
+//! Tests the admin API and `sentinelctl status` on a running deployment, before and after a failover.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests `sentinel-node why`: its forecast matches the failover that follows, and the obstacle it reports is the real one.
+//! Tests `sentinelctl why`: its forecast matches the failover that follows, and the obstacle it reports is the real one.
 
 use std::process::{Command, Output};
 use std::time::Duration;

@@ -11,6 +11,7 @@ use integration::harness::wait::wait_for;
 use integration::harness::{Cluster, ClusterOptions, Daemon, Deployment, scenario};
 
 const TIMEOUT: Duration = Duration::from_secs(40);
+const WAITS: &str = "and the servers accept the new login";
 
 fn login(password: &str) -> Option<Credentials> {
     Some(Credentials {
@@ -104,12 +105,14 @@ fn an_edited_server_password_waits_until_the_servers_accept_it() {
                 changes(cluster)
             })?;
 
-            restart_with(cluster.node_mut(0)?, &format!("sentinel auth-pass {GROUP} new"))?;
-            wait_for("the edit is withheld", TIMEOUT, || {
-                ensure!(cluster.node(0)?.logged("rejects the file's edited") == 1);
-                Ok(())
-            })?;
-            cluster.wait_ready()?;
+            for index in [0, 2] {
+                restart_with(
+                    cluster.node_mut(index)?,
+                    &format!("sentinel auth-pass {GROUP} new"),
+                )?;
+                await_lines(cluster.node(index)?, WAITS, 1)?;
+                cluster.wait_ready()?;
+            }
             ensure!(changes(cluster)? == before, "the edit was applied");
 
             send_to_all(&cluster.servers, &["ACL", "SETUSER", "default", ">new"])?;
@@ -156,7 +159,12 @@ fn withhold_edits(world: &mut Deployment, count: usize, more: &str) -> Result<()
     node.stop()?;
     node.write(&file("new"))?;
     node.start()?;
-    await_lines(node, "rejects the file's edited", count)?;
+    await_lines(node, WAITS, count)?;
+    // The waiting edit survives a restart, also if the file is rewritten.
+    node.expect_ok(&["SENTINEL", "FLUSHCONFIG"])?;
+    node.stop()?;
+    node.start()?;
+    await_lines(node, WAITS, 2 * count)?;
     ensure!(
         node.logged(" auth-pass ***") == 0,
         "a rejected password was applied"
@@ -188,10 +196,9 @@ fn edited_passwords_of_many_masters_wait_although_connections_are_scarce() {
 }
 
 #[test]
-fn a_rewritten_file_does_not_drop_a_waiting_edit_silently() {
+fn a_rewritten_file_keeps_a_waiting_edit() {
     run_case("a_rewritten_file_and_a_waiting_edit", &|world| {
         withhold_edits(world, 1, "sentinel rewrite-config yes\n")?;
-        await_lines(&world.nodes[0], "the edit is forgotten", 1)?;
         wait_for("the accepted password is written", TIMEOUT, || {
             ensure!(world.nodes[0].text()?.contains("auth-pass m0 new"));
             Ok(())
@@ -204,7 +211,6 @@ fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
     run_case("an_edit_that_had_to_wait", &|world| {
         withhold_edits(world, 1, "")?;
         let node = &mut world.nodes[0];
-        await_lines(node, "the edit is forgotten", 0)?;
         node.expect_ok(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
         node.stop()?;
         restart_with(node, "sentinel parallel-syncs m0 7")?;

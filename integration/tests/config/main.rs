@@ -6,6 +6,7 @@
 )]
 
 mod credentials;
+mod edits;
 mod errors;
 mod every_directive;
 mod hostnames;

@@ -86,7 +86,7 @@ fn a_manually_promoted_replica_with_writes_is_protected() {
                 ensure!(keys(cluster, promoted)? == 2 * KEYS);
                 Ok(())
             })?;
-            // The operator discards the writes. Unless paused, the sentinels would fence the server again before it has synced.
+            // The operator discards the writes. Unless paused, the sentinels would park the server again before it has synced.
             ensure!(cluster.node(0)?.command(&["SENTINEL", "PAUSE", GROUP])?.is_ok());
             let server = cluster.server_at(promoted)?;
             server.command(&["REPLICAOF", "127.0.0.1", &master.to_string()])?;

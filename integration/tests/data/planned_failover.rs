@@ -1,4 +1,4 @@
-//! Tests plain and coordinated `SENTINEL FAILOVER` while a client writes every 2 ms, with servers that lack commands and
+//! Tests `SENTINEL FAILOVER` while a client writes every 2 ms, with servers that lack commands and
 //! processes that fail midway. No acknowledged write may be lost, and no write may be paused for more than 5 s.
 
 use std::io::Write as _;
@@ -36,7 +36,7 @@ struct Case {
     switches: bool,
 }
 
-fn cases(coordinated: bool) -> [Case; 6] {
+fn cases() -> [Case; 6] {
     let case = |name, lines, fault, switches| Case {
         name,
         lines,
@@ -45,19 +45,14 @@ fn cases(coordinated: bool) -> [Case; 6] {
     };
     [
         case("no CONFIG", "rename-command CONFIG \"\"\n", Fault::None, true),
-        case(
-            "no CLIENT",
-            "rename-command CLIENT \"\"\n",
-            Fault::None,
-            !coordinated,
-        ),
+        case("no CLIENT", "rename-command CLIENT \"\"\n", Fault::None, true),
         case(
             "no ROLE",
             "user watch on >secret allchannels +@all -role\n",
             Fault::None,
             true,
         ),
-        case("target refuses", "", Fault::TargetRefuses, !coordinated),
+        case("target refuses", "", Fault::TargetRefuses, true),
         case("target stops", "", Fault::TargetStops, false),
         case("executor dies", "", Fault::FailoverLeaderDies, false),
     ]
@@ -104,21 +99,12 @@ fn wait_paused(cluster: &Cluster, master: u16) -> Result<()> {
             .context("no blocked_clients")?
             .clone();
         let role = cluster.server_at(master)?.role()?;
-        // During a coordinated failover, the writer may be waiting for a sentinel's reply instead of blocking on the master.
-        let state = cluster
-            .server_at(master)?
-            .info("replication")?
-            .remove("master_failover_state");
-        let is_handing_over = state.as_deref() == Some("waiting-for-sync");
-        ensure!(
-            blocked != "0" || is_handing_over || role != "master",
-            "nobody waits"
-        );
+        ensure!(blocked != "0" || role != "master", "nobody waits");
         Ok(())
     })
 }
 
-fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) -> Result<()> {
+fn round(cluster: &mut Cluster, case: &Case, round: usize) -> Result<()> {
     cluster.wait_ready()?;
     let old = cluster.master_port()?;
     let target = *cluster.ports_except(old).first().context("no replica")?;
@@ -137,10 +123,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
     if stalls {
         set_paused(cluster, target, true)?;
     }
-    let mut words = vec!["SENTINEL", "FAILOVER", GROUP];
-    if coordinated {
-        words.push("COORDINATED");
-    }
+    let words = ["SENTINEL", "FAILOVER", GROUP];
     wait_for("the failover is accepted", TIMEOUT, || {
         let reply = cluster.node(asked)?.command(&words)?;
         ensure!(reply.is_ok(), "it was answered {reply}");
@@ -183,8 +166,7 @@ fn round(cluster: &mut Cluster, case: &Case, coordinated: bool, round: usize) ->
         Fault::None | Fault::TargetStops => {}
     }
     let written = finish(cluster, writer)?;
-    let kind = if coordinated { " coordinated" } else { "" };
-    let name = format!("{}{kind}, round {round}", case.name);
+    let name = format!("{}, round {round}", case.name);
     check_writes(cluster, &name, old, &written)
 }
 
@@ -252,28 +234,19 @@ fn deny_slaveof(cluster: &Cluster, port: u16, refuse: bool) -> Result<()> {
     Ok(())
 }
 
-fn run_all_cases(coordinated: bool) {
+#[test]
+fn a_planned_failover_loses_nothing_whatever_is_missing_or_dies() {
     let only = std::env::var("SENTINEL_TEST_ONLY").ok();
-    for case in cases(coordinated) {
+    for case in cases() {
         if only.as_ref().is_some_and(|only| only != case.name) {
             continue;
         }
         let mut cluster = start(&case).unwrap_or_else(|why| panic!("{}: {why:#}", case.name));
         for number in 0..runs(2, 20) {
-            if let Err(why) = round(&mut cluster, &case, coordinated, number) {
+            if let Err(why) = round(&mut cluster, &case, number) {
                 eprintln!("{}", cluster.tails(60));
                 panic!("{}, round {number}: {why:#}", case.name);
             }
         }
     }
-}
-
-#[test]
-fn a_plain_failover_loses_nothing_whatever_is_missing_or_dies() {
-    run_all_cases(false);
-}
-
-#[test]
-fn a_coordinated_failover_loses_nothing_whatever_is_missing_or_dies() {
-    run_all_cases(true);
 }

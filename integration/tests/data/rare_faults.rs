@@ -399,17 +399,17 @@ fn a_master_that_was_not_waited_for_keeps_what_it_has() {
     );
 }
 
-/// Lets the master hand over to its replica while only the failover leader runs. Returns the other sentinels.
+/// Swaps the roles with Redis's own `FAILOVER` command while only one sentinel runs. Returns the other sentinels.
 fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16) -> Result<Vec<usize>> {
     let mut events = cluster.events()?;
     // Make the replica lag, so that the master waits for it.
     exec(cluster, replica, &["CLIENT", "PAUSE", "20000", "WRITE"])?;
     exec(cluster, master, &["SET", "last", "1"])?;
-    let reply = cluster
-        .node(0)?
-        .client()?
-        .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?;
-    ensure!(reply.error().is_none(), "{reply}");
+    exec(
+        cluster,
+        master,
+        &["FAILOVER", "TO", "127.0.0.1", &replica.to_string()],
+    )?;
     wait_for("the master hands over", TIMEOUT, || {
         let info = cluster.server_at(master)?.info("replication")?;
         ensure!(info["master_failover_state"] == "waiting-for-sync", "not yet");
@@ -420,7 +420,7 @@ fn hand_over_without_a_majority(cluster: &mut Cluster, master: u16, replica: u16
         cluster.node_mut(*node)?.process()?.kill9()?;
     }
     exec(cluster, replica, &["CLIENT", "UNPAUSE"])?;
-    events.wait("the executor has seen the master turn", TIMEOUT, |event| {
+    events.wait("the sentinel has seen the master turn", TIMEOUT, |event| {
         event.name == "-role-change" && event.payload.starts_with("master ") && event.node == 0
     })?;
     // The master demotes itself first, and then connects to the replica to promote it.

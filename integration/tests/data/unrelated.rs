@@ -121,15 +121,13 @@ fn an_unrelated_server_is_not_asked_to_hand_over() {
                 ensure!(lines.iter().any(|line| line.contains("+foreign-instance master")));
                 Ok(())
             })?;
-            let reply = wait_for("the sentinels have a majority", TIMEOUT, || {
-                let reply = cluster
+            wait_for("the failover is accepted", TIMEOUT, || {
+                cluster
                     .node(0)?
-                    .command(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])?
-                    .to_string();
-                ensure!(!reply.contains("NOQUORUM"), "{reply}");
-                Ok(reply)
+                    .expect_ok(&["SENTINEL", "FAILOVER", GROUP, "COORDINATED"])
             })?;
-            ensure!(reply.contains("unrelated"), "{reply}");
+            let new = cluster.wait_new_master(old, TIMEOUT)?;
+            ensure!(new == replicas[0], "{new} has the unrelated server's data");
             unrelated.is_untouched(UNRELATED_KEYS)
         },
     );

@@ -8,12 +8,8 @@ use crate::group::with_sync;
 use crate::{contains, wait};
 
 #[test]
-fn switchovers_work_unless_coordinated() {
+fn every_kind_of_switchover_works() {
     with_sync(|group, [master, first, second]| {
-        contains(
-            group.sentinel_cmd("FAILOVER", "COORDINATED")?,
-            "not possible under durability sync",
-        )?;
         group.expect_cli(
             &format!("failover {GROUP} --to {}", group.relays[first].address()),
             0,
@@ -24,7 +20,9 @@ fn switchovers_work_unless_coordinated() {
             group.recover()?;
             group.switch_to(next)?;
         }
-        Ok(())
+        group.recover()?;
+        contains(group.sentinel_cmd("FAILOVER", "COORDINATED")?, "OK")?;
+        group.await_failover(master).map(drop)
     });
 }
 

@@ -296,17 +296,7 @@ fn close_on_switch_closes_idle_connections() {
 #[test]
 #[ignore = "needs tools/build-releases; make upgrade-test runs it"]
 fn mixed_versions_of_proxy_and_sentinels_work_together() {
-    work_together("b786344", false, "master");
-    work_together("957bfe04", true, "master");
-    work_together("80dbce7d", true, "slave");
-}
-
-/// Pairs the proxy of `release` with current sentinels, and the reverse. `has_holds`: that release knows `SENTINEL HOLD`.
-/// `reader_role` is where the replica port leads: to the master, if the sentinels cannot name usable replicas.
-fn work_together(release: &str, has_holds: bool, reader_role: &str) {
-    let earlier = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../target/releases")
-        .join(release);
+    let earlier = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/releases/ffc65577");
     for (durability, is_proxy_older) in [("async", true), ("async", false), ("sync", true), ("sync", false)] {
         with_servers(|group| {
             let mut program = earlier.clone();
@@ -315,20 +305,17 @@ fn work_together(release: &str, has_holds: bool, reader_role: &str) {
             }
             group.start_sentinels(durability)?;
             let replica_port = group.world.port()?;
-            let options = if is_proxy_older {
-                String::new()
-            } else {
-                format!("--replica-listen {replica_port}")
-            };
-            let proxy = Proxy::start_program(&program, &group.sentinels, &options)?;
-            if !is_proxy_older {
-                wait("the replica port serves", || {
-                    contains(
-                        Client::connect(replica_port, TIMEOUT)?.command(&["ROLE"])?,
-                        reader_role,
-                    )
-                })?;
-            }
+            let proxy = Proxy::start_program(
+                &program,
+                &group.sentinels,
+                &format!("--replica-listen {replica_port}"),
+            )?;
+            wait("the replica port serves", || {
+                contains(
+                    Client::connect(replica_port, TIMEOUT)?.command(&["ROLE"])?,
+                    "slave",
+                )
+            })?;
             let port = proxy.port();
             let writer = Writer::through(
                 move || Client::connect(port, TIMEOUT),
@@ -347,12 +334,7 @@ fn work_together(release: &str, has_holds: bool, reader_role: &str) {
                     .lost(&mut group.world.servers[master].client()?)?
                     .is_empty()
             );
-            ensure!(
-                proxy.log().matches("refuses SENTINEL HOLD").count()
-                    == usize::from(!is_proxy_older && !has_holds),
-                "{}",
-                proxy.log()
-            );
+            ensure!(!proxy.log().contains("refuses SENTINEL"), "{}", proxy.log());
             Ok(())
         });
     }

@@ -17,6 +17,7 @@ fn the_directory_of_each_release_is_exported() {
         ("b786344", 17003),
         ("957bfe04", 17003),
         ("80dbce7d", 17003),
+        ("ffc65577", 17003),
     ] {
         let folder = tempfile::tempdir().unwrap();
         let copy = folder.path().join("raft-26379");

@@ -64,7 +64,6 @@ fn fails_over_and_names_its_limits(program: &Path, args: &[&str], name: &str) ->
     with_servers(program, args, |cluster| {
         let report = cli(cluster, 0, &["check"], "")?.text;
         ensure!(report.contains(&format!("it runs {name}")), "{report}");
-        refuses(cluster, &["FAILOVER", GROUP, "COORDINATED"])?;
         refuses(cluster, &["SET", GROUP, "durability", "sync"])?;
 
         let (first, writer) = (

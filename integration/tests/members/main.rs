@@ -8,7 +8,6 @@
 
 mod attacker;
 mod attacks;
-mod earlier_build;
 mod files;
 mod forming;
 mod headless;
@@ -17,6 +16,7 @@ mod histories;
 mod inputs;
 mod newcomer;
 mod redis_sentinel;
+mod stored;
 mod unjoined;
 
 mod tutorial;

@@ -554,14 +554,14 @@ mod needs_root {
     }
 
     #[test]
-    fn fenced_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> Result<()> {
+    fn parked_replicas_are_attached_although_the_raft_leader_reaches_no_server() -> Result<()> {
         running(APART, |case| {
             wait("sync is enabled", || {
                 case.sentinel_command(0, &format!("SET {GROUP} durability sync"))
             })?;
             case.await_sync()?;
             case.cut_raft_leader_from(&[0, 1, 2])?;
-            // A planned failover leaves the replicas fenced like this if its leader is cut off halfway.
+            // A planned failover leaves the replicas parked like this if its leader is cut off halfway.
             for replica in &case.site.deployment.servers[1..] {
                 replica.expect_ok(&["REPLICAOF", "127.0.0.1", "0"])?;
             }

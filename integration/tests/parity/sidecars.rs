@@ -68,7 +68,7 @@ fn an_automatic_recovery_keeps_the_settings_and_is_reported() -> Result<()> {
     })
 }
 
-/// Checks that a lost majority needs `sentinel-node recover`. In the status, `gid` is the cluster ID and `lone` means not joined.
+/// Checks that a lost majority needs `sentinelctl recover`. In the status, `gid` is the cluster ID and `lone` means not joined.
 fn needs_recover(d: &mut Topology) -> Result<()> {
     let old = d.raft_status(0)?["gid"].clone();
     lose_two_directories(d)?;
@@ -361,7 +361,7 @@ fn two_sites_are_warned_without_a_token_and_recover_with_one() -> Result<()> {
     d.await_stable();
     d.sentinel_command(0, "SET", &["quorum", "1"])?;
     let check = d.cli(1, &["check"], 2)?;
-    ensure!(check.contains("sentinel-node token admin NAME"), "{check}");
+    ensure!(check.contains("sentinelctl token admin NAME"), "{check}");
     d.has_token = true;
     d.stop_sentinel(1)?;
     d.start_sentinel(1)?;

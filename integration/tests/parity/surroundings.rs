@@ -97,7 +97,7 @@ fn grace_precedes(d: &mut Topology, kind: &[&str], statistic: &str) -> Result<()
 fn every_planned_failover_lets_short_requests_finish() -> Result<()> {
     deployed(setup("none")?, |d| {
         grace_precedes(d, &[], "cmdstat_client|pause")?;
-        grace_precedes(d, &["COORDINATED"], "cmdstat_failover")?;
+        grace_precedes(d, &["COORDINATED"], "cmdstat_client|pause")?;
         enable_sync(d)?;
         grace_precedes(d, &[], "cmdstat_client|pause")
     })
@@ -133,7 +133,7 @@ fn query_waits_after(d: &mut Topology, kind: &[&str], statistic: &str) -> Result
 #[test]
 fn an_address_query_waits_while_the_master_hands_over() -> Result<()> {
     deployed(setup("none")?, |d| {
-        query_waits_after(d, &["COORDINATED"], "cmdstat_failover")
+        query_waits_after(d, &["COORDINATED"], "cmdstat_client|pause")
     })
 }
 
@@ -144,28 +144,26 @@ fn address_queries_are_answered_while_a_failover_waits_for_stalled_replicas() ->
         ..setup("tls")?
     };
     deployed(defaults, |d| {
-        [&[][..], &["COORDINATED"]].into_iter().try_for_each(|kind| {
-            loses_nothing(d, |d| {
-                let [old, replicas @ ..] = d.roles()?;
-                replicas
-                    .iter()
-                    .try_for_each(|server| d.process(*server)?.freeze())?;
-                // With a fresh report, a replica would be chosen at once, and writes would be paused.
-                holds_for("the master stays", Duration::from_secs(1), || {
-                    ensure!(d.master()? == old);
-                    Ok(())
-                })?;
-                d.sentinel_command(0, "FAILOVER", kind)?;
-                // If each query waited to its limit, the failover would give up before the replicas continue.
-                for sentinel in ALL.into_iter().cycle().take(5) {
-                    ensure!(d.network.master_at(sentinel)? == old);
-                }
-                replicas
-                    .iter()
-                    .try_for_each(|server| d.process(*server)?.thaw())?;
-                ensure!(d.await_failover(old), "FAILOVER {kind:?} gave up");
+        loses_nothing(d, |d| {
+            let [old, replicas @ ..] = d.roles()?;
+            replicas
+                .iter()
+                .try_for_each(|server| d.process(*server)?.freeze())?;
+            // With a fresh report, a replica would be chosen at once, and writes would be paused.
+            holds_for("the master stays", Duration::from_secs(1), || {
+                ensure!(d.master()? == old);
                 Ok(())
-            })
+            })?;
+            d.sentinel_command(0, "FAILOVER", &[])?;
+            // If each query waited to its limit, the failover would give up before the replicas continue.
+            for sentinel in ALL.into_iter().cycle().take(5) {
+                ensure!(d.network.master_at(sentinel)? == old);
+            }
+            replicas
+                .iter()
+                .try_for_each(|server| d.process(*server)?.thaw())?;
+            ensure!(d.await_failover(old), "the failover gave up");
+            Ok(())
         })
     })
 }

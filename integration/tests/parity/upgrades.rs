@@ -1,16 +1,19 @@
-//! Tests upgrades from earlier releases, which are identified by commit. `make upgrade-test` builds them.
+//! Tests upgrades of running clusters. `make upgrade-test` builds the releases that they start from.
 
 use std::io::{Read, Write};
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::harness::sentinel::Program;
+use integration::harness::sentinel::{GROUP, Program};
 use integration::parity::operations::sentinel_failover;
 use integration::parity::topology::{ALL, Topology};
+use sentinel_proto::peer::UPGRADE_REMEDY;
 
 use crate::conditions::{await_sync, enable_sync};
 use crate::upkeep::{await_parallel_syncs, fail_over, with_servers};
+
+/// Release 0.6.0.
+const PREVIOUS: &str = "ffc65577";
 
 fn release(commit: &str) -> Program {
     Program::Ours(Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/releases/{commit}")))
@@ -32,26 +35,6 @@ fn status_by_name(d: &Topology, port: u16, path: &str) -> Result<String> {
     let mut reply = String::new();
     stream.read_to_string(&mut reply)?;
     Ok(reply.split(' ').nth(1).context("no status")?.to_owned())
-}
-
-#[test]
-#[ignore = "make upgrade-test"]
-fn c481cb4_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
-    with_servers(|d| {
-        let (old, new) = (release("c481cb4"), d.program.clone());
-        d.program = old.clone();
-        d.start_sentinels()?;
-        for (stage, (sentinel, program)) in (2..).zip([(0, &new), (1, &new), (1, &old), (1, &new), (2, &new)])
-        {
-            d.await_voters()?;
-            restart_as(d, sentinel, program)?;
-            fail_over(d)?;
-            d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
-            await_parallel_syncs(d, &format!("{stage}"))?;
-        }
-        ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
-        d.await_voters()
-    })
 }
 
 /// Restarts Raft leaders, each of which hands over first, until `wanted` leads.
@@ -81,26 +64,9 @@ fn make_leader(d: &mut Topology, wanted: usize, programs: &[&Program; 3]) -> Res
     anyhow::bail!("sentinel {wanted} does not become the Raft leader")
 }
 
-/// An option that an older member could not read is refused until the upgrade is complete.
-fn expect_safeguard(d: &Topology, is_sync: bool, is_upgraded: bool) -> Result<()> {
-    let option = if is_sync {
-        "trust-aof"
-    } else {
-        "fence-isolated-master"
-    };
-    d.wait("the option is accepted or refused", || {
-        let reply = d.network.ask(0, "SET", &[option, "yes"])?;
-        let is_refused = reply
-            .error()
-            .is_some_and(|text| text.contains("finish the upgrade first"));
-        ensure!(if is_upgraded { reply.is_ok() } else { is_refused }, "{reply}");
-        Ok(())
-    })
-}
-
-fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
+fn upgrade_one_at_a_time(is_sync: bool) -> Result<()> {
     with_servers(|d| {
-        let (old, new) = (release(commit), d.program.clone());
+        let (old, new) = (release(PREVIOUS), d.program.clone());
         d.program = old.clone();
         d.start_sentinels()?;
         d.await_voters()?;
@@ -134,12 +100,7 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
             d.await_stable();
             d.sentinel_command(sentinel, "SET", &["parallel-syncs", &format!("{stage}")])?;
             await_parallel_syncs(d, &format!("{stage}"))?;
-            expect_safeguard(d, is_sync, !programs.contains(&&old))?;
-            let log = |server| std::fs::read_to_string(d.file("redis", server, "log")).unwrap_or_default();
-            // Servers must be parked (made replicas of an unreachable address) on port 0 only once no sentinel runs b786344.
-            let parks_on_port_0 = ALL.map(log).concat().contains("MASTER 127.0.0.1:0");
-            let has_b786344 = commit == "b786344" && programs.contains(&&old);
-            ensure!(!d.is_stuck && parks_on_port_0 != has_b786344, "stage {stage}");
+            ensure!(!d.is_stuck, "stage {stage}");
         }
         let lost = d.client.finish()?.lost(&mut d.connect(d.master()?)?)?.len();
         ensure!(
@@ -152,90 +113,154 @@ fn upgrade_one_at_a_time(commit: &str, is_sync: bool) -> Result<()> {
 
 #[test]
 #[ignore = "make upgrade-test"]
-fn b786344_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
-    upgrade_one_at_a_time("b786344", false)
+fn the_previous_release_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
+    upgrade_one_at_a_time(false)
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
-fn a_data_directory_of_b786344_keeps_its_file_unwritten() -> Result<()> {
-    let mut d = Topology::start(crate::conditions::setup("none")?, &release("b786344"))?;
-    let (file, myid) = (
-        d.file("sentinel", 0, "conf"),
-        d.network.sentinel(0)?.command(&["SENTINEL", "MYID"])?.text()?,
+fn the_previous_release_is_upgraded_under_durability_sync() -> Result<()> {
+    upgrade_one_at_a_time(true)
+}
+
+/// What happens to a `COORDINATED` failover of the previous release, once its master waits for the replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Interruption {
+    None,
+    LeaderDies,
+    /// The leader dies, and the replica does not catch up in time.
+    ReplicaStalls,
+    /// The servers swap their roles while no sentinel runs.
+    Swapped,
+    /// After that, the new master restarts as a replica without the latest writes.
+    SwappedAndRestarted,
+}
+
+fn reports(d: &Topology, server: usize, text: &str) -> Result<()> {
+    d.wait(text, || {
+        ensure!(
+            d.connect(server)?
+                .observe(&["INFO", "replication"])?
+                .text()?
+                .contains(text)
+        );
+        Ok(())
+    })
+}
+
+fn is_closed(d: &Topology) -> Result<()> {
+    ensure!(
+        d.cli(0, &["history", GROUP], 0)?
+            .contains("the master handed over")
     );
-    let text = format!("{}sentinel myid {myid}\n", std::fs::read_to_string(&file)?);
-    std::fs::write(&file, &text)?;
-    restart_as(&mut d, 0, &Program::from_environment()?)?;
-    d.await_voters()?;
-    d.network.sentinel(0)?.command(&["SENTINEL", "FLUSHCONFIG"])?;
-    ensure!(std::fs::read_to_string(&file)? == text);
     Ok(())
 }
 
-#[test]
-#[ignore = "make upgrade-test"]
-fn b786344_is_upgraded_under_durability_sync() -> Result<()> {
-    upgrade_one_at_a_time("b786344", true)
+fn interrupt_coordinated_failover(d: &mut Topology, interruption: Interruption) -> Result<()> {
+    let new = std::mem::replace(&mut d.program, release(PREVIOUS));
+    d.start_sentinels()?;
+    for sentinel in [0, 1] {
+        d.await_voters()?;
+        restart_as(d, sentinel, &new)?;
+    }
+    d.await_voters()?;
+    d.await_stable();
+    let [master, target, other] = d.roles()?;
+    d.exec(target, &["CONFIG", "SET", "replica-priority", "1"])?;
+    d.exec(target, &["CLIENT", "PAUSE", "60000", "WRITE"])?;
+    d.exec(other, &["CLIENT", "PAUSE", "60000", "WRITE"])?;
+    d.exec(master, &["SET", "latest", "write"])?;
+    d.sentinel_command(2, "FAILOVER", &["COORDINATED"])?;
+    reports(d, master, "waiting-for-sync")?;
+    let killed: &[usize] = match interruption {
+        Interruption::None => &[],
+        Interruption::LeaderDies | Interruption::ReplicaStalls => &[2],
+        Interruption::Swapped | Interruption::SwappedAndRestarted => &ALL,
+    };
+    d.kill_sentinels(killed);
+    if matches!(
+        interruption,
+        Interruption::LeaderDies | Interruption::ReplicaStalls
+    ) {
+        reports(d, master, "no-failover")?;
+    }
+    if interruption == Interruption::ReplicaStalls {
+        d.wait("the plan is closed", || is_closed(d))?;
+        ensure!(d.master()? == master);
+    }
+    d.exec(other, &["CLIENT", "UNPAUSE"])?;
+    d.exec(target, &["CLIENT", "UNPAUSE"])?;
+    if killed == ALL {
+        reports(d, target, "role:master")?;
+    }
+    if interruption == Interruption::SwappedAndRestarted {
+        d.kill(target)?;
+        d.wipe(target)?;
+        d.start_from_template(target, Some(master))?;
+    }
+    killed
+        .iter()
+        .try_for_each(|sentinel| d.start_sentinel(*sentinel))?;
+    d.wait("the plan is closed", || is_closed(d))?;
+    d.await_stable();
+    ensure!(!d.is_stuck && d.writable_masters() == 1, "{}", d.logs());
+    let mut serving = d.connect(d.master()?)?;
+    ensure!(serving.command(&["GET", "latest"])?.text()? == "write");
+    let lost = d.client.finish()?.lost(&mut serving)?.len();
+    ensure!(lost == 0, "{lost} writes are lost");
+    d.start_client();
+    fail_over(d)
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
-fn release_957bfe04_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
-    upgrade_one_at_a_time("957bfe04", false)
+fn an_open_coordinated_failover_of_the_previous_release_ends_without_a_loss() -> Result<()> {
+    use Interruption::{LeaderDies, ReplicaStalls, Swapped, SwappedAndRestarted};
+    [
+        Interruption::None,
+        LeaderDies,
+        ReplicaStalls,
+        Swapped,
+        SwappedAndRestarted,
+    ]
+    .into_iter()
+    .try_for_each(|interruption| {
+        with_servers(|d| interrupt_coordinated_failover(d, interruption))
+            .with_context(|| format!("{interruption:?}"))
+    })
 }
 
 #[test]
 #[ignore = "make upgrade-test"]
-fn release_957bfe04_is_upgraded_under_durability_sync() -> Result<()> {
-    upgrade_one_at_a_time("957bfe04", true)
-}
-
-#[test]
-#[ignore = "make upgrade-test"]
-fn release_80dbce7d_is_upgraded_one_at_a_time_with_a_rollback() -> Result<()> {
-    upgrade_one_at_a_time("80dbce7d", false)
-}
-
-#[test]
-#[ignore = "make upgrade-test"]
-fn release_80dbce7d_is_upgraded_under_durability_sync() -> Result<()> {
-    upgrade_one_at_a_time("80dbce7d", true)
-}
-
-#[test]
-#[ignore = "make upgrade-test"]
-fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
+fn an_older_release_is_refused_and_then_upgraded_all_at_once() -> Result<()> {
     with_servers(|d| {
-        let (old, new) = (release("1247ca4"), d.program.clone());
-        d.program = old.clone();
+        let commit = std::env::var("SENTINEL_TEST_OLDER").unwrap_or("80dbce7d".to_owned());
+        let new = std::mem::replace(&mut d.program, release(&commit));
+        let port = d.network.sentinel_port.number();
         d.extra_config = ALL
-            .map(|peer| {
-                format!(
-                    "sentinel peer {} {}\n",
-                    d.network.sentinel_ip(peer),
-                    d.network.sentinel_port.number()
-                )
-            })
+            .map(|peer| format!("sentinel peer {} {port}\n", d.network.sentinel_ip(peer)))
             .concat();
         d.start_sentinels()?;
         fail_over(d)?;
-        restart_as(d, 0, &new)?;
-        ensure!(
-            !d.deployment.nodes[0]
-                .process()?
-                .wait_exit(Duration::from_secs(30))?
-                .success()
-        );
-        ensure!(
-            std::fs::read_to_string(d.file("sentinel", 0, "log"))?
-                .contains("stop every sentinel, then start the new version")
-        );
-        d.program = old;
-        d.start_sentinel(0)?;
-        d.await_stable();
         d.sentinel_command(1, "SET", &["parallel-syncs", "7"])?;
         await_parallel_syncs(d, "7")?;
+        // Release 0.1.0 speaks another protocol, and its directory is converted at once.
+        if commit != "1247ca4" {
+            restart_as(d, 0, &new)?;
+            d.wait("the remedy is shown", || {
+                ensure!(
+                    d.cli(0, &["members"], 2)?.contains(UPGRADE_REMEDY)
+                        && d.deployment.nodes[0].logged(UPGRADE_REMEDY) > 0
+                );
+                Ok(())
+            })?;
+            // The other two still work, and this one can go back.
+            d.sentinel_command(1, "SET", &["parallel-syncs", "8"])?;
+            restart_as(d, 0, &release(&commit))?;
+            await_parallel_syncs(d, "8")?;
+            fail_over(d)?;
+            d.sentinel_command(0, "SET", &["parallel-syncs", "7"])?;
+        }
         let master = d.master()?;
         ALL.into_iter()
             .try_for_each(|sentinel| d.stop_sentinel(sentinel))?;
@@ -244,17 +269,14 @@ fn release_1247ca4_is_upgraded_all_at_once() -> Result<()> {
             .try_for_each(|sentinel| d.start_sentinel(sentinel))?;
         d.await_voters()?;
         ensure!(d.master()? == master);
-        let port = d.network.admin_port.number();
-        ensure!(
-            status_by_name(d, port, "/metrics")? == "200" && status_by_name(d, port, "/v1/status")? == "403"
-        );
+        ensure!(status_by_name(d, d.network.admin_port.number(), "/metrics")? == "403");
         fail_over(d)?;
         await_parallel_syncs(d, "7")
     })
 }
 
 #[test]
-fn the_first_default_admin_port_answers_and_metrics_can_be_opened() -> Result<()> {
+fn metrics_can_be_opened_on_the_only_admin_port() -> Result<()> {
     with_servers(|d| {
         // No other test connects from this IP, so the port is free there.
         d.network.sentinels[0].store(250, std::sync::atomic::Ordering::SeqCst);
@@ -270,10 +292,12 @@ fn the_first_default_admin_port_answers_and_metrics_can_be_opened() -> Result<()
         d.spawn("sentinel", 0, &d.program.path()?, &[])?;
         d.wait("it answers", || {
             ensure!(
-                status_by_name(d, port + 20_000, "/metrics")? == "200"
-                    && status_by_name(d, port + 20_000, "/v1/status")? == "403"
+                status_by_name(d, port + 1_000, "/metrics")? == "200"
+                    && status_by_name(d, port + 1_000, "/v1/status")? == "403"
             );
             Ok(())
-        })
+        })?;
+        ensure!(status_by_name(d, port + 20_000, "/metrics").is_err());
+        Ok(())
     })
 }

@@ -212,7 +212,7 @@ fn damaged_sentinels_wait_for_a_manual_bootstrap() -> Result<()> {
         let waits = || {
             ensure!(
                 d.cli(0, &["members"], 2)?
-                    .contains("run 'sentinel-node found' here")
+                    .contains("run 'sentinelctl found' here")
             );
             Ok(())
         };
@@ -220,7 +220,7 @@ fn damaged_sentinels_wait_for_a_manual_bootstrap() -> Result<()> {
         integration::harness::wait::holds_for("nobody founds", std::time::Duration::from_secs(4), waits)?;
         ensure!(
             d.cli(0, &["recover", "--yes"], 1)?
-                .contains("'sentinel-node found'")
+                .contains("'sentinelctl found'")
         );
         d.cli(0, &["found"], 0)?;
         fail_over(d)
@@ -243,13 +243,13 @@ fn await_remedy(d: &Topology, remedy: &str) -> Result<()> {
 fn all_commands_agree_and_their_remedies_work() -> Result<()> {
     survives(|d| {
         d.cli(0, &["pause", GROUP], 0)?;
-        await_remedy(d, &format!("sentinel-node resume {GROUP}"))?;
+        await_remedy(d, &format!("sentinelctl resume {GROUP}"))?;
         d.sentinel_command(0, "RESUME", &[])?;
         d.cli(0, &["auto", "off", GROUP], 0)?;
-        await_remedy(d, &format!("sentinel-node auto on {GROUP}"))?;
+        await_remedy(d, &format!("sentinelctl auto on {GROUP}"))?;
         d.sentinel_command(0, "SET", &["auto-failover", "yes"])?;
         ensure!(d.cli(0, &["set", GROUP, "quorum=9"], 0)?.contains("Warning"));
-        await_remedy(d, &format!("sentinel-node set {GROUP} quorum=N"))?;
+        await_remedy(d, &format!("sentinelctl set {GROUP} quorum=N"))?;
         d.sentinel_command(0, "SET", &["quorum", "2"])?;
         d.kill_sentinels(&[1, 2]);
         await_remedy(d, "start the missing sentinels")?;
@@ -266,7 +266,7 @@ fn all_commands_agree_and_their_remedies_work() -> Result<()> {
 fn recover(d: &mut Topology, master: usize, last_epoch: u64) -> Result<()> {
     d.exec(master, &["SET", "kept", "1"])?;
     d.start_fresh(3, 0)?;
-    await_remedy(d, "'sentinel-node recover'")?;
+    await_remedy(d, "'sentinelctl recover'")?;
     ensure!(d.cli(0, &["export"], 0)?.contains("parallel-syncs"));
     ensure!(
         d.cli(0, &["recover", "--dry-run"], 0)?
@@ -325,7 +325,7 @@ fn a_recovery_between_two_masters_pauses_until_the_operator_chooses() -> Result<
         d.wait("it would pause", || {
             ensure!(
                 d.cli(0, &["recover", "--dry-run"], 0)?
-                    .contains(&format!("'sentinel-node resume {GROUP}'"))
+                    .contains(&format!("'sentinelctl resume {GROUP}'"))
             );
             Ok(())
         })?;

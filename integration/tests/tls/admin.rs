@@ -11,7 +11,7 @@ use integration::harness::sentinel::Program;
 use crate::certs::Ca;
 use crate::world::World;
 
-/// The exit status and output of `sentinel-node members`.
+/// The exit status and output of `sentinelctl members`.
 fn members(node: &Daemon, more: &[&str]) -> Result<(i32, String)> {
     let Program::Ours(program) = Program::from_environment()? else {
         anyhow::bail!("only ours has a command line");

@@ -201,7 +201,6 @@ fn check_converted(old: &OldDir) {
     assert_eq!(*dir.myid(), myid(1));
     assert_eq!((dir.cluster_id(), dir.generation().number), (0, 1));
     assert_ne!(dir.raft_id(), NodeId(NODE));
-    assert!(!dir.is_first_start());
     assert_ne!(*dir.secret_key(), [0; 32]);
     assert!(
         !format!("{dir:?}").contains(&format!("{:?}", dir.secret_key())),

@@ -42,7 +42,7 @@ fn an_identity_is_made_once_and_kept() {
     let root = tempfile::tempdir().unwrap();
     let path = root.path().join("raft-1");
     let first = open(&path).unwrap();
-    assert!(first.is_first_start() && first.boot_count() == 1 && first.cluster_id() == 0);
+    assert!(first.boot_count() == 1 && first.cluster_id() == 0);
     let (node, myid) = (first.raft_id(), first.myid().clone());
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
     for file in contents(&path).keys() {
@@ -58,7 +58,6 @@ fn an_identity_is_made_once_and_kept() {
         (second.raft_id(), second.myid(), second.boot_count()),
         (node, &myid, 2)
     );
-    assert!(!second.is_first_start());
     let other = open(&root.path().join("raft-2")).unwrap();
     assert!(other.raft_id() != node && *other.myid() != myid);
 }
@@ -162,7 +161,7 @@ fn an_interrupted_first_start_is_repeated() {
     fs::create_dir(&path).unwrap();
     fs::write(path.join("LOCK"), b"").unwrap();
     fs::write(path.join("identity.tmp"), b"half").unwrap();
-    assert!(open(&path).unwrap().is_first_start());
+    assert_eq!(open(&path).unwrap().boot_count(), 1);
     assert!(!path.join("identity.tmp").exists());
 }
 

@@ -13,6 +13,8 @@
 //!
 //! `80dbce7d/` did the same as `b786344/`, with crash detection for `m`. Then the replica of `m` on port 17002 was promoted manually
 //! and written to, and the replica of `s` on port 17012 was drained.
+//!
+//! `ffc65577/` comes from `tools/store-release`: `m` failed over to port 17003 and has the write fence, and `s` has `trust-aof`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,6 +118,23 @@ async fn the_protection_drain_mark_and_ledger_of_80dbce7d_are_recovered() {
 }
 
 #[tokio::test]
+async fn the_file_records_fence_and_ledger_of_ffc65577_are_recovered() {
+    for state in states_of("ffc65577").await {
+        let (m, s) = (state.groups.get("m").unwrap(), state.groups.get("s").unwrap());
+        assert_eq!(
+            (state.members.len(), state.files.len(), state.log_version),
+            (3, 3, 13)
+        );
+        assert_eq!(
+            (m.address.port, m.options.parallel_syncs, m.history.len()),
+            (17003, 7, 1)
+        );
+        assert!(m.options.fences_master && s.options.trusts_aof);
+        assert_eq!(s.ledger.as_ref().unwrap().replicas.len(), 2);
+    }
+}
+
+#[tokio::test]
 async fn a_held_server_and_a_parked_master_of_c481cb4_are_recovered() {
     let folder = tempfile::tempdir().unwrap();
     let path = released("c481cb4", folder.path());
@@ -148,7 +167,6 @@ async fn the_master_and_options_of_1247ca4_are_recovered() {
         std::fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
     }
     let exported = raft_store::read_state(folder.path()).unwrap().unwrap();
-    assert!(!raft_store::was_converted(folder.path()));
     drop(
         DataDir::open_or_repair(
             folder.path(),
@@ -159,7 +177,6 @@ async fn the_master_and_options_of_1247ca4_are_recovered() {
         )
         .unwrap(),
     );
-    assert!(raft_store::was_converted(folder.path()));
     let opened = open(&Arc::default(), folder.path().into(), RaftSettings::default())
         .await
         .unwrap();

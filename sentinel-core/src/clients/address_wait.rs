@@ -6,7 +6,7 @@
 use sentinel_proto::types::{HostPort, WallTime};
 
 use crate::clients::stale_reads::ServerObservation;
-use crate::commit::{Group, Phase, PlanCause, State};
+use crate::commit::{Group, Phase, State};
 use crate::deadlines::{ANSWERING_MS, LONGEST_SILENCE_MS};
 use crate::model::instance::ReportedRole;
 use crate::time::MonoTime;
@@ -63,18 +63,11 @@ impl Query<'_> {
         group.map(|group| &**group)
     }
 
-    /// Whether the failover in progress is a coordinated one.
-    #[must_use]
-    pub fn is_coordinated(&self, state: &State) -> bool {
-        let plan = self.group(state).and_then(|group| group.plan.as_ref());
-        plan.is_some_and(|plan| plan.cause == PlanCause::Coordinated)
-    }
-
     /// Whether the answer still waits. `observed` is the master of [`Self::group`], and `answered_probe` gives
     /// [`ServerObservation::answered_probe`] for its replicas.
     ///
     /// The old master is returned only if the failover stalls, and a later probe shows that the master has kept its clients. The plan's
-    /// phase does not show that, because `durability sync` fences before it chooses, and this sentinel may apply the choice late.
+    /// phase does not show that, because `durability sync` parks before it chooses, and this sentinel may apply the choice late.
     #[must_use]
     pub fn waits(
         &self,
@@ -83,19 +76,28 @@ impl Query<'_> {
         answered_probe: impl Fn(&HostPort) -> Option<MonoTime>,
         now: MonoTime,
     ) -> bool {
-        // A coordinated failover closes the clients while the server is still a master. Only `INFO` shows that.
-        let is_coordinated = self.is_coordinated(state);
-        let serves = observed.is_some_and(|observed| {
-            observed.role == Some(ReportedRole::Master)
-                && (!is_coordinated || observed.no_hand_over_after > Some(self.asked_at))
-                && observed.answered_probe > Some(self.asked_at)
-        });
+        if !is_pending(state, self.master) {
+            return false;
+        }
+        if now.ms_since(self.asked_at) < MIN_WAIT_MS {
+            return true;
+        }
+        let Some(group) = self.group(state) else {
+            return false;
+        };
         let answers = |replica: &HostPort| {
             answered_probe(replica).is_some_and(|sent| now.ms_since(sent) < ANSWERING_MS)
         };
-        let is_leaving = |group| !serves || is_advancing(group, answers, self.wall);
-        is_pending(state, self.master)
-            && (now.ms_since(self.asked_at) < MIN_WAIT_MS || self.group(state).is_some_and(is_leaving))
+        match observed {
+            Some(master) if self.is_still_master(master) => is_advancing(group, answers, self.wall),
+            _ => true,
+        }
+    }
+
+    /// Whether the server has answered, as a master, a probe that was sent after this query.
+    fn is_still_master(&self, server: ServerObservation<'_>) -> bool {
+        server.role == Some(ReportedRole::Master)
+            && server.answered_probe.is_some_and(|sent| sent > self.asked_at)
     }
 }
 
@@ -105,7 +107,7 @@ mod tests {
     use sentinel_proto::types::{MasterName, NodeId};
 
     use super::*;
-    use crate::commit::{Command, apply};
+    use crate::commit::{Command, PlanCause, apply};
     use crate::fixture::{at, name, options, three_nodes};
 
     const ALL: Query<'_> = Query {
@@ -121,7 +123,6 @@ mod tests {
         role: Some(ReportedRole::Master),
         follows: None,
         is_linked: false,
-        no_hand_over_after: None,
         run_id: "",
     };
 
@@ -180,22 +181,6 @@ mod tests {
             ..ALL
         };
         assert!(!late.waits(&state, Some(SERVING), only(6380), LATER));
-    }
-
-    #[test]
-    fn a_coordinated_failover_also_needs_a_later_info() {
-        let state = failing_over(PlanCause::Coordinated);
-        for (no_hand_over_after, waits) in [(None, true), (Some(ALL.asked_at), true), (Some(SOON), false)] {
-            let observed = ServerObservation {
-                no_hand_over_after,
-                ..SERVING
-            };
-            assert_eq!(
-                ALL.waits(&state, Some(observed), |_| None, LATER),
-                waits,
-                "{observed:?}"
-            );
-        }
     }
 
     #[test]

@@ -84,8 +84,7 @@ pub struct Logins {
 
 /// Whether the edited credentials may lock the sentinels out of a server that they can use now. A server that could not be asked
 /// at all is assumed to be like the others, if one of those accepts the edit.
-#[must_use]
-pub fn locks_out(servers: &[Logins]) -> bool {
+fn locks_out(servers: &[Logins]) -> bool {
     servers
         .iter()
         .any(|server| match (server.committed, server.edited) {
@@ -95,7 +94,7 @@ pub fn locks_out(servers: &[Logins]) -> bool {
         })
 }
 
-/// Whether an edit that had to wait may be applied now. Stopping the server that rejected it is not enough.
+/// Whether an edited login may be applied now. Stopping the server that rejected it is not enough.
 #[must_use]
 pub fn is_accepted(servers: &[Logins]) -> bool {
     some_accept(servers) && !locks_out(servers)

@@ -112,7 +112,6 @@ impl Case {
                     }),
                     follows: follows.as_ref(),
                     is_linked: follows.is_some(),
-                    no_hand_over_after: None,
                     run_id,
                 })
         })

@@ -42,20 +42,18 @@ pub struct ServerObservation<'a> {
     pub follows: Option<&'a HostPort>,
     /// Its link to that master is up.
     pub is_linked: bool,
-    /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
-    pub no_hand_over_after: Option<MonoTime>,
     /// Its `run_id`.
     pub run_id: &'a str,
 }
 
 impl ServerObservation<'_> {
-    /// Whether the server at `address` is configured to replicate from another server. A parked (fenced) one is not.
+    /// Whether the server at `address` is configured to replicate from another server. A parked one is not.
     #[must_use]
     pub fn follows_another(&self, address: &HostPort) -> bool {
         self.role == Some(ReportedRole::Replica)
             && self
                 .follows
-                .is_some_and(|master| master != address && *master != HostPort::parking_address())
+                .is_some_and(|master| master != address && *master != sentinel_proto::types::PARKING_ADDRESS)
     }
 }
 

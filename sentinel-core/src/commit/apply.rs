@@ -17,6 +17,9 @@ use super::plan::{ClosedPlan, Phase, Plan, PlanCause, PlanOutcome, Step};
 use super::state::{Group, HISTORY_LENGTH, KnownReplica, State};
 use crate::model::history::Record;
 
+/// The first log version with automatic recovery. Stored entries of earlier versions must replay as they were applied.
+pub(super) const RECOVERY_SINCE: u32 = 10;
+
 /// Applies one committed command.
 ///
 /// Total and deterministic: a refused command answers [`Outcome::Rejected`] and changes nothing but
@@ -24,9 +27,7 @@ use crate::model::history::Record;
 pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<Change>) {
     state.last_applied = index;
     // Enabling `durability sync` is tracked until every voter has stored it: see `Recovery::unstored_sync`.
-    let may_enable_sync = command.enables_sync()
-        && state.log_version >= sentinel_proto::peer::RECOVERY_SINCE
-        && !state.has_sync();
+    let may_enable_sync = command.enables_sync() && state.log_version >= RECOVERY_SINCE && !state.has_sync();
     let applied = apply_command(state, index, command);
     if may_enable_sync && state.has_sync() {
         state.recovery.unstored_sync = Some(index);
@@ -46,12 +47,16 @@ pub fn apply(state: &mut State, index: u64, command: &Command) -> (Outcome, Vec<
 
 type Applied = Result<Vec<Change>, Rejection>;
 
-pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) -> Applied {
+fn check_admissible(state: &State, command: &Command) -> Result<(), Rejection> {
     if state.membership.dissolved.is_some() {
         return Err(Rejection::Dissolved);
     }
     limits::check(command)?;
-    limits::check_state_size(state, command)?;
+    limits::check_state_size(state, command)
+}
+
+pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) -> Applied {
+    check_admissible(state, command)?;
     match command {
         Command::SetMember { .. }
         | Command::Admit { .. }
@@ -113,7 +118,8 @@ pub(super) fn apply_command(state: &mut State, index: u64, command: &Command) ->
         Command::SetDowntime(command) => super::downtime::set_downtime(state, command),
         Command::Drain(master, drain) => super::draining::mark(state, master, drain).map(|()| Vec::new()),
         Command::RecordFile(entry) => super::files::record(state, entry),
-        Command::Unfenced(..) | Command::TrustAof { .. } => super::safeguards::apply(state, index, command),
+        Command::Unfenced(master, servers) => super::write_fence::unfenced(state, master, servers),
+        Command::TrustAof { .. } => super::trusted_aof::record(state, index, command),
         Command::Merge(step) => super::merge::apply_merge(state, index, step),
         Command::Attributed { by, command } => super::attributed::apply_attributed(state, index, by, command),
     }

@@ -118,7 +118,8 @@ fn set_options(
     }
     let group = group_mut(state, master)?;
     group.ledger.take_if(|_| !options.is_sync);
-    super::safeguards::follow_options(group, &options);
+    super::write_fence::follow_options(group, &options);
+    super::trusted_aof::follow_options(group, &options);
     group.options = options;
     Ok(changes
         .iter()
@@ -221,8 +222,11 @@ fn claim(
     Ok(changes)
 }
 
+/// A stored `Reset` entry of an earlier log version forgets the replicas.
+const RESET_KEEPS_SINCE: u32 = 12;
+
 fn reset(state: &mut State, masters: &[MasterName]) -> Vec<Change> {
-    let forgets_replicas = !state.reset_keeps_replicas();
+    let forgets_replicas = !state.supports(RESET_KEEPS_SINCE);
     let mut changes = Vec::new();
     for master in masters {
         // Skip a group with a failover in progress, because the chosen replica must stay known.

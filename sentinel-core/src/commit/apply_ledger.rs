@@ -2,7 +2,7 @@
 //!
 //! The proposer computes the new ledger by the rules in `model/durability.rs`. This module checks that the state has not changed since.
 //! A replica is enrolled when the ledger lists it, and released when it is taken off that list. The alarm names a server that was
-//! found running without having been enrolled or fenced.
+//! found running without having been enrolled or parked.
 
 use sentinel_proto::types::{HostPort, MasterName, WallTime};
 use serde::{Deserialize, Serialize};
@@ -71,6 +71,13 @@ fn stale() -> Rejection {
     Rejection::Stale("the master's sync replicas or its durability are different now".to_owned())
 }
 
+/// The ledger that `next` replaces, which must be the one from which it was computed.
+fn replaced<'a>(current: Option<&'a Ledger>, next: &Ledger) -> Result<&'a Ledger, Rejection> {
+    current
+        .filter(|current| current.version == next.version)
+        .ok_or_else(stale)
+}
+
 pub(super) fn apply_ledger(
     state: &mut State,
     index: u64,
@@ -79,17 +86,14 @@ pub(super) fn apply_ledger(
     strays: Option<&Strays>,
 ) -> Result<Vec<Change>, Rejection> {
     let group = group_mut(state, master)?;
-    let current = group.ledger.as_deref().cloned().ok_or_else(stale);
+    let current = group.ledger.as_deref().cloned();
+    let current = current.as_ref();
     // A choice ends the trust in the master's AOF. The ledger in an entry does not carry that bit.
-    let is_aof_trusted = current.as_ref().is_ok_and(|current| current.is_aof_trusted)
+    let is_aof_trusted = current.is_some_and(|current| current.is_aof_trusted)
         && !matches!(
             change,
             LedgerChange::Choose { .. } | LedgerChange::Conclude { .. }
         );
-    let check_version = |next: &Ledger| match &current {
-        Ok(current) if current.version == next.version => Ok(current),
-        _ => Err(stale()),
-    };
     let (mut next, changes) = match change {
         LedgerChange::Choose {
             ledger,
@@ -97,7 +101,7 @@ pub(super) fn apply_ledger(
             refused,
             at,
         } => {
-            check_version(ledger)?;
+            replaced(current, ledger)?;
             let changes = choose(group, ledger, *leader_generation, refused, *at)?;
             (ledger.clone(), changes)
         }
@@ -107,7 +111,7 @@ pub(super) fn apply_ledger(
             conclusion,
             at,
         } => {
-            let chosen = check_version(ledger)?.chosen.as_ref();
+            let chosen = replaced(current, ledger)?.chosen.as_ref();
             let (failover_epoch, _) = *chosen.ok_or(Rejection::WrongPhase)?;
             let conclude = Command::Conclude(Conclude {
                 master: master.clone(),
@@ -120,7 +124,10 @@ pub(super) fn apply_ledger(
         }
         LedgerChange::Add(server, at) => return add(group, server, *at),
         _ if group.is_replacing_master() => return Err(Rejection::PlanOpen),
-        LedgerChange::Maintain(ledger) => (check_version(ledger).map(|_| ledger.clone())?, Vec::new()),
+        LedgerChange::Maintain(ledger) => {
+            replaced(current, ledger)?;
+            (ledger.clone(), Vec::new())
+        }
         LedgerChange::Enable(config_epoch, ledger) => {
             if !group.options.is_sync
                 || group.config_epoch != *config_epoch
@@ -128,17 +135,17 @@ pub(super) fn apply_ledger(
             {
                 return Err(stale());
             }
-            let mut next = current.unwrap_or_else(|_| ledger.clone());
+            let mut next = current.unwrap_or(ledger).clone();
             next.alarm = None;
             (next, Vec::new())
         }
         LedgerChange::Destroy(server) => {
             let removed = group.replicas.remove(server);
             removed.ok_or_else(|| Rejection::NotAReplica(server.clone()))?;
-            let Ok(next) = current else {
+            let Some(next) = current else {
                 return Ok(Vec::new());
             };
-            (next.without(server), Vec::new())
+            (next.clone().without(server), Vec::new())
         }
     };
     next.is_aof_trusted = is_aof_trusted;

@@ -102,8 +102,7 @@ pub(super) fn suspend(
     }
     // Only an automatic recovery can leave a predecessor running.
     let is_ended = |cluster_id| {
-        state.log_version < sentinel_proto::peer::RECOVERY_SINCE
-            && state.membership.predecessors.contains(&cluster_id)
+        !state.supports(super::apply::RECOVERY_SINCE) && state.membership.predecessors.contains(&cluster_id)
     };
     if let Suspension::ForCluster(other) = other
         && (other == state.membership.cluster_id || is_ended(other))

@@ -46,11 +46,9 @@ pub fn rebuilt(
     let mut state = survivor.clone();
     state.members.clear();
     state.recovery.unstored_sync = None;
-    if survivor.log_version >= sentinel_proto::peer::MERGE_SINCE {
-        Arc::make_mut(&mut state.provenance)
-            .included
-            .insert(survivor.membership.cluster_id, committed);
-    }
+    Arc::make_mut(&mut state.provenance)
+        .included
+        .insert(survivor.membership.cluster_id, committed);
     restamp_tail(&mut state, (survivor.membership.cluster_id, committed));
     let membership = Arc::make_mut(&mut state.membership);
     membership.predecessors.push(membership.cluster_id);

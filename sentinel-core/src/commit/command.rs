@@ -254,8 +254,7 @@ pub enum Command {
         /// The total wait in milliseconds, or 0 once it has ended.
         held_ms: u64,
     },
-    /// A change that a user requested, which is also recorded in the audit log. All members must support it; see
-    /// [`State::supports_attribution`](super::State::supports_attribution).
+    /// A change that a user requested, which is also recorded in the audit log.
     Attributed {
         /// Who requested the change.
         by: Box<Attribution>,
@@ -270,13 +269,12 @@ pub enum Command {
     },
     /// Starts, changes or ends planned maintenance of a server. See [`super::downtime`].
     SetDowntime(payload::SetDowntime),
-    /// Records the replication offsets of many groups whose servers are otherwise unchanged. All members must support it
-    /// ([`sentinel_proto::peer::POSITIONS_SINCE`]).
+    /// Records the replication offsets of many groups whose servers are otherwise unchanged.
     RecordPositions {
         /// Each group is applied independently, and stale positions are skipped.
         groups: Vec<Positions>,
     },
-    /// Starts or ends the protection of a server's data from being overwritten. Needs [`sentinel_proto::peer::PROTECTION_SINCE`].
+    /// Starts or ends the protection of a server's data from being overwritten.
     Protect {
         /// The master's name.
         master: MasterName,
@@ -287,28 +285,25 @@ pub enum Command {
         /// `None` ends the protection.
         protection: Option<crate::model::history::Protection>,
     },
-    /// Changes the ledger of `durability sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
+    /// Changes the ledger of `durability sync`.
     Ledger(MasterName, Box<super::LedgerChange>),
-    /// Every voter has stored the entry with this index, which enabled `durability sync`. Needs
-    /// [`sentinel_proto::peer::RECOVERY_SINCE`].
+    /// Every voter has stored the entry with this index, which enabled `durability sync`.
     SyncStored(u64),
-    /// [`Self::Ledger`] with the new ledger's strays: replicas that were released while unreachable. Needs
-    /// [`sentinel_proto::peer::STRAYS_SINCE`].
+    /// [`Self::Ledger`] with the new ledger's strays: replicas that were released while unreachable.
     LedgerWithStrays(
         MasterName,
         Box<super::LedgerChange>,
         crate::model::durability::Strays,
     ),
-    /// Marks a server that the `drain` command is preparing for shutdown, so that no other `drain` promotes it. Needs
-    /// [`sentinel_proto::peer::DRAIN_MARKS_SINCE`].
+    /// Marks a server that the `drain` command is preparing for shutdown, so that no other `drain` promotes it.
     Drain(MasterName, Box<super::Drain>),
-    /// A step of merging another cluster's state. Needs [`sentinel_proto::peer::MERGE_SINCE`].
+    /// A step of merging another cluster's state.
     Merge(Box<super::merge::MergeStep>),
-    /// Records the options in a member's file. Needs [`sentinel_proto::peer::FILE_RECORDS_SINCE`].
+    /// Records the options in a member's file.
     RecordFile(Box<super::files::RecordFile>),
-    /// These servers and their files have `min-replicas-to-write 0` again. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    /// These servers and their files have `min-replicas-to-write 0` again.
     Unfenced(MasterName, Vec<HostPort>),
-    /// Records whether the master's AOF has every confirmed write. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    /// Records whether the master's AOF has every confirmed write.
     TrustAof {
         /// The master's name.
         master: MasterName,
@@ -428,7 +423,7 @@ pub enum Rejection {
     /// Only a failover may change the master of a `sync` group.
     #[error("not possible under durability sync: use SENTINEL FAILOVER, or change to async first")]
     Sync,
-    /// `durability sync` has its own fence.
+    /// Under `durability sync`, an isolated master already confirms nothing.
     #[error("fence-isolated-master and durability sync exclude each other: turn one of them off")]
     FenceWithSync,
 }

@@ -1,5 +1,5 @@
-//! Records the per-master options in each sentinel's configuration file, so that a changed file takes effect even if the
-//! sentinel restarts without its data directory.
+//! Records the per-master options in each sentinel's configuration file. These records are the only way in which an edited option
+//! reaches a cluster, whether or not the sentinel has kept its data directory.
 //!
 //! A new record is compared with its predecessor's, and each line that differs is marked as changed. Setting an option clears its
 //! marks. The option then changes again only if
@@ -60,7 +60,7 @@ impl RecordFile {
         voters: &BTreeSet<NodeId>,
         lines: &FileLines,
     ) -> Option<Self> {
-        let own = state.members.get(&me).filter(|_| state.supports_file_records())?;
+        let own = state.members.get(&me)?;
         let predecessors = match state.files.get(&own.myid) {
             Some(record) if is_record_of(record, lines) => return None,
             Some(_) => vec![own.myid.clone()],
@@ -85,20 +85,55 @@ impl RecordFile {
             masters: lines.clone(),
         })
     }
+
+    /// The entries for a file whose previous version is known: it had the `replaced` values instead of those in `lines`.
+    ///
+    /// The log's record may differ from that version, for example because the sentinel rewrote the file. The previous version is
+    /// then recorded first, so that every edit is marked. `is_own` is false if the record is of a file that no longer exists.
+    #[must_use]
+    pub fn of_edit(
+        state: &State,
+        myid: &SentinelId,
+        lines: &FileLines,
+        replaced: &FileLines,
+        is_own: bool,
+    ) -> Vec<Self> {
+        let mut previous = lines.clone();
+        for (master, values) in replaced {
+            let lines = previous.entry(master.clone()).or_default();
+            lines.retain(|line| !values.iter().any(|value| is_same_option(line, value)));
+            lines.extend(values.iter().cloned());
+        }
+        let entry = |masters, is_compared: bool| Self {
+            myid: myid.clone(),
+            predecessors: Vec::from_iter(is_compared.then(|| myid.clone())),
+            masters,
+        };
+        let is_known = state
+            .files
+            .get(myid)
+            .is_some_and(|record| is_record_of(record, &previous));
+        let baseline = (!is_known).then(|| entry(previous, is_own));
+        baseline.into_iter().chain([entry(lines.clone(), true)]).collect()
+    }
 }
 
-/// The lines of a master that are recorded. Scripts are left out, because each sentinel may have its own.
+/// Scripts are not recorded, because each sentinel may have its own.
+#[must_use]
+pub fn is_recorded(line: &OptionChange) -> bool {
+    !line
+        .row()
+        .is_some_and(|row| matches!(row.kind, ValueKind::Script(_)))
+}
+
+/// The lines of a master that are recorded.
 #[must_use]
 pub fn recorded_lines(options: &GroupOptions, explicit: &[OptionChange]) -> Vec<OptionChange> {
-    let is_script = |line: &OptionChange| {
-        line.row()
-            .is_some_and(|row| matches!(row.kind, ValueKind::Script(_)))
-    };
     let mut lines = vec![OptionChange::OdownQuorum(options.odown_quorum)];
     // Of repeated lines, the last one counts.
     for line in explicit
         .iter()
-        .filter(|line| !is_script(line))
+        .filter(|line| is_recorded(line))
         .map(|line| line.value_in(options))
     {
         if !lines.contains(&line) {

@@ -154,15 +154,43 @@ fn an_omitted_line_returns_to_its_default_but_does_not_end_sync() {
     assert_eq!((options.auth_pass, options.is_sync), (None, true));
 }
 
+impl Cluster {
+    /// Restarts the voter at `port` with its directory, after its file's `DownAfterMs` was edited.
+    fn edit(&mut self, port: u16, (from, to): (u64, u64)) {
+        let member = self
+            .state
+            .members
+            .values()
+            .find(|member| member.address.port == port);
+        let myid = member.unwrap().myid.clone();
+        let lines = FileLines::from([(name(), vec![OptionChange::OdownQuorum(2), DownAfterMs(to)])]);
+        let replaced = FileLines::from([(name(), vec![DownAfterMs(from)])]);
+        for entry in RecordFile::of_edit(&self.state, &myid, &lines, &replaced, true) {
+            self.commit(Command::RecordFile(Box::new(entry)));
+        }
+    }
+
+    fn due(&self) -> Vec<OptionChange> {
+        due(&self.state, &self.voters, &self.state.groups[&name()])
+    }
+}
+
 #[test]
-fn nothing_is_recorded_until_all_members_support_it() {
-    let mut cluster = Cluster::new(&[]);
-    cluster.state.log_version = 12;
-    let me = *cluster.voters.first().unwrap();
-    assert_eq!(
-        RecordFile::if_needed(&cluster.state, me, &cluster.voters, &FileLines::new()),
-        None
-    );
+fn an_edit_is_due_once_most_files_have_it() {
+    let mut cluster = Cluster::new(&[DownAfterMs(2)]);
+    cluster.edit(1, (2, 7));
+    assert_eq!(cluster.due(), []);
+    cluster.edit(2, (2, 7));
+    assert_eq!(cluster.due(), [DownAfterMs(7)]);
+}
+
+#[test]
+fn an_edit_of_rewritten_files_counts_even_if_it_restores_the_recorded_value() {
+    let mut cluster = Cluster::new(&[DownAfterMs(2)]);
+    cluster.set(DownAfterMs(5));
+    cluster.edit(1, (5, 2));
+    cluster.edit(2, (5, 2));
+    assert_eq!(cluster.due(), [DownAfterMs(2)]);
 }
 
 #[test]

@@ -113,7 +113,7 @@ pub(super) fn apply_merge(state: &mut State, index: u64, step: &MergeStep) -> Re
             included,
             current_epoch,
         } => {
-            super::safeguards::follow_merge(state);
+            super::write_fence::follow_merge(state);
             let own = state.membership.cluster_id;
             for (cluster_id, last) in included.iter().filter(|(cluster_id, _)| **cluster_id != own) {
                 let known = Arc::make_mut(&mut state.provenance)

@@ -45,10 +45,11 @@ pub mod plan;
 mod positions;
 pub mod provenance;
 pub mod rollback;
-pub mod safeguards;
 mod sparse_map;
 pub mod state;
 mod stored;
+mod trusted_aof;
+mod write_fence;
 
 pub use apply::apply;
 pub use apply_ledger::LedgerChange;

@@ -142,11 +142,11 @@ pub enum OptionChange {
     AutoFailover(bool),
     /// `forget-replicas-after`, milliseconds; 0 = never.
     ForgetReplicasAfterMs(u64),
-    /// `durability`: whether it is `sync`. Needs [`sentinel_proto::peer::DURABILITY_SINCE`].
+    /// `durability`: whether it is `sync`.
     Durability(bool),
-    /// `fence-isolated-master`. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    /// `fence-isolated-master`.
     FenceMaster(bool),
-    /// `trust-aof`. Needs [`sentinel_proto::peer::SAFEGUARDS_SINCE`].
+    /// `trust-aof`.
     TrustAof(bool),
 }
 /// The type of an option's value, with the constructor of its `OptionChange`.
@@ -402,12 +402,6 @@ impl OptionChange {
             Some(ValueKind::Secret(change)) if *self != change(None) => change(Some(MASK.to_owned())),
             _ => self.clone(),
         }
-    }
-
-    /// Whether it is `fence-isolated-master` or `trust-aof`.
-    #[must_use]
-    pub fn is_safeguard(&self) -> bool {
-        matches!(self, Self::FenceMaster(_) | Self::TrustAof(_))
     }
 
     /// Whether the value must be masked in output.

@@ -18,7 +18,8 @@ pub enum PlanCause {
     },
     /// `SENTINEL FAILOVER`: writes are paused until the replica has caught up, and then the master is demoted.
     Forced,
-    /// `SENTINEL FAILOVER ... COORDINATED`: the master itself hands over to the chosen replica (`FAILOVER TO`).
+    /// `SENTINEL FAILOVER ... COORDINATED`: only release 0.6.0 and earlier open such a plan, and they send the master
+    /// `FAILOVER TO`. It is finished like [`PlanCause::Forced`], whose pause aborts that command or finds the roles swapped.
     Coordinated,
     /// `SENTINEL FAILOVER ... TO <host> <port>`: like [`PlanCause::Forced`], but only the named replica may be promoted.
     Named {
@@ -32,12 +33,6 @@ impl PlanCause {
     #[must_use]
     pub fn is_requested(&self) -> bool {
         matches!(self, Self::Forced | Self::Coordinated | Self::Named { .. })
-    }
-
-    /// Whether the failover leader pauses writes on the master and waits for the replica to catch up.
-    #[must_use]
-    pub fn is_forced(&self) -> bool {
-        matches!(self, Self::Forced | Self::Named { .. })
     }
 }
 
@@ -164,7 +159,7 @@ pub enum Step {
     Chosen,
     /// Failover leader replaced.
     Reassigned,
-    /// Writes paused on the old master (forced or coordinated failover).
+    /// Writes paused on the old master (planned failover).
     Revoked,
     /// `SLAVEOF NO ONE` confirmed by ROLE.
     Promoted,
@@ -223,7 +218,7 @@ impl Plan {
     /// Whether writes on the master are paused, or are about to be.
     #[must_use]
     pub fn pauses_writes(&self) -> bool {
-        self.cause.is_forced() && matches!(self.phase, Phase::Chosen { .. })
+        self.cause.is_requested() && matches!(self.phase, Phase::Chosen { .. })
     }
 
     /// Whether the plan gave up on this replica after it may have been sent a promotion.
@@ -266,11 +261,9 @@ pub enum PlanOutcome {
     DoneForTimeout,
     /// Nothing was promoted: no eligible replica.
     NoGoodReplica,
-    /// Nothing was promoted: the chosen replica could not be promoted within failover-timeout, or the master did not
-    /// hand over to it.
+    /// Nothing was promoted: the chosen replica could not be promoted within failover-timeout.
     ReplicaTimeout,
-    /// A forced failover was rolled back because the replica did not catch up in time, or a coordinated one could not send its
-    /// command to the master in time.
+    /// A planned failover was rolled back because the replica did not catch up in time.
     RevokeTimeout,
     /// The master came back before anything irreversible was done.
     MasterReturned,

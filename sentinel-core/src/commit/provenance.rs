@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_proto::peer::MERGE_SINCE;
 use sentinel_proto::types::MasterName;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -33,7 +32,14 @@ impl Stamp {
     #[must_use]
     pub fn inherited(self, master: &MasterName, setting: &Setting) -> Self {
         let Self { cluster_id, index } = self;
-        let hash = sha1_smol::Sha1::from(format!("{cluster_id} {index} {master} {setting:?}")).digest();
+        // The hash is stored, so this text must never change.
+        let setting = match setting {
+            Setting::Monitor => "Monitor".to_owned(),
+            Setting::Address => "Address".to_owned(),
+            Setting::Pause => "Pause".to_owned(),
+            Setting::Option(name) => format!("Option({:?})", name.as_str()),
+        };
+        let hash = sha1_smol::Sha1::from(format!("{cluster_id} {index} {master} {setting}")).digest();
         let cluster_id = hash.bytes().iter().fold(0, |id, byte| id << 8 | u64::from(*byte));
         Self { cluster_id, index }
     }
@@ -133,9 +139,12 @@ impl State {
     }
 }
 
-/// Stamps the settings that an entry has changed. An earlier release could not read a snapshot's stamps.
+/// Stored entries of earlier log versions leave no stamps.
+const STAMPS_SINCE: u32 = 12;
+
+/// Stamps the settings that an entry has changed.
 pub(super) fn stamp(state: &mut State, index: u64, changes: &[Change]) {
-    if state.is_unjoined() || state.log_version < MERGE_SINCE {
+    if state.is_unjoined() || !state.supports(STAMPS_SINCE) {
         return;
     }
     let cluster_id = state.membership.cluster_id;
@@ -162,4 +171,34 @@ fn is_stamped(state: &State, master: &MasterName, setting: &Setting) -> bool {
         .groups
         .get(master)
         .is_some_and(|group| group.stamps.contains_key(setting))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inherited_stamps_keep_their_stored_values() {
+        let (stamp, master) = (
+            Stamp {
+                cluster_id: 7,
+                index: 42,
+            },
+            MasterName::new("m").unwrap(),
+        );
+        for (setting, cluster_id) in [
+            (Setting::Monitor, 0xc605af6c24c221e3),
+            (Setting::Address, 0xcb15c8e5da09c285),
+            (Setting::Pause, 0x8c050b7d979cde58),
+            (Setting::Option("rename-command A\"B".into()), 0x555f451c3e04bf63),
+        ] {
+            assert_eq!(
+                stamp.inherited(&master, &setting),
+                Stamp {
+                    cluster_id,
+                    index: 42
+                }
+            );
+        }
+    }
 }

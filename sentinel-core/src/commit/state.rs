@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use litemap::LiteMap;
-use sentinel_proto::peer::ATTRIBUTION_SINCE;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey, SentinelId, WallTime};
 use serde::{Deserialize, Serialize};
 
@@ -139,35 +138,10 @@ impl State {
         self.membership.cluster_id == 0
     }
 
-    /// Whether `Command::Attributed` may be proposed. During an upgrade, a member on an earlier release could not read it.
+    /// Whether every member has reached a [log version](sentinel_proto::peer::LOG_VERSION). Local settings have no other reader.
     #[must_use]
-    pub fn supports_attribution(&self) -> bool {
-        self.is_unjoined() || self.log_version >= ATTRIBUTION_SINCE
-    }
-
-    /// Whether every member can read the entries of `durability sync`.
-    #[must_use]
-    pub fn supports_durability(&self) -> bool {
-        self.is_unjoined() || self.log_version >= sentinel_proto::peer::DURABILITY_SINCE
-    }
-
-    /// Whether every member knows `fence-isolated-master` and `trust-aof`.
-    #[must_use]
-    pub fn supports_safeguards(&self) -> bool {
-        self.is_unjoined() || self.log_version >= sentinel_proto::peer::SAFEGUARDS_SINCE
-    }
-
-    /// Whether every member can read the records of the members' files.
-    #[must_use]
-    pub fn supports_file_records(&self) -> bool {
-        !self.is_unjoined() && self.log_version >= sentinel_proto::peer::FILE_RECORDS_SINCE
-    }
-
-    /// Whether a `Reset` entry leaves the replicas alone. Every member must apply an entry in the same way, so it forgets them
-    /// until all are upgraded.
-    #[must_use]
-    pub fn reset_keeps_replicas(&self) -> bool {
-        self.is_unjoined() || self.log_version >= sentinel_proto::peer::RESET_KEEPS_SINCE
+    pub fn supports(&self, version: u32) -> bool {
+        self.is_unjoined() || self.log_version >= version
     }
 
     /// Whether any master uses `durability sync`, or is about to.
@@ -176,16 +150,6 @@ impl State {
         self.groups
             .values()
             .any(|group| group.options.is_sync || group.ledger.is_some())
-    }
-
-    /// The `REPLICAOF` target that parks a server (makes it a read-only replica that receives nothing). Earlier releases recognise
-    /// only the server's own address, although under TLS 1.3 a server that connects to itself freezes for seconds.
-    #[must_use]
-    pub fn parking_address(&self, server: &HostPort) -> HostPort {
-        match self.log_version >= sentinel_proto::peer::PARKING_ADDRESS_SINCE {
-            true => HostPort::parking_address(),
-            false => server.clone(),
-        }
     }
 
     /// Whether this cluster may reconfigure a master's servers or open a failover. Every such action depends on this check.

@@ -4,10 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use sentinel_proto::peer::{
-    ATTRIBUTION_SINCE, DURABILITY_SINCE, PARKING_ADDRESS_SINCE, POSITIONS_SINCE, PROTECTION_SINCE,
-    RECOVERY_SINCE,
-};
+use sentinel_proto::peer::LOG_VERSION;
 use sentinel_proto::types::{HostPort, MasterName, NodeId, PublicKey};
 
 use super::admission::Refusals;
@@ -25,19 +22,6 @@ use crate::time::MonoTime;
 
 /// A node counts towards enabling failover for a master once it has received its own hellos for this long.
 const ECHO_MS: u64 = 1_000;
-
-/// The versions that changed the log, newest first.
-const LOG_VERSIONS: [u32; 9] = [
-    sentinel_proto::peer::FILE_RECORDS_SINCE,
-    sentinel_proto::peer::RESET_KEEPS_SINCE,
-    sentinel_proto::peer::STRAYS_SINCE,
-    RECOVERY_SINCE,
-    PARKING_ADDRESS_SINCE,
-    DURABILITY_SINCE,
-    PROTECTION_SINCE,
-    POSITIONS_SINCE,
-    ATTRIBUTION_SINCE,
-];
 
 #[derive(Debug)]
 pub(super) struct Knowledge {
@@ -249,11 +233,9 @@ impl Knowledge {
 
     /// The newest log version that all trusted peers understand. Unjoined ones count, because they may be about to join.
     pub(super) fn common_log_version(&self, now: MonoTime) -> u32 {
-        let is_understood = |version: &u32| {
-            self.trusted(now)
-                .all(|(_, peer)| peer.statement.version >= *version)
-        };
-        LOG_VERSIONS.into_iter().find(is_understood).unwrap_or(0)
+        self.trusted(now)
+            .map(|(_, peer)| peer.statement.version)
+            .fold(LOG_VERSION, u32::min)
     }
 }
 

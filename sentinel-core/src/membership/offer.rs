@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use sentinel_proto::peer::{MERGE_SINCE, Statement};
+use sentinel_proto::peer::Statement;
 use sentinel_proto::types::PublicKey;
 
 use super::MERGE_MS;
@@ -70,9 +70,7 @@ impl Offering {
         });
         let is_led = raft_leader.is_some() || super::succession::has_leader(target);
         let since = *self.since.insert(self.since.filter(|_| is_led).unwrap_or(now));
-        if now.ms_since(since) >= MERGE_MS
-            || raft_leader.is_some_and(|(_, peer)| peer.statement.version < MERGE_SINCE)
-        {
+        if now.ms_since(since) >= MERGE_MS {
             out.log(format!(
                 "Cluster {:016x} has not merged the state of this sentinel's former cluster. Check its masters and their options, \
                  because changes since the two parted are lost",

@@ -159,14 +159,14 @@ impl Reason {
             format!("{connected} sentinel(s) are connected, which is not more than half of those expected");
         if !unreachable.is_empty() {
             text += &format!(
-                "; not connected: {} (start them, or run 'sentinel-node remove <myid>')",
+                "; not connected: {} (start them, or run 'sentinelctl remove <myid>')",
                 list(unreachable)
             );
         }
         if !expected.is_empty() {
             let expected = list(expected);
             text += &format!(
-                "; named in a file but not seen: {expected} (start them, send SENTINEL RESET, or run 'sentinel-node remove <myid>')"
+                "; named in a file but not seen: {expected} (start them, send SENTINEL RESET, or run 'sentinelctl remove <myid>')"
             );
         }
         if *redis_sentinels > 0 {
@@ -197,14 +197,14 @@ impl fmt::Display for Reason {
             Self::WaitsForBootstrapper(at) => write!(f, "waiting for the sentinel at {at} to bootstrap the cluster"),
             Self::WaitsForExpected(sentinels) => write!(
                 f,
-                "waiting for the sentinels that the file names: {}. Start them, forget known-sentinel lines with SENTINEL RESET, or bootstrap without them with 'sentinel-node found'",
+                "waiting for the sentinels that the file names: {}. Start them, forget known-sentinel lines with SENTINEL RESET, or bootstrap without them with 'sentinelctl found'",
                 list(sentinels)
             ),
             Self::Alone { odown_quorum } => write!(
                 f,
-                "no other sentinel was found, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line. If this is the only one, set 'sentinel alone yes' or run 'sentinel-node found'"
+                "no other sentinel was found, and the quorum is {odown_quorum}: start the others with the same 'sentinel monitor' line. If this is the only one, set 'sentinel alone yes' or run 'sentinelctl found'"
             ),
-            Self::Rejoining => f.write_str("waiting to rejoin the cluster: start the other sentinels. If none has its data, run 'sentinel-node found' here"),
+            Self::Rejoining => f.write_str("waiting to rejoin the cluster: start the other sentinels. If none has its data, run 'sentinelctl found' here"),
             Self::Bootstrapping => f.write_str("about to bootstrap the cluster"),
             Self::HelloRefused(why) => write!(
                 f,
@@ -215,7 +215,7 @@ impl fmt::Display for Reason {
             ),
             Self::TooFewSentinels { have, odown_quorum } => write!(
                 f,
-                "{have} sentinel(s) watch it, but the quorum is {odown_quorum}: start the others, or lower it with 'sentinel-node set <name> quorum=N'"
+                "{have} sentinel(s) watch it, but the quorum is {odown_quorum}: start the others, or lower it with 'sentinelctl set <name> quorum=N'"
             ),
             Self::HellosNotEchoed { without_echo, have, odown_quorum } => write!(
                 f,
@@ -231,20 +231,20 @@ impl fmt::Display for Reason {
                 "another sentinel cluster publishes hello messages but is unreachable: open the ports between the sentinels, and give them the same requirepass",
             ),
             Self::FilesNotImported(_) | Self::Rival { .. } => f.write_str(&self.describe_missing_files()),
-            Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinel-node members' there"),
+            Self::UnjoinedNode => f.write_str("a sentinel that monitors it has not joined yet; if this lasts, run 'sentinelctl members' there"),
             Self::AwaitingStability => f.write_str("waiting for 3 seconds of stable membership before enabling failover"),
-            Self::Suspended(Suspension::Paused) => f.write_str("paused by an operator: run 'sentinel-node resume <name>' to end the pause"),
+            Self::Suspended(Suspension::Paused) => f.write_str("paused by an operator: run 'sentinelctl resume <name>' to end the pause"),
             Self::Suspended(Suspension::Merging) => DisabledReason::Merging.fmt(f),
             Self::Suspended(Suspension::ForCluster(other)) => write!(
                 f,
-                "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with 'sentinel-node resume <name>'"
+                "another sentinel cluster ({other:016x}) manages it: stop one of the two clusters and remove its data directories. This one resumes 10 s after the other has gone, or with 'sentinelctl resume <name>'"
             ),
             Self::NoRaftLeader(unreachable) if unreachable.is_empty() => f.write_str("no Raft leader at the moment"),
             Self::NoRaftLeader(unreachable) => write!(f, "no majority; not connected: {}; {NO_MAJORITY_REMEDY}", list(unreachable)),
             Self::Infrastructure(trouble) => write!(f, "cannot commit, because {trouble}: {}", trouble.remedy()),
             Self::NoLog => f.write_str("joined, waiting for the cluster's log"),
             Self::Dissolving => f.write_str("the cluster is merging into another one"),
-            Self::AskRaftLeader(at) => write!(f, "run 'sentinel-node members' on {at} (the Raft leader) for the reason"),
+            Self::AskRaftLeader(at) => write!(f, "run 'sentinelctl members' on {at} (the Raft leader) for the reason"),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::model::history::{Branch, Lineage, Position};
 use crate::time::MonoTime;
 
 /// The remedy that every message about a missing majority gives.
-pub const NO_MAJORITY_REMEDY: &str = "start the missing sentinels, or repair the network between them. If they are lost for good, run 'sentinel-node recover' on one survivor";
+pub const NO_MAJORITY_REMEDY: &str = "start the missing sentinels, or repair the network between them. If they are lost for good, run 'sentinelctl recover' on one survivor";
 
 /// Epochs jump past any that the lost majority can have used.
 const EPOCH_JUMP: u64 = 1_000_000;
@@ -43,7 +43,7 @@ pub type Reports = BTreeMap<(MasterName, HostPort), InstanceReport>;
 pub enum RecoverRefusal {
     /// There is no state to recover.
     #[error(
-        "this sentinel has no cluster state: run 'sentinel-node recover' on a survivor, or 'sentinel-node found' if there is none"
+        "this sentinel has no cluster state: run 'sentinelctl recover' on a survivor, or 'sentinelctl found' if there is none"
     )]
     NoState,
     /// The cluster works.
@@ -53,7 +53,7 @@ pub enum RecoverRefusal {
     #[error("this sentinel has only just started: try again in a few seconds")]
     TooEarly,
     /// Another survivor has a longer log.
-    #[error("the sentinel at {0} has newer state: run 'sentinel-node recover' there")]
+    #[error("the sentinel at {0} has newer state: run 'sentinelctl recover' there")]
     Behind(HostPort),
 }
 
@@ -113,7 +113,7 @@ pub fn forecast(state: &State, roles: &BTreeMap<MasterName, Roles>) -> String {
                 format!("{name}: the master is {master}; this sentinel had recorded {recorded}\n")
             }
             None => format!(
-                "{name}: paused, because the servers show no clear master. Attach all servers to the right one with REPLICAOF, then run 'sentinel-node resume {name}'\n"
+                "{name}: paused, because the servers show no clear master. Attach all servers to the right one with REPLICAOF, then run 'sentinelctl resume {name}'\n"
             ),
         }
     };

@@ -11,7 +11,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use sentinel_proto::peer::{LeaveReason, MasterStatement, RECOVERY_SINCE, Statement, Support};
+use sentinel_proto::peer::{LeaveReason, MasterStatement, Statement, Support};
 use sentinel_proto::types::{HostPort, NodeId, PublicKey, SentinelId};
 
 use super::knowledge::Knowledge;
@@ -49,7 +49,7 @@ impl Supporter {
                     SUPPORT_LASTS_MS
                 }
         });
-        if !is_due || known.peers.get(&key)?.statement.version < RECOVERY_SINCE {
+        if !is_due || known.peers.get(&key).is_none() {
             return None;
         }
         self.last = Some((key, now));
@@ -187,7 +187,6 @@ fn vetoes_recovery(known: &Knowledge, hello_window_ms: u64, now: MonoTime) -> bo
 }
 
 fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
-    let raft = &known.raft;
     // Silence is evidence only if this node or a supporter receives its own hellos. The supporters may know newer replicas.
     let receives_hellos = || {
         let supporters = || {
@@ -203,7 +202,6 @@ fn may_recover(known: &Knowledge, now: MonoTime) -> bool {
         })
     };
     survivor(known, now).is_some_and(|(key, _)| key == known.local.key)
-        && raft.state.log_version >= RECOVERY_SINCE
         && !vetoes_recovery(known, RECENT_MS, now)
         && !known
             .trusted(now)

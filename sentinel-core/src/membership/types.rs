@@ -168,7 +168,7 @@ pub struct PeerConnected {
 pub enum Request {
     /// `SENTINEL RAFT FOUND`.
     Bootstrap,
-    /// `sentinel-node recover`.
+    /// `sentinelctl recover`.
     Recover,
 }
 

@@ -18,7 +18,7 @@
 use std::collections::BTreeMap;
 
 use sentinel_proto::info::InstanceReport;
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, PARKING_ADDRESS};
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -69,7 +69,7 @@ pub struct Ledger {
     pub alarm: Option<HostPort>,
     /// Processes that the sentinels gave a role earlier, and that may still have it.
     former: Vec<SmolStr>,
-    /// Serialized separately. `None` until every sentinel supports strays; until then none are created or stored.
+    /// Serialized separately. `None` until an entry has carried the list, which replay must tell from an empty one.
     #[serde(skip)]
     pub strays: Option<Strays>,
     /// Under `trust-aof`: the master's AOF has every confirmed write. Serialized separately.
@@ -310,14 +310,13 @@ impl Ledger {
             .replicas
             .iter()
             .filter(|(_, replica)| replica.run_id.is_some());
-        if let Some(strays) = &mut self.strays {
-            for (server, replica) in running {
-                strays
-                    .entry(server.clone())
-                    .or_insert((address.clone(), replica.clone()));
-            }
-            strays.retain(|server, _| !parked.contains_key(server));
+        let strays = self.strays.get_or_insert_default();
+        for (server, replica) in running {
+            strays
+                .entry(server.clone())
+                .or_insert((address.clone(), replica.clone()));
         }
+        strays.retain(|server, _| !parked.contains_key(server));
         for server in self.replicas.keys().cloned().collect::<Vec<_>>() {
             self.release(&server);
         }
@@ -363,7 +362,6 @@ impl Ledger {
         for (server, replica) in &self.replicas {
             let by_master = |blocker: fn(HostPort) -> Blocker| master.ok_or_else(|| blocker(server.clone()));
             match (parked.get(server), &replica.run_id) {
-                (None, Some(_)) if self.strays.is_none() => return Err(Blocker::Unreachable(server.clone())),
                 (None, Some(_)) => reached.push(by_master(Blocker::Unreachable)?),
                 (Some(receipt), Some(run_id)) if receipt.run_id == *run_id => {
                     match next.index_of(&receipt.position) {
@@ -376,10 +374,7 @@ impl Ledger {
             }
         }
         // Without a voucher, every running replica is parked and none becomes a stray.
-        next.release_all(
-            parked,
-            voucher.map_or(&HostPort::parking_address(), |(address, _)| address),
-        );
+        next.release_all(parked, voucher.map_or(&PARKING_ADDRESS, |(address, _)| address));
         reached
             .into_iter()
             .for_each(|receipt| next.raise(&receipt.position));

@@ -1,16 +1,10 @@
-//! Provides lookup and serde for a small `LiteMap`, which is encoded like any other map. Decoding goes through a `BTreeMap`, so
+//! Provides serde for a small `LiteMap`, which is encoded like any other map. Decoding goes through a `BTreeMap`, so
 //! an untrusted length from a file or peer allocates no memory.
 
 use std::collections::BTreeMap;
 
 use litemap::LiteMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-/// With few entries, a linear search is faster than a binary one.
-pub(crate) fn find<'a, K: PartialEq, V>(map: &'a LiteMap<K, V>, key: &K) -> Option<&'a V> {
-    map.iter()
-        .find_map(|(other, value)| (other == key).then_some(value))
-}
 
 pub(crate) fn serialize<K: Serialize, V: Serialize, S: Serializer>(
     map: &LiteMap<K, V>,

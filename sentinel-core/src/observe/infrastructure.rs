@@ -54,10 +54,10 @@ impl Trouble {
             Self::StalledDisks(_) => "check the disk that holds its 'dir', or replace the sentinel",
             Self::SlowLink(_) => {
                 "give the sentinels more CPU if they wait for it, or place a majority within 300 ms of each other. If neither is possible, raise \
-                 'sentinel election-timeout'; 'sentinel-node members' shows the round trips"
+                 'sentinel election-timeout'; 'sentinelctl members' shows the round trips"
             }
             Self::SlowDisk(_) => {
-                "move 'dir' to a disk that syncs within 500 ms; 'sentinel-node members' shows each sentinel's time"
+                "move 'dir' to a disk that syncs within 500 ms; 'sentinelctl members' shows each sentinel's time"
             }
         }
     }

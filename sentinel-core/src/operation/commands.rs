@@ -1,6 +1,6 @@
 //! The Redis commands of each operation. The node sends them, and the simulator applies them to its model of a server.
 
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::{HostPort, PARKING_ADDRESS};
 
 use super::Operation;
 
@@ -12,8 +12,6 @@ const FLUSH_MS: u64 = 20;
 pub enum RedisCommand<'a> {
     /// `SLAVEOF host port`, or `SLAVEOF NO ONE`.
     ReplicaOf(Option<&'a HostPort>),
-    /// `FAILOVER TO host port TIMEOUT ms`.
-    Failover(&'a HostPort, u64),
     /// `FAILOVER ABORT`.
     AbortFailover,
     /// `INFO`.
@@ -50,10 +48,6 @@ impl RedisCommand<'_> {
         match self {
             Self::ReplicaOf(Some(master)) => owned(&["SLAVEOF", &master.host, &master.port.to_string()]),
             Self::ReplicaOf(None) => owned(&["SLAVEOF", "NO", "ONE"]),
-            Self::Failover(to, ms) => {
-                let (port, ms) = (to.port.to_string(), ms.to_string());
-                owned(&["FAILOVER", "TO", &to.host, &port, "TIMEOUT", &ms])
-            }
             Self::AbortFailover => owned(&["FAILOVER", "ABORT"]),
             Self::Info => owned(&["INFO"]),
             Self::InfoReplication => owned(&["INFO", "replication"]),
@@ -75,7 +69,7 @@ impl RedisCommand<'_> {
     /// Whether a transaction fails without this command. Under `durability async`, the others are left out if the server refuses them.
     #[must_use]
     pub fn is_required(self) -> bool {
-        matches!(self, Self::ReplicaOf(_) | Self::Failover(..) | Self::Info)
+        matches!(self, Self::ReplicaOf(_) | Self::Info)
     }
 
     /// Whether its reply is the operation's report.
@@ -99,9 +93,15 @@ impl Operation {
             return vec![role, KillClients, KillSubscribers, KillReplicas, Unpause, Info];
         }
         let promote = || vec![ReplicaOf(None), InfoReplication, KillClients, KillSubscribers];
-        let fence = |parking| {
-            let role = ReplicaOf(Some(parking));
-            vec![InfoReplication, role, KillReplicas, KillClients, KillSubscribers]
+        let parked = ReplicaOf(Some(&PARKING_ADDRESS));
+        let park = || {
+            vec![
+                InfoReplication,
+                parked,
+                KillReplicas,
+                KillClients,
+                KillSubscribers,
+            ]
         };
         match self {
             // The connections to close are known only from `CLIENT LIST`.
@@ -116,10 +116,6 @@ impl Operation {
             Self::SetWriteFence(is_on) => vec![MinReplicas(u8::from(*is_on)), InfoReplication],
             Self::RemoveWriteFence => vec![MinReplicas(0), RewriteConfig],
             Self::ReadAll => vec![Info],
-            // `FAILOVER` pauses writes too, but answers them with an error once the server is a replica.
-            Self::HandOver { to, ms } => vec![Pause(*ms), KillClients, Failover(to, *ms)],
-            Self::AbortHandOver => vec![AbortFailover],
-            Self::Release { .. } => vec![KillClients, KillSubscribers, Unpause, RewriteConfig],
             Self::Promote { is_disk_tested, .. } if *is_disk_tested => promote(),
             Self::Promote { .. } | Self::StepUp { .. } => [promote(), vec![RewriteConfig]].concat(),
             Self::Follow {
@@ -135,24 +131,12 @@ impl Operation {
                 vec![InfoReplication, role, KillClients, KillSubscribers, RewriteConfig]
             }
             // Clients can write until the role has changed, so the offset is read afterwards.
-            Self::StepDown {
-                parking,
-                is_paused: false,
-                ..
-            } => {
-                vec![
-                    PauseAll(FLUSH_MS),
-                    KillClients,
-                    KillSubscribers,
-                    ReplicaOf(Some(parking)),
-                    Info,
-                ]
+            Self::StepDown { is_paused: false, .. } => {
+                vec![PauseAll(FLUSH_MS), KillClients, KillSubscribers, parked, Info]
             }
-            Self::StepDown { parking, .. } => {
-                vec![KillClients, KillSubscribers, Info, ReplicaOf(Some(parking))]
-            }
-            Self::Park { parking, .. } => fence(parking),
-            Self::Protect { parking, .. } => [fence(parking), vec![RewriteConfig]].concat(),
+            Self::StepDown { .. } => vec![KillClients, KillSubscribers, Info, parked],
+            Self::Park { .. } => park(),
+            Self::Protect { .. } => [park(), vec![RewriteConfig]].concat(),
             Self::Unpark { .. } => vec![ReplicaOf(None), InfoReplication, KillClients],
         }
     }
@@ -160,7 +144,7 @@ impl Operation {
     /// Whether the commands are sent between `MULTI` and `EXEC`.
     #[must_use]
     pub fn is_transaction(&self) -> bool {
-        self.recheck().is_some() || matches!(self, Self::HandOver { .. } | Self::Release { .. })
+        self.recheck().is_some()
     }
 
     /// Whether the commands of this transaction are sent without `MULTI`. Redis 6.0 replicates one that contains `INFO`, and the

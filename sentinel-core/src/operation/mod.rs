@@ -6,7 +6,7 @@
 
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
-use sentinel_proto::types::{HostPort, MasterName, NodeId, SentinelId};
+use sentinel_proto::types::{HostPort, MasterName, NodeId, PARKING_ADDRESS, SentinelId};
 use smol_str::SmolStr;
 
 use crate::commit::disabled::DisabledReason;
@@ -75,20 +75,6 @@ pub enum Operation {
     ReadReplication,
     /// Reads the server's full state, just before a replica is chosen.
     ReadAll,
-    /// Asks a master to hand over to a replica by itself, in a coordinated failover. Writes may be paused even if it refuses.
-    HandOver {
-        /// The replica that is to become the master.
-        to: HostPort,
-        /// The timeout of both the write pause and the handover.
-        ms: u64,
-    },
-    /// Aborts a handover. Also succeeds if none is in progress.
-    AbortHandOver,
-    /// Completes a handover on one server: disconnects its clients, ends the write pause and saves its role.
-    Release {
-        /// Refuse unless the server reports that it is a replica, because writes must not resume on a second master.
-        demoted: bool,
-    },
     /// Makes the chosen replica a master, and reports its new replication ID. It also saves the role, which reveals a hung disk
     /// before clients are sent to the server.
     Promote {
@@ -110,8 +96,6 @@ pub enum Operation {
     },
     /// Parks the old master before the switch. It keeps its data but takes no more writes, and reports where its stream ended.
     StepDown {
-        /// See [`State::parking_address`].
-        parking: HostPort,
         /// It has accepted `CLIENT PAUSE WRITE`.
         is_paused: bool,
         /// Checked first, on the same connection.
@@ -124,8 +108,6 @@ pub enum Operation {
     },
     /// Parks a server: it keeps its data, is read-only, and cannot be copied. The role is not saved, so a restart ends this.
     Park {
-        /// See [`State::parking_address`].
-        parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -136,8 +118,6 @@ pub enum Operation {
     },
     /// Parks a server whose data must not be overwritten, and saves the role so that it survives a restart.
     Protect {
-        /// See [`State::parking_address`].
-        parking: HostPort,
         /// Checked first, on the same connection.
         recheck: Box<Recheck>,
     },
@@ -158,7 +138,6 @@ impl Operation {
             Self::Follow { master, .. } | Self::TakeBack { master, .. } => {
                 return format!("replicate from {master}");
             }
-            Self::HandOver { to, .. } => return format!("hand over to {to}"),
             Self::Promote { .. } | Self::StepUp { .. } | Self::Unpark { .. } => "become the master",
             Self::StepDown { .. } | Self::Park { .. } | Self::Protect { .. } => "become read-only",
             Self::CutConnections { .. } => "close the connections of the former failover leader",
@@ -170,8 +149,6 @@ impl Operation {
             Self::SetWriteFence(_) | Self::RemoveWriteFence => "set min-replicas-to-write",
             Self::KillScript => "end a script",
             Self::ReadRole | Self::ReadReplication | Self::ReadAll => "report its state",
-            Self::AbortHandOver => "abort its handover",
-            Self::Release { .. } => "complete the handover",
         };
         fixed.to_owned()
     }
@@ -199,7 +176,8 @@ impl Operation {
     #[must_use]
     pub fn sync_role_change(&self) -> Option<Option<&HostPort>> {
         (self.recheck()?.condition == Condition::Strict).then_some(match self {
-            Self::Follow { master, .. } | Self::Park { parking: master, .. } => Some(master),
+            Self::Follow { master, .. } => Some(master),
+            Self::Park { .. } => Some(&PARKING_ADDRESS),
             _ => None,
         })
     }
@@ -378,8 +356,6 @@ pub struct FailoverRequest {
     pub target: Option<HostPort>,
     /// Proceed even if data is lost (`ACCEPT-LOSS`).
     pub accept_loss: bool,
-    /// Let the master perform the handover (`COORDINATED`).
-    pub coordinated: bool,
 }
 
 /// How a requested failover would begin.
@@ -415,9 +391,6 @@ pub enum NoChoice {
     /// No replica can be promoted.
     #[error("No suitable replica to promote")]
     NoGoodReplica,
-    /// An unrelated server is at the master's address, and a handover would make it a replica of the group.
-    #[error("{0} is an unrelated server and cannot hand over: fail over without COORDINATED")]
-    ForeignMaster(HostPort),
     /// The target is not a replica of this master.
     #[error("{0} is not a known replica of this master")]
     NotAReplica(HostPort),
@@ -429,16 +402,8 @@ pub enum NoChoice {
     #[error("{0} lacks some of this group's data: add ACCEPT-LOSS to promote it anyway")]
     WouldLose(HostPort),
     /// It would break the guarantee of `durability sync`.
-    #[error("{0}: 'sentinel-node why' shows how to continue")]
+    #[error("{0}: 'sentinelctl why' shows how to continue")]
     Unproven(crate::model::durability::Blocker),
-    /// Redis's own hand-over bypasses the ledger.
-    #[error("COORDINATED is not possible under durability sync: use a plain failover")]
-    Coordinated,
-    /// The master does not report that it has Redis's `FAILOVER` command.
-    #[error(
-        "COORDINATED needs the FAILOVER command of Redis 6.2 or later on the master: use a plain failover"
-    )]
-    NoHandOver,
     /// The master is serving and nothing is blocked, so `ACCEPT-LOSS` could only do harm.
     #[error("the master is serving, so there is no loss to accept: name a replica to promote it anyway")]
     NothingHeld,

@@ -107,13 +107,11 @@ impl Obstacle {
     #[must_use]
     pub fn remedy(&self, master: &MasterName) -> String {
         let fixed = match self {
-            Self::NoRaftLeader => {
-                "wait a second for the election; if this lasts, run 'sentinel-node members'"
-            }
+            Self::NoRaftLeader => "wait a second for the election; if this lasts, run 'sentinelctl members'",
             Self::Infrastructure(trouble) => trouble.remedy(),
             Self::TooFewSentinels { .. } => {
                 return format!(
-                    "start the sentinels that 'sentinel-node members' shows as missing, or run 'sentinel-node set {master} quorum=N'"
+                    "start the sentinels that 'sentinelctl members' shows as missing, or run 'sentinelctl set {master} quorum=N'"
                 );
             }
             Self::NoReplica => "add one: run REPLICAOF with the master's address on another server",
@@ -129,41 +127,41 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
     match delay {
         Delay::Witness(_) => format!(
             "repair the network between the sentinels and the master. To replace it anyway, run \
-             'sentinel-node failover {master}'"
+             'sentinelctl failover {master}'"
         ),
         Delay::NoGoodReplica => {
             format!(
-                "fix the problem listed for a replica, or choose one: sentinel-node failover {master} --to <host:port>"
+                "fix the problem listed for a replica, or choose one: sentinelctl failover {master} --to <host:port>"
             )
         }
         Delay::Reports | Delay::ServesAgain => "wait a moment".to_owned(),
         Delay::Backoff => format!(
-            "wait for the retry. 'sentinel-node timeline {master}' shows how the attempt ended, and the sentinels' logs show \
+            "wait for the retry. 'sentinelctl timeline {master}' shows how the attempt ended, and the sentinels' logs show \
              any command that a server refused"
         ),
         Delay::NoMajority => crate::membership::recovery::NO_MAJORITY_REMEDY.to_owned(),
         Delay::NotEnabled(why) => remedy_of_disabled_reason(*why, master),
         Delay::Awaiting(_) | Delay::AwaitingElsewhere => format!(
             "start the server that it waits for, or let the wait end. To give up that server's data now, run \
-             'sentinel-node failover {master} --to <host:port>'"
+             'sentinelctl failover {master} --to <host:port>'"
         ),
         Delay::Unproven(Blocker::Unreachable(server)) => format!(
-            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes: sentinel-node accept-loss {master}"
+            "make {server} reachable. If the master is down and that is impossible, give up confirmed writes: sentinelctl accept-loss {master}"
         ),
         Delay::Unproven(_) => crate::decide::quorum::sync::remedy_when_one_is_missing(master),
         Delay::Manual => {
             format!(
-                "run 'sentinel-node failover {master}' when you are ready, or 'sentinel-node auto on {master}'"
+                "run 'sentinelctl failover {master}' when you are ready, or 'sentinelctl auto on {master}'"
             )
         }
         Delay::MasterInDowntime => {
             format!(
-                "end its downtime with 'sentinel-node downtime <host:port> 0', or replace it now with 'sentinel-node failover {master}'"
+                "end its downtime with 'sentinelctl downtime <host:port> 0', or replace it now with 'sentinelctl failover {master}'"
             )
         }
         Delay::ReplicaInDowntime(replica) => format!(
-            "end the downtime with 'sentinel-node downtime {replica} 0', or promote it anyway with \
-             'sentinel-node failover {master} --to {replica}'"
+            "end the downtime with 'sentinelctl downtime {replica} 0', or promote it anyway with \
+             'sentinelctl failover {master} --to {replica}'"
         ),
         Delay::AnotherMaster(_) => {
             "start the missing sentinels: their files may name another master".to_owned()
@@ -174,23 +172,23 @@ fn remedy_of_delay(delay: &Delay, master: &MasterName) -> String {
 fn remedy_of_disabled_reason(why: DisabledReason, master: &MasterName) -> String {
     match why {
         DisabledReason::Unjoined => {
-            "start the other sentinels, or run 'sentinel-node found' if there are none. If they are running, \
-         'sentinel-node members' shows why this one has not joined"
+            "start the other sentinels, or run 'sentinelctl found' if there are none. If they are running, \
+         'sentinelctl members' shows why this one has not joined"
                 .to_owned()
         }
         DisabledReason::Dissolved(_) => {
-            "wait for its members to join the other cluster; 'sentinel-node members' shows their progress"
+            "wait for its members to join the other cluster; 'sentinelctl members' shows their progress"
                 .to_owned()
         }
         DisabledReason::Merging => "wait a moment".to_owned(),
         DisabledReason::NotEnabled => {
-            "start the missing sentinels: 'sentinel-node members' lists them".to_owned()
+            "start the missing sentinels: 'sentinelctl members' lists them".to_owned()
         }
         DisabledReason::Paused => {
-            format!("when the maintenance is done, run 'sentinel-node resume {master}'")
+            format!("when the maintenance is done, run 'sentinelctl resume {master}'")
         }
         DisabledReason::Suspended(_) => format!(
-            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with 'sentinel-node resume {master}'"
+            "stop one of the two clusters. This one resumes 10 s after the other has gone, or with 'sentinelctl resume {master}'"
         ),
     }
 }
@@ -280,7 +278,7 @@ impl Explanation {
             ),
             (None, true) => match (&self.stall, &self.forecast.target) {
                 (Some(stall), _) => format!(
-                    "The failover has taken {} s so far. Read the log of sentinel {}, which leads it, and run 'sentinel-node check'.",
+                    "The failover has taken {} s so far. Read the log of sentinel {}, which leads it, and run 'sentinelctl check'.",
                     stall.age_ms / 1_000,
                     stall.failover_leader
                 ),

@@ -67,11 +67,11 @@ impl fmt::Display for Drained {
             Self::HandOver => "it is the master; a switchover is starting",
             Self::FailingOver => "a failover is under way",
             Self::NoSuccessor => {
-                "it is the master and no replica can take over, or all are draining: start one, or run 'sentinel-node why'"
+                "it is the master and no replica can take over, or all are draining: start one, or run 'sentinelctl why'"
             }
             Self::OnlyServer => "it is the only server, so stopping it causes an outage: add a replica first",
             Self::MasterUnreachable => {
-                "the master does not answer, so this replica may be needed: see 'sentinel-node why'"
+                "the master does not answer, so this replica may be needed: see 'sentinelctl why'"
             }
             Self::NoOther => {
                 "no other replica could take over: start another one, or wait until one has caught up and \

@@ -3,9 +3,10 @@
 mod advice;
 pub mod drain;
 pub mod requests;
-pub mod safeguards;
 mod server_notes;
+pub mod trusted_aof;
 mod why;
+pub mod write_fence;
 
 pub use advice::{loss_text, refusal_text};
 pub use server_notes::ServerNote;

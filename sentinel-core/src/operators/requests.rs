@@ -4,18 +4,16 @@
 
 use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::reply::members::cluster_id_text;
-use sentinel_proto::types::{HostPort, MasterName, WallTime};
+use sentinel_proto::types::{HostPort, MasterName, PARKING_ADDRESS, WallTime};
 
 use crate::commit::Suspension;
 use crate::commit::payload::SetDowntime;
-use crate::commit::{Attribution, Command, Downtime, Group, LedgerChange, OptionChange, Rejection, State};
+use crate::commit::{
+    Attribution, Command, Downtime, Group, GroupOptions, LedgerChange, OptionChange, Rejection, State,
+};
 use crate::model::history::ChosenData;
 use crate::model::hostnames::Hostnames;
 use crate::observe::preflight::{Finding, Surveyed, sync};
-
-/// Why `durability` is refused during an upgrade.
-pub const DURABILITY_NEEDS_UPGRADE: &str =
-    "durability needs this version on every sentinel: finish the upgrade first";
 
 /// Why a request is not proposed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,9 +70,8 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
 /// The entry that starts a maintenance period of `seconds` for a server, or ends it if that is 0.
 ///
 /// # Errors
-/// The reason is not plain text, a sentinel is too old, or the server is unknown.
+/// The reason is not plain text, or the server is unknown.
 pub fn downtime(
-    state: &State,
     server: Result<(&Group, HostPort), Denial>,
     by: &Attribution,
     seconds: u64,
@@ -82,11 +79,6 @@ pub fn downtime(
 ) -> Result<Command, Denial> {
     if reason.contains(char::is_control) {
         return refuse("the reason contains a control character: give one line of plain text");
-    }
-    if !state.supports_attribution() {
-        return refuse(
-            "a sentinel is unreachable or runs an earlier build without downtimes: upgrade and start all sentinels",
-        );
     }
     let (group, server) = server?;
     let until = match seconds {
@@ -129,7 +121,7 @@ pub fn unlisted_replicas(group: &Group, master: &InstanceReport, hostnames: &Hos
 #[must_use]
 pub fn still_belongs(group: &Group, replica: &InstanceReport, hostnames: &Hostnames) -> bool {
     replica.master().is_some_and(|followed| {
-        followed == HostPort::parking_address()
+        followed == PARKING_ADDRESS
             || group
                 .servers()
                 .any(|server| is_same(hostnames, server, &followed))
@@ -169,21 +161,30 @@ pub fn keep_masters_data(
     }
 }
 
+/// A master's options once the command has set them.
+pub(super) fn options_after(state: &State, command: &Command) -> Option<GroupOptions> {
+    match command {
+        Command::SetOptions { master, changes } => {
+            let mut options = state.groups.get(master)?.options.clone();
+            changes.iter().for_each(|change| change.apply_to(&mut options));
+            Some(options)
+        }
+        Command::Monitor { options, .. } => Some(options.clone()),
+        _ => None,
+    }
+}
+
 /// Returns the group as the command would leave it, if its servers must be surveyed first. Pass the results to [`after_survey`].
 ///
 /// # Errors
-/// The command concerns `durability`, and the cluster is not ready for it.
+/// The command asks for `durability sync` before failover is enabled.
 pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>, Denial> {
     let is_durability = |change: &OptionChange| matches!(change, OptionChange::Durability(_));
     let master = match command {
         Command::SetOptions { master, changes } if changes.iter().any(is_durability) => master,
-        Command::Monitor { master, options, .. } if options.is_sync => master,
         Command::Ledger(master, _) => master,
         _ => return Ok(None),
     };
-    if !state.supports_durability() {
-        return refuse(DURABILITY_NEEDS_UPGRADE);
-    }
     let Some(mut group) = state.groups.get(master).map(|group| Group::clone(group)) else {
         return Ok(None);
     };
@@ -194,7 +195,7 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
                 .for_each(|change| change.apply_to(&mut group.options));
             if group.options.is_sync && !state.may_act(master) {
                 return refuse(
-                    "cannot enable durability sync until failover is enabled: see 'sentinel-node why'",
+                    "cannot enable durability sync until failover is enabled: see 'sentinelctl why'",
                 );
             }
             group.options.is_sync
@@ -249,23 +250,18 @@ pub fn after_survey(
 pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<Finding>, Option<Command>) {
     let name = &group.name;
     if group.options.fences_master {
-        return (crate::observe::preflight::safeguards::fence_faults(servers), None);
+        return (
+            crate::observe::preflight::write_fence::fence_faults(servers),
+            None,
+        );
     }
     let is_pending = state.may_act(name) && state.groups.get(name).is_some_and(|now| now.ledger.is_none());
     match enable_sync(group, servers, 2) {
         _ if group.ledger.is_some() => (
             [sync::faults(group, servers), sync::weaknesses(group, servers)].concat(),
-            super::safeguards::review_aof(state, group, servers),
+            super::trusted_aof::review(group, servers),
         ),
         Err(found) => (found, None),
-        Ok(_) if !state.supports_durability() => (
-            vec![sync::finding(
-                name,
-                "a sentinel runs an earlier version",
-                "upgrade it",
-            )],
-            None,
-        ),
         Ok(command) => (Vec::new(), is_pending.then_some(command)),
     }
 }

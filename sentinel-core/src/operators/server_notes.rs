@@ -161,19 +161,19 @@ impl ServerNote {
         match &self.kind {
             NoteKind::Parked(None) => {
                 format!(
-                    "start the unreachable servers, or accept this server's data: sentinel-node set {master} data-park=no"
+                    "start the unreachable servers, or accept this server's data: sentinelctl set {master} data-park=no"
                 )
             }
             NoteKind::Parked(Some(better)) => format!(
-                "start the unreachable servers, or give up their data: sentinel-node failover {master} --to {better}"
+                "start the unreachable servers, or give up their data: sentinelctl failover {master} --to {better}"
             ),
             NoteKind::Protected(_) => format!(
                 "compare INFO keyspace on it and on the master. To keep its data and discard conflicting writes elsewhere, run \
-                 'sentinel-node accept-loss {master} {server}'. To keep the master's data and overwrite EVERY protected server, \
-                 run 'sentinel-node accept-loss {master}'"
+                 'sentinelctl accept-loss {master} {server}'. To keep the master's data and overwrite EVERY protected server, \
+                 run 'sentinelctl accept-loss {master}'"
             ),
             NoteKind::HandingOver => format!(
-                "if it does not finish, send FAILOVER ABORT to that server, or run 'sentinel-node failover {master}'"
+                "if it does not finish, send FAILOVER ABORT to that server, or run 'sentinelctl failover {master}'"
             ),
             NoteKind::RestartedMaster => {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
@@ -183,7 +183,7 @@ impl ServerNote {
                 "move that server to another address, and start the original server there".to_owned()
             }
             NoteKind::ForeignMaster => format!(
-                "if its data is correct, run 'sentinel-node accept-loss {master}'; otherwise move it to another \
+                "if its data is correct, run 'sentinelctl accept-loss {master}'; otherwise move it to another \
                  address, and start the original server there"
             ),
         }

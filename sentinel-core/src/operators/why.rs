@@ -19,6 +19,7 @@ use crate::commit::disabled::disabled_reason;
 use crate::commit::{Group, Phase, Plan, Refusal, RefusalReason, Step};
 use crate::decide::data::CrashDelay;
 use crate::decide::data::early::crash_delay;
+use crate::decide::data::lag::estimate_loss;
 use crate::decide::groups::Delay;
 use crate::decide::groups::GroupObservations;
 use crate::decide::groups::GroupsCore;
@@ -127,7 +128,7 @@ pub struct Explanation {
     /// The state of `durability sync`; `None` for an `async` master.
     pub sync_health: Option<crate::decide::quorum::sync::SyncHealth>,
     /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
-    pub safeguards: Vec<crate::decide::quorum::safeguards::Safeguard>,
+    pub safeguards: Vec<crate::decide::quorum::safeguard::Safeguard>,
 }
 
 impl Obstacle {
@@ -230,7 +231,7 @@ impl GroupsCore {
             .map(crate::decide::quorum::sync::SyncHealth::without_consequences),
             server_notes: server_notes(group, observations, now, wall),
             safeguards: match monitors_here(&self.state, self.me, name) {
-                true => crate::decide::quorum::safeguards::safeguards(&self.state, group, observations),
+                true => crate::decide::quorum::safeguard::safeguards(&self.state, group, observations),
                 false => Vec::new(),
             },
         })
@@ -498,7 +499,7 @@ fn forecast(group: &Group, observations: &GroupObservations, now: MonoTime, wall
         (selection.chosen, selection.refused) = (Some(replica.clone()), refused.clone());
     }
     let view = observations.view(group, now, wall);
-    let lost = |target: &HostPort| view.estimate_loss(&group.address, target);
+    let lost = |target: &HostPort| estimate_loss(&view, &group.address, target);
     Forecast {
         loss_bytes: selection.chosen.as_ref().and_then(lost),
         target: selection.chosen,

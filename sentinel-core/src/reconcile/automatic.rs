@@ -10,7 +10,7 @@ use sentinel_proto::types::NodeId;
 
 use super::context::{Context, Flow, REEVALUATE_MS, Reply, Stop};
 use super::procedure::Strategy;
-use super::steps::promote::{Comparison, MasterRole, Promotion};
+use super::steps::promote::{Comparison, Promotion};
 use super::steps::{rollback, select, switch};
 use super::work::Origin;
 use crate::commit::{Plan, PlanOutcome};
@@ -71,7 +71,7 @@ impl Strategy for Automatic {
             promotion.restart(cx);
         }
         let flow = keep_master(cx, plan, promotion, has_recovered).and_then(|()| {
-            promotion.observe(cx, plan, MasterRole::IsPromotion);
+            promotion.observe(cx, plan);
             match &rollback {
                 // A promotion that succeeds late is kept, unless the same master process is back.
                 Some(outcome)
@@ -101,25 +101,117 @@ fn promote(cx: &mut Context<'_>, plan: &Plan, promotion: &mut Promotion) -> Flow
     promotion.send(cx, plan, Comparison::default())
 }
 
+/// The old master during the plan.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Master {
+    Down,
+    /// See [`is_recovering`].
+    Recovering,
+    /// It has recovered, but does not answer this sentinel as a master.
+    Unconfirmed,
+    /// It has recovered and serves, as another process than the recorded one.
+    Restarted,
+    /// The recorded process serves again.
+    Serving,
+}
+
+impl Master {
+    fn of(cx: &Context<'_>, plan: &Plan, has_recovered: bool) -> Self {
+        match has_recovered {
+            false if is_recovering(cx) => Self::Recovering,
+            false => Self::Down,
+            true if !serves(cx, plan) => Self::Unconfirmed,
+            true if cx.view().is_recorded_process(&plan.old_address) => Self::Serving,
+            true => Self::Restarted,
+        }
+    }
+}
+
+/// How far the promotion of the chosen replica has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Replica {
+    /// See [`is_substitute_due`].
+    Substitute,
+    /// No leader has sent a promotion.
+    NeverSent,
+    /// It is a replica, but a previous leader's promotion may still arrive.
+    NotArrived,
+    /// It has not reported its role since this leader inherited the plan.
+    Unreported,
+    /// It may be a master, but clients still write only to the old one.
+    PerhapsPromoted,
+    /// Its switch may be committed at any time.
+    Switching,
+}
+
+impl Replica {
+    fn of(cx: &Context<'_>, plan: &Plan, promotion: &Promotion) -> Self {
+        if is_substitute_due(cx, plan, promotion) {
+            return Self::Substitute;
+        }
+        let term = &cx.work.term;
+        let role = if term.has_sent() || promotion.is_promoted() {
+            Some(ReportedRole::Master)
+        } else if term.origin == Origin::Own {
+            Some(ReportedRole::Replica)
+        } else {
+            // A predecessor's command would have been executed by then.
+            let report = cx
+                .facts(&promotion.replica)
+                .and_then(|facts| facts.report.as_ref());
+            report
+                .filter(|report| report.at > term.started)
+                .map(|report| report.role)
+        };
+        match role {
+            None => Self::Unreported,
+            Some(ReportedRole::Replica) if plan.leader_generation <= 1 => Self::NeverSent,
+            Some(ReportedRole::Replica) => Self::NotArrived,
+            Some(ReportedRole::Master) if promotion.is_switch_proposed => Self::Switching,
+            Some(ReportedRole::Master) => Self::PerhapsPromoted,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Next {
+    Promote,
+    Wait,
+    /// Keep the master. There is nothing to undo.
+    Close,
+    /// Keep the master, and cancel or undo the promotion.
+    RollBack,
+}
+
+fn next(master: Master, replica: Replica) -> Next {
+    use {Master::*, Replica::*};
+    match (master, replica) {
+        (Down, _) | (Recovering, Unreported | PerhapsPromoted | Switching) => Next::Promote,
+        (Recovering, Substitute | NeverSent | NotArrived) => Next::Wait,
+        (Unconfirmed | Restarted | Serving, Unreported) => Next::Wait,
+        (Unconfirmed | Restarted | Serving, NeverSent) => Next::Close,
+        (Unconfirmed | Restarted | Serving, Substitute)
+        | (Restarted | Serving, NotArrived)
+        | (Serving, PerhapsPromoted) => Next::RollBack,
+        (Unconfirmed, NotArrived | PerhapsPromoted | Switching)
+        | (Restarted, PerhapsPromoted | Switching)
+        | (Serving, Switching) => Next::Promote,
+    }
+}
+
 /// Ends the plan for a master that has recovered, and waits for one that is recovering.
 fn keep_master(cx: &mut Context<'_>, plan: &Plan, promotion: &Promotion, has_recovered: bool) -> Flow {
-    match (has_recovered, may_be_promoted(cx, promotion)) {
-        (false, Some(false)) if is_recovering(cx) => cx.wait(REEVALUATE_MS),
-        (false, _) if is_substitute_due(cx, plan, promotion) && is_recovering(cx) => cx.wait(REEVALUATE_MS),
-        (true, _) if is_substitute_due(cx, plan, promotion) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
-        (true, None) => cx.wait(REEVALUATE_MS),
-        // No leader has sent a promotion, so there is nothing to roll back.
-        (true, Some(false)) if plan.leader_generation <= 1 => {
+    match next(
+        Master::of(cx, plan, has_recovered),
+        Replica::of(cx, plan, promotion),
+    ) {
+        Next::Promote => Ok(()),
+        Next::Wait => cx.wait(REEVALUATE_MS),
+        Next::Close => {
             cx.close(plan, PlanOutcome::MasterReturned);
             Err(Stop::Wait)
         }
-        // The rollback cancels a predecessor's promotion that has not arrived yet.
-        (true, Some(false)) if serves(cx, plan) => Err(Stop::Abort(PlanOutcome::MasterReturned)),
-        // Until the switch is proposed, clients write only to the old master, so a promotion can be undone.
-        (true, _) if !promotion.is_switch_proposed && still_serves(cx, plan) => {
-            Err(Stop::Abort(PlanOutcome::MasterReturned))
-        }
-        _ => Ok(()),
+        Next::RollBack => Err(Stop::Abort(PlanOutcome::MasterReturned)),
     }
 }
 
@@ -129,29 +221,10 @@ fn is_substitute_due(cx: &Context<'_>, plan: &Plan, promotion: &Promotion) -> bo
     promotion.has_failed(cx) || !plan.failed.is_empty() && promotion.is_untouched(cx)
 }
 
-/// Whether the replica may already have been promoted. `None` until it has reported its role to a leader that inherited the plan.
-fn may_be_promoted(cx: &Context<'_>, promotion: &Promotion) -> Option<bool> {
-    let term = &cx.work.term;
-    if term.has_sent() || promotion.is_promoted() {
-        return Some(true);
-    }
-    if term.origin == Origin::Own {
-        return Some(false);
-    }
-    // A predecessor's command would have been executed by then.
-    let report = cx.facts(&promotion.replica)?.report.as_ref();
-    Some(report.filter(|report| report.at > term.started)?.role == ReportedRole::Master)
-}
-
 /// Whether the old master answers as a master.
 fn serves(cx: &Context<'_>, plan: &Plan) -> bool {
     cx.facts(&plan.old_address)
         .is_some_and(|f| f.is_reachable(cx.now, ANSWERING_MS) && f.role() == Some(ReportedRole::Master))
-}
-
-/// Whether it [`serves`], and is still the process that the log has recorded.
-fn still_serves(cx: &Context<'_>, plan: &Plan) -> bool {
-    serves(cx, plan) && cx.view().is_recorded_process(&plan.old_address)
 }
 
 fn is_loading(cx: &Context<'_>, plan: &Plan) -> bool {
@@ -181,7 +254,7 @@ fn has_recovered(cx: &Context<'_>, plan: &Plan) -> bool {
             && rollback::may_stay_master(cx, plan)
 }
 
-/// A fenced master counts too, because it is made writable when the plan has ended.
+/// A parked master counts too, because it is made writable when the plan has ended.
 fn is_healthy_master(master: &InstanceFacts) -> bool {
     let report = master
         .report
@@ -236,4 +309,34 @@ fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {
 
 fn is_down(class: EvidenceClass) -> bool {
     !matches!(class, EvidenceClass::Alive | EvidenceClass::Loading)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Master::*, Next::*, Replica::*, next};
+
+    #[test]
+    fn a_returning_master_stays_unless_the_promotion_has_gone_too_far() {
+        let replicas = [
+            Substitute,
+            NeverSent,
+            NotArrived,
+            Unreported,
+            PerhapsPromoted,
+            Switching,
+        ];
+        for (master, expected) in [
+            (Down, [Promote, Promote, Promote, Promote, Promote, Promote]),
+            (Recovering, [Wait, Wait, Wait, Promote, Promote, Promote]),
+            (Unconfirmed, [RollBack, Close, Promote, Wait, Promote, Promote]),
+            (Restarted, [RollBack, Close, RollBack, Wait, Promote, Promote]),
+            (Serving, [RollBack, Close, RollBack, Wait, RollBack, Promote]),
+        ] {
+            assert_eq!(
+                replicas.map(|replica| next(master, replica)),
+                expected,
+                "{master:?}"
+            );
+        }
+    }
 }

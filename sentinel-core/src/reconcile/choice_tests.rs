@@ -10,7 +10,6 @@ impl World {
             master: name(),
             target,
             accept_loss,
-            coordinated: false,
         };
         self.input(GroupsInput::Ask { number, requested });
         self.answers[&number].clone()
@@ -63,7 +62,6 @@ fn a_request_fails_at_once_if_no_replica_qualifies() {
         master: MasterName::new("other").unwrap(),
         target: None,
         accept_loss: false,
-        coordinated: false,
     };
     world.input(GroupsInput::Ask {
         number: 99,
@@ -80,7 +78,6 @@ fn a_silent_replica_delays_the_reply_only_briefly() {
         master: name(),
         target: None,
         accept_loss: false,
-        coordinated: false,
     };
     let mut effects = Vec::new();
     let now = world.now;
@@ -288,7 +285,6 @@ fn a_slowly_committed_switchover_is_aborted_if_its_replica_dies_unpromoted() {
             master: name(),
             target: Some(at(6380)),
             accept_loss: false,
-            coordinated: false,
         };
         let open =
             crate::reconcile::request::open(&world.state, &requested, ME, WallTime(world.now.0)).unwrap();

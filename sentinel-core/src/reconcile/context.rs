@@ -200,13 +200,8 @@ impl<'a> Context<'a> {
         change: RoleChange<'_>,
         not_after: Option<MonoTime>,
     ) -> bool {
-        gate::build_operation(
-            &self.view(),
-            server,
-            change,
-            self.node.state.parking_address(server),
-        )
-        .is_some_and(|operation| self.send_until(server, operation, not_after))
+        gate::build_operation(&self.view(), server, change)
+            .is_some_and(|operation| self.send_until(server, operation, not_after))
     }
 
     fn send_until(&mut self, server: &HostPort, operation: Operation, not_after: Option<MonoTime>) -> bool {

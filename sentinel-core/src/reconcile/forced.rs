@@ -6,7 +6,7 @@
 
 use super::context::{Context, Flow, Reply, aborted};
 use super::procedure::Strategy;
-use super::steps::promote::{MasterRole, Promotion};
+use super::steps::promote::Promotion;
 use super::steps::revoke::Revocation;
 use super::steps::{rollback, select, switch};
 use crate::commit::{Plan, PlanOutcome};
@@ -50,7 +50,7 @@ impl Strategy for Forced {
             revocation,
         } = self;
         revocation.observe(cx, plan, &promotion.replica);
-        promotion.observe(cx, plan, MasterRole::IsPromotion);
+        promotion.observe(cx, plan);
         let outcome = rollback.or_else(|| aborted(promote(cx, plan, promotion, revocation)))?;
         rollback::step(cx, plan, promotion, Some(revocation), outcome)
     }

@@ -356,9 +356,9 @@ impl World {
                     server.paused_until = 0;
                 }
             }
-            Operation::StepDown { parking: itself, .. } => {
+            Operation::StepDown { .. } => {
                 report = Some(Box::new(server.info()));
-                server.follows = Some(itself.clone());
+                server.follows = Some(instance.clone());
             }
             Operation::TakeBack { master, .. } => server.follows = Some(master.clone()),
             _ => {}

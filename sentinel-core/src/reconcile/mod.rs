@@ -1,14 +1,13 @@
 //! The reconciler makes the Redis servers match the Raft log.
 //!
 //! The log records each failover as a plan, which names the sentinel that carries it out: the failover leader. That sentinel runs
-//! one of four procedures. The first three share the state machine in `procedure.rs`.
+//! one of three procedures. The first two share the state machine in `procedure.rs`.
 //!
 //! | File | Started by | The old master |
 //! |---|---|---|
 //! | `automatic.rs` | ODOWN | is unreachable, and is kept if it returns in time |
 //! | `forced.rs` | `SENTINEL FAILOVER` | is paused until the replica has caught up, then steps down |
-//! | `coordinated.rs` | `SENTINEL FAILOVER ... COORDINATED` | hands over by itself, with `FAILOVER TO` |
-//! | `sync.rs` | any of these, under `durability sync` | is fenced, like every other server |
+//! | `sync.rs` | either, under `durability sync` | is parked, like every other server |
 //!
 //! They are built from `steps/`. `reconciler.rs` picks the procedure for a plan. Between plans, `repair/` corrects servers that
 //! differ from the log.
@@ -28,7 +27,6 @@
 mod automatic;
 mod candidate;
 mod context;
-mod coordinated;
 mod forced;
 mod procedure;
 mod reconciler;

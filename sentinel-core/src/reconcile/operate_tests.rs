@@ -24,8 +24,6 @@ impl World {
         }
         let refusal = server.refuses.filter(|_| is_role_change(operation));
         if let Some(error) = refusal {
-            // The commands before FAILOVER in the transaction have taken effect.
-            server.paused |= matches!(operation, Operation::HandOver { .. });
             let _ = writeln!(self.transcript, "  {instance} refuses");
             return OperationResult::Refused(error.into());
         }
@@ -85,16 +83,16 @@ impl World {
             // Omitted from the transcript, because it only repeats what the probes report.
             Operation::ReadAll => return Err(server.answer(operation)),
             Operation::ReadReplication => "INFO".to_owned(),
-            Operation::StepDown { parking: itself, .. } => {
-                server.follows = Some(itself.clone());
+            Operation::StepDown { .. } => {
+                server.follows = Some(instance.clone());
                 "steps down".to_owned()
             }
             Operation::StepUp { .. } => {
                 server.follows = None;
                 "steps up".to_owned()
             }
-            Operation::Park { parking: itself, .. } | Operation::Protect { parking: itself, .. } => {
-                server.follows = Some(itself.clone());
+            Operation::Park { .. } | Operation::Protect { .. } => {
+                server.follows = Some(instance.clone());
                 "is parked".to_owned()
             }
             Operation::Unpark { .. } => {
@@ -105,18 +103,48 @@ impl World {
                 server.follows = Some(master.clone());
                 format!("SLAVEOF {} {} again", master.host, master.port)
             }
-            Operation::HandOver { .. } | Operation::AbortHandOver | Operation::Release { .. } => {
-                let done = self.hand_over(instance, operation);
-                return done.map_err(|error| OperationResult::Refused(error.to_owned()));
-            }
             Operation::CutConnections { of } => format!("CLIENT KILL of {}", of.short()),
         })
     }
 }
 
+impl Server {
+    /// The server's reply to an operation.
+    pub(super) fn answer(&self, operation: &Operation) -> OperationResult {
+        if self.is_mute {
+            return OperationResult::Unanswered("no answer in time".into());
+        }
+        let by_role = matches!(
+            operation,
+            Operation::ReadRole | Operation::Follow { .. } | Operation::StepUp { .. }
+        );
+        OperationResult::Done {
+            role: Some(role(self)),
+            report: (!by_role).then(|| Box::new(self.info())),
+        }
+    }
+
+    pub(super) fn info(&self) -> InstanceReport {
+        InstanceReport {
+            role: Some(match self.follows {
+                None => ReportedRole::Master,
+                Some(_) => ReportedRole::Replica,
+            }),
+            master_repl_offset: Some(self.offset),
+            run_id: Some(self.run_id.clone().into()),
+            slave_priority: Some(i64::from(self.unseen_priority.unwrap_or(self.priority))),
+            keys: Some(self.keys),
+            replid: self.replid.map(Into::into),
+            replid2: self.former.map(|(id, _)| id.into()),
+            second_repl_offset: self.former.map(|(_, offset)| offset),
+            ..InstanceReport::default()
+        }
+    }
+}
+
 fn is_role_change(operation: &Operation) -> bool {
-    use Operation::{Follow, HandOver, Promote};
-    matches!(operation, Promote { .. } | HandOver { .. } | Follow { .. })
+    use Operation::{Follow, Promote};
+    matches!(operation, Promote { .. } | Follow { .. })
 }
 
 pub(super) fn is_promotion(operation: &Operation) -> bool {

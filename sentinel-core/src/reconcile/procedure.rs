@@ -1,4 +1,4 @@
-//! The automatic, forced and coordinated failovers share this state machine. They differ only in how they promote the chosen replica.
+//! The automatic and forced failovers share this state machine. They differ only in how they promote the chosen replica.
 //!
 //! ```text
 //! Selecting --Choose--> Promoting --Switch--> Reconfiguring --> Close
@@ -13,7 +13,7 @@
 
 use super::context::{Context, Input, Reply};
 use super::steps::promote::Promotion;
-use super::steps::reconfigure::{Reconfiguration, Releases};
+use super::steps::reconfigure::Reconfiguration;
 use super::steps::select;
 use crate::commit::{Phase, Plan, PlanOutcome};
 
@@ -44,11 +44,6 @@ pub(super) trait Strategy: Sized {
         reply: &Reply<'_>,
         rollback: Option<PlanOutcome>,
     ) -> Option<PlanOutcome>;
-
-    /// The progress in releasing paused clients, if that continues after the switch.
-    fn into_releases(self) -> Option<Releases> {
-        None
-    }
 }
 
 #[derive(Debug, Default)]
@@ -110,7 +105,7 @@ impl<S: Strategy> Failover<S> {
             }
             (Self::Promoting(mut strategy) | Self::RollingBack(mut strategy, _), Phase::Switched { .. }) => {
                 let loss = std::mem::take(&mut strategy.promotion().loss);
-                Self::Reconfiguring(Reconfiguration::new(cx, loss, strategy.into_releases()))
+                Self::Reconfiguring(Reconfiguration::new(cx, loss))
             }
             (same, _) => same,
         }

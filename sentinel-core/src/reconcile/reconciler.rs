@@ -7,7 +7,6 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use super::automatic::Automatic;
 use super::context::{Context, Input, Reply};
-use super::coordinated::Coordinated;
 use super::forced::Forced;
 use super::procedure::Failover;
 use super::steps::{hold, select};
@@ -43,7 +42,6 @@ pub(crate) struct GroupReconciler {
 pub(super) enum Procedure {
     Automatic(Failover<Automatic>),
     Forced(Failover<Forced>),
-    Coordinated(Failover<Coordinated>),
     Sync(SyncFailover),
 }
 
@@ -52,8 +50,9 @@ impl Procedure {
         match plan.cause {
             _ if group.ledger.is_some() => Self::Sync(SyncFailover::default()),
             PlanCause::ObjectivelyDown { .. } => Self::Automatic(Failover::Selecting),
-            PlanCause::Forced | PlanCause::Named { .. } => Self::Forced(Failover::Selecting),
-            PlanCause::Coordinated => Self::Coordinated(Failover::Selecting),
+            PlanCause::Forced | PlanCause::Coordinated | PlanCause::Named { .. } => {
+                Self::Forced(Failover::Selecting)
+            }
         }
     }
 
@@ -61,7 +60,6 @@ impl Procedure {
         match self {
             Self::Automatic(procedure) => procedure.step(cx, plan, input),
             Self::Forced(procedure) => procedure.step(cx, plan, input),
-            Self::Coordinated(procedure) => procedure.step(cx, plan, input),
             Self::Sync(procedure) => procedure.step(cx, plan, input),
         }
     }
@@ -349,7 +347,6 @@ fn executing(plan: &Plan, term: &LeaderTerm) -> Executing {
             Phase::Chosen { .. } => "send_slaveof_noone",
             Phase::Switched { .. } => "reconf_slaves",
         },
-        forced: plan.cause.is_forced(),
-        coordinated: plan.cause == PlanCause::Coordinated,
+        forced: plan.cause.is_requested(),
     }
 }

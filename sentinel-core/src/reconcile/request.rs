@@ -123,9 +123,6 @@ fn target(cx: &Context<'_>, requested: &FailoverRequest) -> Result<Option<HostPo
     if let Some(named) = &requested.target {
         return check_named(cx, named, requested.accept_loss).map(|()| Some(named.clone()));
     }
-    if requested.coordinated && is_unrelated(&cx.view(), &cx.group.address) {
-        return Err(NoChoice::ForeignMaster(cx.group.address.clone()));
-    }
     // The replicas' INFO replies count as fresh for as long as that round of requests is reused.
     let since = cx.work.inquiry.as_ref().map_or(cx.now, |inquiry| inquiry.since);
     let selection = cx.select(&[], since);
@@ -160,7 +157,7 @@ fn check_named(cx: &Context<'_>, named: &HostPort, accept_loss: bool) -> Result<
 /// Builds the command that opens the failover. The failover leader chooses the replica, unless the request names one.
 ///
 /// # Errors
-/// The master is unknown or has no replica, a failover is in progress, or `COORDINATED` is used under `durability sync`.
+/// The master is unknown or has no replica, or a failover is in progress.
 pub fn open(
     state: &State,
     requested: &FailoverRequest,
@@ -174,9 +171,6 @@ pub fn open(
     if group.plan.is_some() {
         return Err(NoChoice::PlanOpen);
     }
-    if requested.coordinated && group.ledger.is_some() {
-        return Err(NoChoice::Coordinated);
-    }
     if group.replicas.is_empty() && group.ledger.is_none() {
         return Err(NoChoice::NoGoodReplica);
     }
@@ -187,10 +181,9 @@ pub fn open(
         config_epoch: group.config_epoch,
         failover_epoch: state.current_epoch.saturating_add(1),
         failover_leader,
-        cause: match (&requested.target, requested.coordinated) {
-            (Some(_), _) => PlanCause::Named { accept_loss },
-            (None, true) => PlanCause::Coordinated,
-            (None, false) => PlanCause::Forced,
+        cause: match requested.target {
+            Some(_) => PlanCause::Named { accept_loss },
+            None => PlanCause::Forced,
         },
         evidence: Vec::new(),
         earlier_steps: Vec::new(),

@@ -77,7 +77,6 @@ fn ask(mut core: Engine, target: Option<HostPort>) -> Result<FailoverPreview, No
         master: name(),
         target,
         accept_loss: false,
-        coordinated: false,
     };
     let mut effects = Vec::new();
     core.step(

@@ -1,18 +1,18 @@
 //! Runs a failover under `durability sync`, automatic or planned.
 //!
 //! The log holds the failover's progress (the plan) and the replicas that may have confirmed a write (the ledger). Each server is
-//! fenced, which detaches it and makes it read-only, and replies with a receipt: its run ID and final offset. The rules in
+//! parked, which detaches it and makes it read-only, and replies with a receipt: its run ID and final offset. The rules in
 //! `model/durability.rs` then decide which server may be promoted.
 //! Releasing a replica removes it from the ledger.
 //!
 //! ```text
-//! Starting --planned: pause writes--> Pausing --> CatchingUp --> Fencing --> Promoted --Switch--> Reconfiguring --> Close
+//! Starting --planned: pause writes--> Pausing --> CatchingUp --> Parking --> Promoted --Switch--> Reconfiguring --> Close
 //!    |  \                                            |             ^
 //!    |   `--automatic, or the master is gone---------|-------------'
 //!    v the master is back                            v no replica catches up
 //!  Close                                          CatchUpFailed --resume writes--> Close
 //!
-//! Fencing: fence the replicas, then the master -> commit their releases and the choice -> promote
+//! Parking: park the replicas, then the master -> commit their releases and the choice -> promote
 //! ```
 //!
 //! A successor starts again at the top. A plan may close in any state: replicas are attached again only if the committed
@@ -26,7 +26,7 @@ use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::types::{HostPort, WallTime};
 
 use super::context::{Context, Flow, Input, REEVALUATE_MS, Reply, Stop, WAIT};
-use super::repair::sync::{self as repair, fence, is_due, receipts};
+use super::repair::sync::{self as repair, is_due, park, receipts};
 use super::steps::hold;
 use super::steps::pause::{CatchUp, LONGEST_PAUSE_MS, Pause};
 use super::steps::promote::announce;
@@ -45,7 +45,7 @@ use crate::operation::{Crash, Operation, OperationResult};
 use crate::time::MonoTime;
 
 /// The length of the write pause. It is short, because a successor pauses again. If it runs out, the old master is ahead when it is
-/// fenced, and is promoted again.
+/// parked, and is promoted again.
 const PAUSE_MS: u64 = 1_500;
 /// All replicas get this long to catch up, so that priority can decide between them.
 const ALL_CAUGHT_UP_MS: u64 = 100;
@@ -64,20 +64,20 @@ pub(super) struct SyncFailover {
     waited_at: Option<MonoTime>,
     /// Servers whose promotion failed.
     failed: BTreeSet<HostPort>,
-    /// A server that was found unfenced after a restart, with the version of the ledger that did not know it.
+    /// A server that was found unparked after a restart, with the version of the ledger that did not know it.
     alarm: Option<(u64, HostPort)>,
 }
 
 #[derive(Debug, Default)]
 enum State {
-    /// An automatic plan fences from this state, because it has no pause to record.
+    /// An automatic plan parks from this state, because it has no pause to record.
     #[default]
     Starting,
     Pausing,
     CatchingUp(CatchUp),
     CatchUpFailed,
     /// Holds the result of the pause, if a replica caught up during it.
-    Fencing(Option<CatchUp>),
+    Parking(Option<CatchUp>),
     Promoted(Box<Promoted>),
     Reconfiguring(Reconfiguration),
 }
@@ -96,10 +96,8 @@ impl SyncFailover {
         if matches!(plan.phase, Phase::Switched { .. }) {
             self.state = match std::mem::take(&mut self.state) {
                 same @ State::Reconfiguring(_) => same,
-                State::Promoted(promoted) => {
-                    State::Reconfiguring(Reconfiguration::new(cx, promoted.loss, None))
-                }
-                _ => State::Reconfiguring(Reconfiguration::new(cx, LossBound::default(), None)),
+                State::Promoted(promoted) => State::Reconfiguring(Reconfiguration::new(cx, promoted.loss)),
+                _ => State::Reconfiguring(Reconfiguration::new(cx, LossBound::default())),
             };
         }
         match (&mut self.state, input, cx.group.ledger.as_deref()) {
@@ -111,7 +109,7 @@ impl SyncFailover {
             (_, Input::Evaluate, None) => {}
             (_, Input::Evaluate, Some(ledger)) => {
                 cx.wake_in(REEVALUATE_MS);
-                match self.act(cx, plan, &repair::upgraded(cx, ledger)) {
+                match self.act(cx, plan, ledger) {
                     // The pause is ended first, because commands for a closed plan are not sent.
                     Err(Stop::Abort(_)) if self.owes_resume => self.pause.end(cx),
                     Err(Stop::Abort(outcome)) => cx.close(plan, outcome),
@@ -135,7 +133,7 @@ impl SyncFailover {
             // The plan may have been committed late, and a replica may have heard from the master since.
             return Err(Stop::Abort(PlanOutcome::MasterReturned));
         }
-        self.fence_all(cx, plan, ledger);
+        self.park_all(cx, plan, ledger);
         self.promote(cx, plan, ledger, is_serving)
     }
 
@@ -169,7 +167,7 @@ impl SyncFailover {
                 return self.pause.begin(cx, ms, None);
             }
             State::CatchingUp(catch_up) => catch_up,
-            State::CatchUpFailed if accepts_loss(plan) => return self.begin_fencing(cx, None),
+            State::CatchUpFailed if accepts_loss(plan) => return self.begin_parking(cx, None),
             State::CatchUpFailed => return Err(Stop::Abort(PlanOutcome::RevokeTimeout)),
             _ => return Ok(()),
         };
@@ -183,7 +181,7 @@ impl SyncFailover {
             && (behind.is_empty()
                 || waited_ms > ALL_CAUGHT_UP_MS.saturating_add(cx.observations.round_trip_ms()))
         {
-            return self.begin_fencing(cx, Some(catch_up.clone()));
+            return self.begin_parking(cx, Some(catch_up.clone()));
         }
         if waited_ms > cx.with_slack(ONE_CAUGHT_UP_MS) {
             self.state = State::CatchUpFailed;
@@ -197,14 +195,14 @@ impl SyncFailover {
         WAIT
     }
 
-    fn begin_fencing(&mut self, cx: &mut Context<'_>, caught_up: Option<CatchUp>) -> Flow {
-        self.state = State::Fencing(caught_up);
+    fn begin_parking(&mut self, cx: &mut Context<'_>, caught_up: Option<CatchUp>) -> Flow {
+        self.state = State::Parking(caught_up);
         repair::forget_delays(cx);
         Ok(())
     }
 
-    /// The master comes last, so that it keeps serving if a sync replica cannot be fenced.
-    fn fence_all(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) {
+    /// The master comes last, so that it keeps serving if a sync replica cannot be parked.
+    fn park_all(&mut self, cx: &mut Context<'_>, plan: &Plan, ledger: &Ledger) {
         let view = cx.view();
         let is_sealed = accepts_loss(plan) || is_sealed(cx, ledger);
         // After a restart, this node may not have applied the choice that explains a master.
@@ -224,12 +222,12 @@ impl SyncFailover {
                 }
             };
             if is_next {
-                fence(cx, server);
+                park(cx, server);
             }
         }
     }
 
-    /// A choice empties the ledger's list of replicas, by which second addresses are otherwise recognised. Fencing the chosen
+    /// A choice empties the ledger's list of replicas, by which second addresses are otherwise recognised. Parking the chosen
     /// process through one would close the connection that promotes it, or undo the promotion.
     fn is_alias_of_choice(&self, cx: &Context<'_>, plan: &Plan, server: &HostPort) -> bool {
         let view = cx.view();
@@ -273,12 +271,12 @@ impl SyncFailover {
 
     /// Also returns whether only the master's AOF proves the choice.
     fn choice(&self, cx: &Context<'_>, plan: &Plan, ledger: &Ledger) -> Option<(LedgerChange, bool)> {
-        let (view, fenced) = (cx.view(), receipts(cx));
+        let (view, parked) = (cx.view(), receipts(cx));
         if !accepts_loss(plan) && !is_sealed(cx, ledger) {
             return None;
         }
         // Confirmed writes must not depend on a clock, so the master's write counter has to agree that the pause held.
-        let is_same_process = fenced
+        let is_same_process = parked
             .get(&cx.group.address)
             .is_some_and(|master| master.run_id == ledger.master);
         let mark = cx
@@ -288,7 +286,7 @@ impl SyncFailover {
             .and_then(|work| work.master_mark)
             .filter(|_| is_same_process);
         let last_write = match &self.state {
-            State::Fencing(Some(pause))
+            State::Parking(Some(pause))
                 if cx.now < pause.sent.plus(pause.ms) && mark.is_some() && mark == pause.mark =>
             {
                 pause.replid.clone().map(|id| Position {
@@ -302,12 +300,12 @@ impl SyncFailover {
             Some(kept) => {
                 // The operator chose the data of one process. A later one may have started with less.
                 let named = cx.work.candidates.run_id(kept);
-                let receipt = fenced
+                let receipt = parked
                     .get(kept)
                     .filter(|receipt| named.is_none_or(|named| *named == receipt.run_id))?;
-                Some(ledger.overridden(receipt, fenced, &cx.group.address))
+                Some(ledger.overridden(receipt, parked, &cx.group.address))
             }
-            None if plan.cause.is_requested() => Some(ledger.handed_over(fenced, last_write.as_ref()).ok()?),
+            None if plan.cause.is_requested() => Some(ledger.handed_over(parked, last_write.as_ref()).ok()?),
             // An automatic failover need not keep the old master's unconfirmed writes.
             None => None,
         };
@@ -318,27 +316,27 @@ impl SyncFailover {
                     None if !plan.cause.is_requested() && sync::keeps_master(&view) => {
                         *server == plan.old_address
                     }
-                    None => sync::exclusion(&view, fenced, server).is_none(),
+                    None => sync::exclusion(&view, parked, server).is_none(),
                 }
         };
         let (chosen, mut next, is_from_aof) = match released {
             Some(released) => (
-                sync::best(&view, &released, fenced, true, allowed).ok()?,
+                sync::best(&view, &released, parked, true, allowed).ok()?,
                 released,
                 false,
             ),
             None => {
-                let choice = sync::automatic(&view, ledger, fenced, allowed).ok();
+                let choice = sync::automatic(&view, ledger, parked, allowed).ok();
                 let choice = choice.filter(|choice| !choice.is_from_aof || self.alarm.is_none())?;
                 (choice.server, choice.released, choice.is_from_aof)
             }
         };
-        next.choose(plan.failover_epoch, &chosen, fenced.get(&chosen)?);
+        next.choose(plan.failover_epoch, &chosen, parked.get(&chosen)?);
         next.alarm = next.alarm.or(self.alarm.clone().map(|(_, server)| server));
         let change = LedgerChange::Choose {
             ledger: next,
             leader_generation: plan.leader_generation,
-            refused: sync::refusals(&view, fenced, Some(&chosen)),
+            refused: sync::refusals(&view, parked, Some(&chosen)),
             at: cx.wall,
         };
         Some((change, is_from_aof))
@@ -430,13 +428,11 @@ fn has_returned(cx: &Context<'_>, plan: &Plan, is_serving: bool) -> bool {
     }
 }
 
-/// Whether every sync replica is fenced, destroyed (it has no run ID), or so clearly unreachable that the fenced master's receipt
+/// Whether every sync replica is parked, destroyed (it has no run ID), or so clearly unreachable that the parked master's receipt
 /// should stand in for its own.
 fn is_sealed(cx: &Context<'_>, ledger: &Ledger) -> bool {
     ledger.replicas.iter().all(|(server, replica)| {
-        replica.run_id.is_none()
-            || receipts(cx).contains_key(server)
-            || ledger.strays.is_some() && !cx.may_serve(server)
+        replica.run_id.is_none() || receipts(cx).contains_key(server) || !cx.may_serve(server)
     })
 }
 

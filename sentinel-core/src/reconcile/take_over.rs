@@ -1,7 +1,7 @@
 //! Replaces a failover leader that is gone, has a stalled disk, no longer monitors the master, or makes no progress.
 
 use super::context::Context;
-use crate::commit::{Phase, Plan, PlanCause};
+use crate::commit::{Phase, Plan};
 use crate::observe::delegation::successor;
 
 /// A failover leader whose connection is missing may just be reconnecting.
@@ -30,12 +30,12 @@ pub(super) fn step(cx: &mut Context<'_>, plan: &Plan) {
     progress.failover_leader_missing_since =
         (!is_present).then(|| progress.failover_leader_missing_since.unwrap_or(cx.now));
     let timeout_ms = match (&plan.phase, &plan.cause) {
-        (Phase::Switched { .. }, _) | (_, PlanCause::Coordinated) => cx
+        (Phase::Switched { .. }, _) => cx
             .group
             .options
             .failover_timeout_ms
             .saturating_add(TIMEOUT_GRACE_MS),
-        (_, PlanCause::Forced | PlanCause::Named { .. }) => FORCED_TIMEOUT_MS,
+        (_, cause) if cause.is_requested() => FORCED_TIMEOUT_MS,
         _ => PROGRESS_TIMEOUT_MS,
     };
     // A phase has up to three steps.

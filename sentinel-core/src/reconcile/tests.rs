@@ -16,7 +16,7 @@ mod coordinated;
 
 use crate::commit::payload::{Choose, Conclude, OpenFailover};
 use crate::commit::{Command, Conclusion, Group, Outcome, Phase, PlanCause, PlanOutcome, State, apply};
-use crate::decide::groups::{Executing, GroupObservations, GroupsEffect, GroupsInput, Proposer};
+use crate::decide::groups::{GroupObservations, GroupsEffect, GroupsInput, Proposer};
 use crate::engine::Engine;
 use crate::fixture::{at, name, options, three_nodes};
 use crate::model::instance::{InstanceFacts, ReplicationLink, Report, ReportedRole};
@@ -38,10 +38,6 @@ struct Server {
     paused: bool,
     refuses: Option<&'static str>,
     has_current_snapshot: bool,
-    /// `FAILOVER TO` is waiting for this replica.
-    handing_to: Option<HostPort>,
-    /// Whether `FAILOVER TO` completes at once instead of waiting.
-    hands_over: bool,
     /// The server runs commands, but its replies are lost.
     is_mute: bool,
     run_id: String,
@@ -88,8 +84,6 @@ impl World {
             paused: false,
             refuses: None,
             has_current_snapshot: true,
-            handing_to: None,
-            hands_over: true,
             is_mute: false,
             run_id: String::new(),
             keys: 10,
@@ -447,10 +441,6 @@ fn a_forced_failover_pauses_waits_for_equal_offsets_and_demotes_at_once() {
         if is_promotion(command) {
             assert!(world.servers[&at(6379)].paused, "writes must be paused");
             assert_eq!(world.servers[instance].offset, 500, "nothing may be lost");
-        }
-        // Another server may have taken the promoted replica's address by now.
-        if let Operation::StepDown { parking: itself, .. } = command {
-            assert_eq!(itself, instance, "it would copy whoever is there");
         }
     });
     world.open(ME, true, Some(at(6380)));

@@ -114,7 +114,7 @@ pub(super) enum Origin {
     Unknown,
 }
 
-/// Whether a promotion or a hand-over was sent for the plan.
+/// Whether a promotion was sent for the plan.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Sent {
     #[default]
@@ -134,7 +134,7 @@ impl LeaderTerm {
             None => Origin::Unknown,
         };
         // A replica that the operator named is in the plan from its beginning.
-        let is_just_named = plan.cause.is_forced() && is_first_leader && opened == Some(cx.now);
+        let is_just_named = plan.cause.is_requested() && is_first_leader && opened == Some(cx.now);
         let sent = match is_resumed || plan.phase.replica().is_some() && !is_just_named {
             true => Sent::PerhapsByPredecessor,
             false => Sent::No,
@@ -170,7 +170,7 @@ fn is_resumed(cx: &Context<'_>, plan: &Plan) -> bool {
 
 /// When the plan was opened, if this process has certainly seen it from its beginning.
 fn observed_opening(cx: &Context<'_>, plan: &Plan) -> Option<MonoTime> {
-    let recent_ms = if plan.cause.is_forced() {
+    let recent_ms = if plan.cause.is_requested() {
         JUST_FORCED_MS
     } else {
         JUST_OPENED_MS

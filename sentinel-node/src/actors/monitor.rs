@@ -400,7 +400,6 @@ pub fn instance_view(
         role: report.map_or(core.assignment().role, |r| r.role),
         role_since: report.map_or(facts.class_since, |r| r.role_since),
         has_current_snapshot: facts.has_current_snapshot,
-        no_hand_over_after: core.no_hand_over_after(),
         info_at: core.info_at(),
         info_text: None,
         run_id: facts.run_id.clone(),

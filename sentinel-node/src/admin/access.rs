@@ -77,7 +77,7 @@ impl Access {
                 true => Failure::new(
                     StatusCode::FORBIDDEN,
                     "this port is open to other machines (admin-bind), and no token is set",
-                    "create a token and its configuration line with 'sentinel-node token reader NAME'",
+                    "create a token and its configuration line with 'sentinelctl token reader NAME'",
                 ),
                 false => Failure::new(
                     StatusCode::UNAUTHORIZED,
@@ -103,7 +103,7 @@ impl Access {
                 StatusCode::FORBIDDEN,
                 "changes over HTTP are refused: no token is set",
                 format!(
-                    "create a token and its configuration line with 'sentinel-node token {needed} NAME', then {TOKEN_HINT}. Most changes also work with redis-cli on the sentinel's port, without a token: see SENTINEL HELP"
+                    "create a token and its configuration line with 'sentinelctl token {needed} NAME', then {TOKEN_HINT}. Most changes also work with redis-cli on the sentinel's port, without a token: see SENTINEL HELP"
                 ),
             ));
         }
@@ -115,7 +115,7 @@ impl Access {
                     "'{}' has the role {}, but this needs {needed}",
                     token.name, token.role
                 ),
-                format!("create a suitable token with 'sentinel-node token {needed} NAME'"),
+                format!("create a suitable token with 'sentinelctl token {needed} NAME'"),
             )),
             None => Err(Failure::new(
                 StatusCode::UNAUTHORIZED,

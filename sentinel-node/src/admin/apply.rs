@@ -39,7 +39,7 @@ pub(super) async fn apply(
     let parsed = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
         let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
         let text = text.map_err(|rejected| bad_request(rejected.body_text()))?;
-        let text = crate::config::decode(text.to_vec()).map_err(bad_request)?;
+        let text = crate::config::decode(&text).map_err(bad_request)?;
         Ok((parse_masters(&admin, &text)?, dry_run))
     });
     let (declared, dry_run) = match parsed {

@@ -75,7 +75,7 @@ pub(super) async fn remove(
         let failure = Failure::new(
             StatusCode::BAD_REQUEST,
             "a sentinel ID has 40 hexadecimal characters",
-            "'sentinel-node members' shows the IDs",
+            "'sentinelctl members' shows the IDs",
         );
         return failure.into_response();
     };

@@ -35,26 +35,22 @@ pub(super) struct FailoverQuery {
     /// Promote it even if it lacks data that other servers have.
     #[serde(default)]
     accept_loss: bool,
-    /// Use Redis's FAILOVER command.
+    /// Has no effect: every planned failover is coordinated with the master.
+    #[expect(dead_code, reason = "the parameter is accepted, like the COORDINATED option")]
     #[serde(default)]
     coordinated: bool,
 }
 
 impl FailoverQuery {
     fn kind(&self) -> Result<FailoverKind, Failure> {
-        let contradiction = |error: &str, remedy: &str| Failure::new(StatusCode::BAD_REQUEST, error, remedy);
-        match (&self.to, self.accept_loss, self.coordinated) {
-            (Some(_), _, true) => Err(contradiction(
-                "a coordinated failover chooses the replica by itself",
-                "leave out 'to' or 'coordinated'",
-            )),
-            (None, true, _) => Err(contradiction(
+        match (&self.to, self.accept_loss) {
+            (None, true) => Err(Failure::new(
+                StatusCode::BAD_REQUEST,
                 "accept_loss needs a replica",
-                "add to=host:port; 'sentinel-node topology' shows the replicas",
+                "add to=host:port; 'sentinelctl topology' shows the replicas",
             )),
-            (None, false, true) => Ok(FailoverKind::Coordinated),
-            (None, false, false) => Ok(FailoverKind::Plain),
-            (Some(to), accept_loss, false) => Ok(FailoverKind::To {
+            (None, false) => Ok(FailoverKind::Plain),
+            (Some(to), accept_loss) => Ok(FailoverKind::To {
                 target: parse_address(to)?,
                 accept_loss,
             }),
@@ -67,7 +63,7 @@ pub(super) fn parse_address(text: &str) -> Result<HostPort, Failure> {
         Failure::new(
             StatusCode::BAD_REQUEST,
             format!("'{text}' is not a host:port address"),
-            "'sentinel-node topology' shows the servers' addresses",
+            "'sentinelctl topology' shows the servers' addresses",
         )
     })
 }

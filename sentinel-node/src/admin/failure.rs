@@ -24,7 +24,7 @@ impl Failure {
         Self::new(
             StatusCode::NOT_FOUND,
             format!("no master is called '{name}'"),
-            "'sentinel-node status' lists the names",
+            "'sentinelctl status' lists the names",
         )
     }
 }

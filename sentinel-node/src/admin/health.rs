@@ -62,7 +62,7 @@ pub(super) fn response_with_remarks(reasons: Vec<String>, explained: &[Explanati
     let more = remarks.len().saturating_sub(MAX_REMARKS);
     remarks.truncate(MAX_REMARKS);
     if more > 0 {
-        remarks.push(format!("and {more} more: 'sentinel-node why' lists them"));
+        remarks.push(format!("and {more} more: 'sentinelctl why' lists them"));
     }
     Health {
         remarks,

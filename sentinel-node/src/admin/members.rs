@@ -140,7 +140,7 @@ pub(super) fn why_all_disabled(snapshot: &ClusterSnapshot, has_majority: bool) -
     let more = per_master.len().saturating_sub(MAX_LISTED_MASTERS);
     reasons.extend(per_master.into_iter().take(MAX_LISTED_MASTERS));
     if more > 0 {
-        reasons.push(format!("and {more} more: 'sentinel-node members' lists them"));
+        reasons.push(format!("and {more} more: 'sentinelctl members' lists them"));
     }
     reasons
 }

@@ -197,6 +197,6 @@ fn unjoined_node_deduplicates_and_limits_its_reasons() {
     assert_eq!(reasons.len(), 3 + MAX_LISTED_MASTERS);
     assert_eq!(
         reasons.last().unwrap(),
-        "and 10 more: 'sentinel-node members' lists them"
+        "and 10 more: 'sentinelctl members' lists them"
     );
 }

@@ -105,12 +105,6 @@ fn node(page: &mut Page, context: &Context, reader: &Reader<'_>) {
         page::seconds(get(&context.view.lag_ms)),
     );
     page.single(
-        "servers_in_routine",
-        "gauge",
-        "Deprecated and always 0: every server is probed by its own monitor.",
-        0,
-    );
-    page.single(
         "applied_index",
         "gauge",
         "Last applied log entry.",
@@ -158,13 +152,8 @@ fn downtimes(page: &mut Page, reader: &Reader<'_>, now: WallTime) {
     page.family("instance_downtime", "gauge", "The server is in downtime.");
     for group in groups() {
         for (server, _) in group.in_downtime(now) {
-            // Prometheus renames the `instance` label, so `server` repeats it. `instance` is kept for existing queries.
             let server = server.to_string();
-            let labels = [
-                ("master", group.name.as_str()),
-                ("instance", &server),
-                ("server", &server),
-            ];
+            let labels = [("master", group.name.as_str()), ("server", &server)];
             page.sample("instance_downtime", &labels, 1);
         }
     }

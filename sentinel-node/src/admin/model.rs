@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
     /// The role of the request's token: `reader`, `operator` or `admin`; null = no known token was sent.
-    #[serde(default)]
     pub role: Option<String>,
     /// The answering node.
     pub node: Node,
@@ -94,12 +93,10 @@ pub struct MasterSummary {
     /// The other sentinel cluster that manages it; null = not suspended.
     pub suspended_for: Option<String>,
     /// Whether an operator has paused its failover.
-    #[serde(default)]
     pub paused: bool,
     /// Why its failover is disabled, with the remedy; null = enabled.
     pub not_acting: Option<String>,
     /// Its servers that are under maintenance.
-    #[serde(default)]
     pub downtimes: Vec<Downtime>,
 }
 
@@ -192,7 +189,6 @@ pub struct Options {
     /// A password is set.
     pub auth_pass_set: bool,
     /// Every option, under its `SENTINEL SET` name. A password is `******`, and an unset option is empty.
-    #[serde(default)]
     pub all: BTreeMap<String, String>,
 }
 
@@ -226,7 +222,6 @@ pub struct Instance {
     /// Replica: link to its master is up.
     pub link_up: Option<bool>,
     /// Replica: it is in a full sync, or waits for its master to begin one.
-    #[serde(default)]
     pub syncing: bool,
     /// Replica: the master it follows.
     pub follows: Option<String>,
@@ -358,7 +353,6 @@ pub struct MemberName {
     /// The other sentinel cluster that manages it; null = not suspended.
     pub suspended_for: Option<String>,
     /// Whether an operator has paused its failover.
-    #[serde(default)]
     pub paused: bool,
     /// Number of Redis Sentinels whose hello messages this node receives for it.
     #[serde(rename = "classic_sentinels")]
@@ -394,13 +388,10 @@ pub struct Member {
     /// Connected, or this node, and its disk works.
     pub healthy: bool,
     /// Microseconds for a ping from the answering sentinel; null = not connected, or the same sentinel.
-    #[serde(default)]
     pub round_trip_us: Option<u64>,
     /// Microseconds of its last `fsync`, or of an unfinished one that has taken longer; null = not known.
-    #[serde(default)]
     pub fsync_us: Option<u64>,
     /// A write to its disk is long overdue.
-    #[serde(default)]
     pub disk_stalled: bool,
     /// Time since its last message; null = never seen.
     pub last_contact_ms: Option<u64>,
@@ -425,7 +416,6 @@ pub struct Removal {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Event {
     /// Higher than that of all events before it on this node.
-    #[serde(default)]
     pub index: u64,
     /// Wall clock.
     pub at: u64,
@@ -460,7 +450,6 @@ pub struct Health {
     /// Why it is not ready.
     pub reasons: Vec<String>,
     /// Warnings about masters that could not fail over. They do not affect readiness.
-    #[serde(default)]
     pub remarks: Vec<String>,
 }
 

@@ -145,7 +145,7 @@ fn answer(check: HealthCheck, (State(admin), Path((name, server)), query): Extra
         let failure = Failure::new(
             StatusCode::NOT_FOUND,
             format!("'{server}' is not a server of {name}"),
-            "'sentinel-node topology' lists the servers",
+            "'sentinelctl topology' lists the servers",
         );
         return failure.into_response();
     };

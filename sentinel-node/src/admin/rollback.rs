@@ -98,7 +98,7 @@ fn rollback_failure(name: &sentinel_proto::MasterName, why: &NoRollback) -> Fail
         other => Failure::new(
             StatusCode::CONFLICT,
             other.to_string(),
-            "'sentinel-node audit' lists the changes; nothing was changed",
+            "'sentinelctl audit' lists the changes; nothing was changed",
         ),
     }
 }

@@ -240,25 +240,25 @@ pub(super) fn to_failure(error: &ControlError) -> Failure {
     let (status, remedy) = match error {
         ControlError::Rejected(_) => (
             StatusCode::CONFLICT,
-            "check 'sentinel-node status', and try again if the request still applies",
+            "check 'sentinelctl status', and try again if the request still applies",
         ),
         ControlError::InProgress => (StatusCode::CONFLICT, "wait for the current failover to end"),
         ControlError::NoGoodReplica => (
             StatusCode::CONFLICT,
-            "'sentinel-node why' shows why each replica is refused",
+            "'sentinelctl why' shows why each replica is refused",
         ),
         ControlError::Refused(_) => (
             StatusCode::CONFLICT,
-            "'sentinel-node why' and 'sentinel-node members' show the current state",
+            "'sentinelctl why' and 'sentinelctl members' show the current state",
         ),
         ControlError::NoMajority(_) => (
             StatusCode::SERVICE_UNAVAILABLE,
-            "bring back a majority of the sentinels: 'sentinel-node members' shows which are missing. If \
-             they are lost for good, run 'sentinel-node recover'",
+            "bring back a majority of the sentinels: 'sentinelctl members' shows which are missing. If \
+             they are lost for good, run 'sentinelctl recover'",
         ),
         ControlError::Unknown(_) => (
             StatusCode::GATEWAY_TIMEOUT,
-            "the change may have been applied: check 'sentinel-node audit' before you repeat it",
+            "the change may have been applied: check 'sentinelctl audit' before you repeat it",
         ),
     };
     // The Redis port has no field for a remedy, so some errors end with this one.

@@ -203,7 +203,7 @@ fn failure(error: &ControlError) -> Failure {
         ControlError::Refused(text) => Failure::new(
             StatusCode::CONFLICT,
             text,
-            "'sentinel-node status' shows the servers, and whether failover is enabled",
+            "'sentinelctl status' shows the servers, and whether failover is enabled",
         ),
         other => to_failure(other),
     }

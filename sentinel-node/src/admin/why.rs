@@ -40,13 +40,10 @@ pub struct Why {
     /// What each sentinel sees.
     pub opinions: Vec<model::Opinion>,
     /// Other problems that need an operator.
-    #[serde(default)]
     pub remarks: Vec<Remark>,
     /// Null for an `async` master. The remarks say why it is not healthy.
-    #[serde(default)]
     pub durability: Option<Durability>,
     /// The states of `fence-isolated-master` and `trust-aof`, unless they are off.
-    #[serde(default)]
     pub safeguards: Vec<Safeguard>,
 }
 
@@ -75,7 +72,7 @@ pub struct Durability {
 pub struct Safeguard {
     /// The option's name.
     pub option: String,
-    /// `in-force`, `no-replica`, `no-master`, `unsuitable`, `ending`, `not-sync`, `weak-persistence`, `rewriting`, `unchecked`, `not-enabled` or `old-member`.
+    /// `in-force`, `no-replica`, `no-master`, `unsuitable`, `ending`, `not-sync`, `weak-persistence`, `rewriting`, `unchecked` or `not-enabled`.
     pub state: String,
     /// What it does now, or why it does nothing.
     pub text: String,
@@ -118,11 +115,9 @@ pub struct Forecast {
     pub loss_bytes: Option<u64>,
     /// Milliseconds to detect a master that hangs.
     pub notice_ms: u64,
-    /// The same for a master whose process ends. Sentinels before 0.5.0 omit it.
-    #[serde(default)]
+    /// The same for a master whose process ends.
     pub crash_notice_ms: Option<u64>,
     /// Why that equals `notice_ms` at present, in spite of `crash-down-after-milliseconds`; null = nothing delays it.
-    #[serde(default)]
     pub crash_delay: Option<String>,
     /// Milliseconds from detection to the new address in this master's last failover; null = it has had none.
     pub switch_ms: Option<u64>,

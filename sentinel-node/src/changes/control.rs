@@ -1,7 +1,7 @@
 //! Defines the writes that clients can request. RESP and admin requests go through [`Control`], never directly to an actor.
 
 use futures::future::BoxFuture;
-use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection};
 use sentinel_core::operation::NoChoice;
 use sentinel_core::operators::requests::Denial;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
@@ -40,12 +40,9 @@ impl From<NoChoice> for ControlError {
             NoChoice::NoGoodReplica => Self::NoGoodReplica,
             NoChoice::NotMonitored
             | NoChoice::Busy
-            | NoChoice::ForeignMaster(_)
             | NoChoice::NotAReplica(_)
             | NoChoice::Unreachable(_)
             | NoChoice::Unproven(_)
-            | NoChoice::Coordinated
-            | NoChoice::NoHandOver
             | NoChoice::NothingHeld
             | NoChoice::Incomparable(..)
             | NoChoice::NotReported(_)
@@ -71,7 +68,7 @@ pub enum Write {
     Commit(Box<Command>),
     /// `SENTINEL MONITOR`: adds a master, which every sentinel monitors.
     Monitor(MasterName, HostPort, Box<GroupOptions>),
-    /// `SENTINEL FAILOVER`: starts a forced or coordinated failover.
+    /// `SENTINEL FAILOVER`: starts a planned failover.
     Failover(MasterName, FailoverKind),
     /// `SENTINEL ACCEPT-LOSS` under `durability sync`: promotes this server, or the one with the most data, even if it lacks writes.
     Override(MasterName, Option<HostPort>),
@@ -109,22 +106,11 @@ pub enum MembersWrite {
 /// The result of a request, which normally arrives within about 2 s.
 pub type Answer<T> = BoxFuture<'static, Result<T, ControlError>>;
 
-/// Attaches the author to a command, for the audit log. While a member runs an earlier release that cannot decode this, the
-/// command is left unchanged and only this sentinel's log file names the author.
+/// Attaches the author to a command, for the audit log.
 #[must_use]
-pub fn attributed(state: &State, by: Attribution, command: Command) -> Command {
-    if state.supports_attribution() {
-        let (by, command) = (Box::new(by), Box::new(command));
-        return Command::Attributed { by, command };
-    }
-    let author = &by.author;
-    tracing::warn!(
-        "Not in the audit log, because some sentinels run an earlier version: {} by '{}' from {}",
-        author.request,
-        author.name.escape_debug(),
-        author.address
-    );
-    command
+pub fn attributed(by: Attribution, command: Command) -> Command {
+    let (by, command) = (Box::new(by), Box::new(command));
+    Command::Attributed { by, command }
 }
 
 /// The requests that the client and admin servers can make of the rest of the node.

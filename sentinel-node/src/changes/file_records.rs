@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::RaftHandle;
+use sentinel_core::clients::credentials::is_accepted;
 use sentinel_core::commit::files::{self, FileLines, RecordFile};
-use sentinel_core::commit::{Attribution, Command, State};
+use sentinel_core::commit::{Attribution, Command, Group, OptionChange, State};
 use sentinel_core::observe::preflight::files::differing_line;
 use sentinel_proto::SentinelId;
 
-use crate::changes::seeding::propose_all;
-use crate::changes::withheld::{RECHECK_INTERVAL, run_bounded, safe_changes};
+use crate::changes::logins::{is_login, login, try_logins};
+use crate::changes::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
 use crate::config::MasterConfig;
 use crate::net::outgoing::Outgoing;
 
@@ -32,7 +33,6 @@ pub fn lines_of(masters: &[MasterConfig]) -> FileLines {
 pub async fn run(
     file: Arc<FileLines>,
     mut operator: Option<FileLines>,
-    applying: &tokio::sync::Mutex<()>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Attribution,
@@ -48,10 +48,7 @@ pub async fn run(
         }
         // Another member's entry drops the record of a sentinel that was not a member at that time.
         let is_recorded = recorded_in == cluster_id && state.files.contains_key(via.0);
-        if let Some(lines) = operator
-            .as_ref()
-            .filter(|_| is_member && !is_recorded && state.supports_file_records())
-        {
+        if let Some(lines) = operator.as_ref().filter(|_| is_member && !is_recorded) {
             let entry = RecordFile::if_needed(&state, status.node, &status.voters, lines);
             let command = entry.map(|entry| Command::RecordFile(Box::new(entry)));
             if propose_all(Vec::from_iter(command), raft, &by).await {
@@ -61,7 +58,6 @@ pub async fn run(
             }
         }
         if raft.is_leader() {
-            let _applying = applying.lock().await;
             apply_due(raft, via, &by).await;
         }
         let is_joining = operator.is_some() && !is_member;
@@ -122,4 +118,27 @@ async fn apply_due(raft: &RaftHandle, via: (&SentinelId, &Outgoing), by: impl Fn
         by
     })
     .await;
+}
+
+/// Those of `changes` that cannot disable failover now.
+async fn safe_changes(
+    mut changes: Vec<OptionChange>,
+    group: &Group,
+    state: &State,
+    via: (&SentinelId, &Outgoing),
+) -> Vec<OptionChange> {
+    let mut options = group.options.clone();
+    changes.iter().for_each(|change| change.apply_to(&mut options));
+    if changes.iter().any(is_login) && !is_accepted(&try_logins(group, &login(&options), via).await) {
+        changes.retain(|change| !is_login(change));
+    }
+    let sentinels = state.monitoring_members(&group.name).count();
+    changes.retain(|change| match change {
+        OptionChange::Durability(_) | OptionChange::FenceMaster(_) => !options.has_conflict(),
+        OptionChange::OdownQuorum(quorum) => {
+            *quorum <= group.options.odown_quorum || *quorum as usize <= sentinels
+        }
+        _ => true,
+    });
+    changes
 }

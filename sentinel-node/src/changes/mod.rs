@@ -10,12 +10,14 @@
 pub mod control;
 pub mod credentials;
 pub mod file_records;
+pub mod logins;
 pub mod majority;
 pub mod proposals;
 pub mod reset;
 pub mod rewriter;
 pub mod rewriting;
 pub mod seeding;
+mod submitting;
 pub mod sync;
 pub mod unfencing;
 pub mod withheld;

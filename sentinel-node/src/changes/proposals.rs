@@ -11,7 +11,7 @@ use std::time::Duration;
 use raft_store::{Authority, Proposal, RaftHandle, RaftStatus};
 use sentinel_core::commit::{Attribution, Command, Rejection, State};
 use sentinel_core::operation::FailoverRequest;
-use sentinel_core::operators::safeguards;
+use sentinel_core::operators::write_fence;
 use sentinel_core::reconcile::request;
 use sentinel_proto::command::{FailoverKind, SimulatedFailure};
 use sentinel_proto::hello::Hello;
@@ -206,7 +206,7 @@ impl Proposals {
     async fn admit_and_commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
         let state = self.raft.state();
         let enable = sync::admit(&state, &self.survey, &command).await?;
-        let fenced = safeguards::fence_ended_by(&state, &command);
+        let fenced = write_fence::fence_ended_by(&state, &command);
         self.commit(by, command).await?;
         if let Some(enable) = enable {
             propose(&self.raft, enable).await?;
@@ -215,7 +215,7 @@ impl Proposals {
         match (self.unfence)(group).await.as_slice() {
             [] => Ok(()),
             missed => {
-                let text = safeguards::missed_text(missed);
+                let text = write_fence::missed_text(missed);
                 tracing::warn!("{}: {text}", group.name);
                 Err(ControlError::Refused(text))
             }
@@ -223,9 +223,7 @@ impl Proposals {
     }
 
     async fn commit(&self, by: Attribution, command: Command) -> Result<(), ControlError> {
-        propose(&self.raft, attributed(&self.raft.state(), by, command))
-            .await
-            .map(drop)
+        propose(&self.raft, attributed(by, command)).await.map(drop)
     }
 
     async fn reset(&self, by: Attribution, masters: Vec<MasterName>) -> Result<(), ControlError> {
@@ -239,7 +237,7 @@ impl Proposals {
         if groups.is_empty() {
             return Ok(());
         }
-        let forget = forget_replicas(self.raft.clone(), Arc::clone(&self.gone_replicas), groups, by.at);
+        let forget = forget_replicas(self.raft.clone(), Arc::clone(&self.gone_replicas), groups);
         let forgetting = tokio::spawn(forget);
         if state.members.len() > 1
             && let Err(why) = (self.members)(by, MembersWrite::ForgetAbsent).await
@@ -264,7 +262,7 @@ impl Proposals {
                 // Sentinel's log line for this command: after the checks, before the events.
                 tracing::info!("Executing user requested FAILOVER of '{}'", requested.master);
             }
-            match propose(&self.raft, attributed(&state, by.clone(), command)).await {
+            match propose(&self.raft, attributed(by.clone(), command)).await {
                 // Another failover took the epoch, or the master changed, so retry.
                 Err(ControlError::Rejected(Rejection::Stale(_))) => {}
                 other => return other.map(|_| ()),
@@ -285,16 +283,14 @@ impl Proposals {
 }
 
 fn failover_request(master: MasterName, kind: FailoverKind) -> FailoverRequest {
-    let coordinated = kind == FailoverKind::Coordinated;
     let (target, accept_loss) = match kind {
         FailoverKind::To { target, accept_loss } => (Some(target), accept_loss),
-        FailoverKind::Plain | FailoverKind::Coordinated => (None, false),
+        FailoverKind::Plain => (None, false),
     };
     FailoverRequest {
         master,
         target,
         accept_loss,
-        coordinated,
     }
 }
 
@@ -303,7 +299,6 @@ fn accept_loss_request(master: MasterName, target: Option<HostPort>) -> Failover
         master,
         target,
         accept_loss: true,
-        coordinated: false,
     }
 }
 

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use raft_store::RaftHandle;
 use sentinel_core::commit::{Command, Group};
 use sentinel_core::operators::requests::{still_belongs, unlisted_replicas};
-use sentinel_proto::{HostPort, WallTime};
+use sentinel_proto::HostPort;
 
 use crate::deadlines::NO_MAJORITY;
 use crate::net::outgoing::Outgoing;
@@ -46,45 +46,26 @@ async fn gone_replicas(group: Arc<Group>, view: Arc<NodeView>, outgoing: Outgoin
 }
 
 /// Removes the replicas that are gone, once `Reset` is committed. `groups` are snapshots from before that entry.
-pub(super) async fn forget_replicas(
-    raft: RaftHandle,
-    gone: GoneReplicasPort,
-    groups: Vec<Arc<Group>>,
-    at: WallTime,
-) {
+pub(super) async fn forget_replicas(raft: RaftHandle, gone: GoneReplicasPort, groups: Vec<Arc<Group>>) {
     stream::iter(groups)
-        .for_each_concurrent(GROUPS_AT_ONCE, |group| forget_in(&raft, &gone, group, at))
+        .for_each_concurrent(GROUPS_AT_ONCE, |group| forget_in(&raft, &gone, group))
         .await;
 }
 
-async fn forget_in(raft: &RaftHandle, gone: &GoneReplicasPort, group: Arc<Group>, at: WallTime) {
+async fn forget_in(raft: &RaftHandle, gone: &GoneReplicasPort, group: Arc<Group>) {
     let (master, address) = (group.name.clone(), group.address.clone());
-    let gone = gone(Arc::clone(&group)).await;
-    let Some(current) = raft.state().groups.get(&master).cloned() else {
-        return;
-    };
-    // While a member runs an earlier release, `Reset` itself forgets all replicas, so those that still belong are added back.
-    let forgot_all = !raft.state().reset_keeps_replicas();
-    let is_dropped =
-        |replica: &&HostPort| forgot_all && !current.has_server(replica) && !gone.contains(replica);
-    let dropped: Vec<HostPort> = group.replicas.keys().filter(is_dropped).cloned().collect();
-    let command = if !dropped.is_empty() {
-        Command::AddReplicas {
-            master,
-            listed_by: address,
-            replicas: dropped,
-            at,
-        }
-    } else if !gone.is_empty() {
-        // Despite its name, this command also forgets replicas that are gone.
-        Command::ForgetAliases {
-            master,
-            address,
-            aliases: gone,
-        }
-    } else {
-        return;
-    };
-    // The command is rejected if a failover has begun meanwhile, which makes the master's list out of date.
-    raft.propose(command, NO_MAJORITY).await;
+    let aliases = gone(group).await;
+    if !aliases.is_empty() {
+        // Despite its name, this command also forgets replicas that are gone. It is rejected if a failover has begun meanwhile,
+        // which makes the master's list out of date.
+        raft.propose(
+            Command::ForgetAliases {
+                master,
+                address,
+                aliases,
+            },
+            NO_MAJORITY,
+        )
+        .await;
+    }
 }

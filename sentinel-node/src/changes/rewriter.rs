@@ -32,28 +32,16 @@ impl std::fmt::Debug for Request {
 #[derive(Debug)]
 pub struct Requests(pub(crate) mpsc::Receiver<Request>);
 
-/// Marks a data directory that was created with `rewrite-config auto` as the default.
-const AUTO_KEY: &str = "rewrite-auto";
-
 /// Whether the file is rewritten. Blocks on the disk.
 ///
-/// Under `auto`, the file must be writable, the data directory must not come from an earlier release, and the setup must
-/// look like Redis Sentinel's: the file has `sentinel myid`, or the program was started as a drop-in replacement.
-pub(crate) fn should_rewrite(config: &Config, facts: &raft_store::LocalFacts, is_first_start: bool) -> bool {
+/// Under `auto`, the file must be writable, and the setup must look like Redis Sentinel's: the file has `sentinel myid`, or the
+/// program was started as a drop-in replacement.
+pub(crate) fn should_rewrite(config: &Config) -> bool {
     let sentinel = &config.sentinel;
-    let is_new_directory = is_first_start || facts.get(AUTO_KEY).is_ok_and(|fact| fact.is_some());
     sentinel.rewrite_config.unwrap_or_else(|| {
-        is_new_directory
-            && (sentinel.myid.is_some() || sentinel.is_drop_in)
+        (sentinel.myid.is_some() || sentinel.is_drop_in)
             && crate::config::check_writable(&config.path).is_ok()
     })
-}
-
-/// Records that a new data directory is not one of an earlier release. Blocks on the disk.
-pub(crate) fn mark_new_directory(facts: &raft_store::LocalFacts) {
-    if let Err(why) = facts.put(AUTO_KEY, b"") {
-        tracing::warn!("after a restart, 'sentinel rewrite-config auto' will not rewrite the file: {why}");
-    }
 }
 
 impl Rewriter {

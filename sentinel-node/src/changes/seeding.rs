@@ -7,18 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_store::{Authority, LocalFacts, Proposal, RaftHandle, RaftRole};
-use sentinel_core::commit::OptionChange;
-use sentinel_core::commit::files::FileLines;
-use sentinel_core::commit::payload::Import;
-use sentinel_core::commit::{Attribution, Command, GroupOptions, Rejection, State};
-use sentinel_core::operators::requests::DURABILITY_NEEDS_UPGRADE;
-use sentinel_core::operators::safeguards;
+use raft_store::{Authority, LocalFacts, RaftHandle, RaftRole};
+use sentinel_core::commit::files::{FileLines, RecordFile};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::changes::control::attributed;
 use crate::changes::file_records::lines_of;
-use crate::changes::withheld::{RECHECK_INTERVAL, WithheldEdit, corrected_login, run_bounded, withhold};
+use crate::changes::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
+use crate::changes::withheld::{WithheldAddress, withhold};
 use crate::clock::SharedClock;
 use crate::config::{MasterConfig, seed};
 use crate::dns::Resolver;
@@ -37,25 +33,21 @@ const PENDING_KEY: &str = "config-lines-next";
 const FIRST_KEY: &str = "config-lines-first";
 /// The lines as the operator wrote them. It exists once this node has rewritten the file.
 const OPERATOR_KEY: &str = "config-lines-operator";
-/// Not empty if the stored operator's lines come from a file that a sentinel had rewritten before this directory existed.
+/// Not empty if the operator's lines come from a file that a sentinel had rewritten before this directory existed, and the log
+/// has no record of them.
 const INHERITED_KEY: &str = "config-lines-inherited";
 /// The delay after a failed attempt.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// How often to check for a log version that supports `durability sync`. A new or upgraded cluster needs a moment to commit it.
-const VERSION_TRIES: u32 = 20;
 
 /// What is left to do once the file is applied.
 pub struct Seeded {
-    /// The edits that could disable failover if applied now, such as a password that the servers reject.
-    pub withheld: Vec<WithheldEdit>,
+    /// The edited addresses that could disable failover if applied now.
+    pub withheld: Vec<WithheldAddress>,
     /// The lines that the operator wrote, unless they cannot be told from those that a sentinel wrote.
     pub operator: Option<FileLines>,
 }
 
 /// Applies the file, attributed to `by`, and retries while there is no majority. `facts` is the data directory's key-value store.
-///
-/// An edited address is `disputed` if the master has failed over since the line was written. It is applied only if a master
-/// answers there, and none at the committed address.
 pub async fn run(
     config: &crate::config::Config,
     facts: &LocalFacts,
@@ -75,9 +67,14 @@ pub async fn run(
         .for_each(|master| resolver.prefetch(&master.address.host));
     view.edited_addresses
         .store(Arc::new(edited_addresses(masters, remembered.as_deref())));
-    let written = operator_lines(config, facts, (remembered.is_none(), operator.as_deref())).await;
+    let written = match operator.as_deref() {
+        Some(text) => seed::from_lines(text).map(|masters| lines_of(&masters)),
+        None => Some(lines_of(masters)),
+    };
+    let is_rewritten = crate::config::is_rewritten(&config.main_text);
+    let mut is_inherited = is_rewritten && (remembered.is_none() || was_inherited(facts).await);
     let mut warned = Vec::new();
-    let masters = &mut readable_by_all(masters, raft).await;
+    let masters = &mut masters.clone();
     let mut withheld = Vec::new();
     loop {
         wait_for_majority(raft).await;
@@ -100,20 +97,19 @@ pub async fn run(
         if seeding.disputed.is_empty() {
             warn(&seeding.warnings, &mut warned);
         }
-        let checks = seeding.disputed.iter().map(|(master, address)| async {
-            let group = state.groups.get(master.as_str())?;
-            let link = |server: &HostPort| LinkSettings::of(group, server.clone(), myid, outgoing);
-            let has_moved = is_master(&link(address)).await && !is_master(&link(&group.address)).await;
-            has_moved.then(|| Command::SetAddress {
-                master: master.clone(),
-                address: address.clone(),
-                expected: group.address.clone(),
-            })
-        });
         seeding
             .commands
-            .extend(futures::future::join_all(checks).await.into_iter().flatten());
+            .extend(confirmed_moves(&seeding.disputed, &state, (myid, outgoing)).await);
+        // The edit is recorded before the file is rewritten, which would otherwise discard it.
+        let edited = written.as_ref().filter(|_| !seeding.replaced.is_empty());
+        let records = edited
+            .into_iter()
+            .flat_map(|lines| RecordFile::of_edit(&state, myid, lines, &seeding.replaced, !is_inherited));
+        seeding
+            .commands
+            .extend(records.map(|record| Command::RecordFile(Box::new(record))));
         if propose_all(seeding.commands, raft, &by).await {
+            is_inherited &= edited.is_none();
             break;
         }
         tokio::time::sleep(RETRY_AFTER).await;
@@ -123,12 +119,33 @@ pub async fn run(
     let canonicalized = canonicalized(masters, remembered.as_deref(), &state, resolver);
     let differences = seed::plan_seeding(&canonicalized, remembered.as_deref(), &state, clock.wall());
     warn(&differences.warnings, &mut warned);
+    store_inherited(facts, is_inherited).await;
     store_applied(facts, seed::to_lines(masters), operator).await;
     view.edited_addresses.store(Arc::default());
     Seeded {
         withheld,
-        operator: written,
+        operator: written.filter(|_| !is_inherited),
     }
+}
+
+/// An edited address is `disputed` if the master has failed over since the line was written. It is applied only if a master
+/// answers there, and none at the committed address.
+async fn confirmed_moves(
+    disputed: &[(MasterName, HostPort)],
+    state: &State,
+    (myid, outgoing): (&SentinelId, &Outgoing),
+) -> Vec<Command> {
+    let checks = disputed.iter().map(|(master, address)| async {
+        let group = state.groups.get(master.as_str())?;
+        let link = |server: &HostPort| LinkSettings::of(group, server.clone(), myid, outgoing);
+        let has_moved = is_master(&link(address)).await && !is_master(&link(&group.address)).await;
+        has_moved.then(|| Command::SetAddress {
+            master: master.clone(),
+            address: address.clone(),
+            expected: group.address.clone(),
+        })
+    });
+    run_bounded(checks.collect()).await
 }
 
 fn edited_addresses(masters: &[MasterConfig], remembered: Option<&str>) -> BTreeMap<MasterName, HostPort> {
@@ -146,39 +163,29 @@ fn edited_addresses(masters: &[MasterConfig], remembered: Option<&str>) -> BTree
     now
 }
 
-/// The operator's lines. `operator` has them if this node has rewritten the file. They are unknown if the file was already
-/// rewritten at the first start, until a template replaces it.
-async fn operator_lines(
-    config: &crate::config::Config,
-    facts: &LocalFacts,
-    (is_first_start, operator): (bool, Option<&str>),
-) -> Option<FileLines> {
-    let (facts, is_rewritten) = (facts.clone(), crate::config::is_rewritten(&config.main_text));
-    let is_inherited = move || {
+async fn was_inherited(facts: &LocalFacts) -> bool {
+    let facts = facts.clone();
+    let read = tokio::task::spawn_blocking(move || StoredLines::new(&facts).is_inherited());
+    read.await.unwrap_or(true)
+}
+
+async fn store_inherited(facts: &LocalFacts, is_inherited: bool) {
+    let facts = facts.clone();
+    let written = tokio::task::spawn_blocking(move || {
         let stored = StoredLines::new(&facts);
-        let was_inherited = stored.get(INHERITED_KEY).is_some_and(|mark| !mark.is_empty());
-        let is_inherited = is_rewritten && (is_first_start || was_inherited);
-        if is_inherited != was_inherited
+        if is_inherited != stored.is_inherited()
             && let Err(why) = stored.put(INHERITED_KEY, if is_inherited { "yes" } else { "" })
         {
             tracing::warn!("cannot record the applied configuration: {why}");
         }
-        is_inherited
-    };
-    if tokio::task::spawn_blocking(is_inherited).await.ok()? {
-        return None;
-    }
-    Some(match operator {
-        Some(text) => lines_of(&seed::from_lines(text)?),
-        None => lines_of(&config.masters),
-    })
+    });
+    // Fails only while the process ends.
+    let _ = written.await;
 }
 
 /// Applies each edit once it is safe. `facts` is absent if the file is rewritten, because that records its lines too.
-/// `applying` is shared with [`super::file_records::run`], which may find the same edit.
 pub async fn apply_withheld(
-    mut edits: Vec<WithheldEdit>,
-    applying: &tokio::sync::Mutex<()>,
+    mut edits: Vec<WithheldAddress>,
     facts: Option<LocalFacts>,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
@@ -186,12 +193,11 @@ pub async fn apply_withheld(
 ) {
     if facts.is_none() && !edits.is_empty() {
         tracing::warn!(
-            "If this sentinel restarts while an edit waits, the edit is forgotten. 'sentinel-node check' then shows how to apply a changed option"
+            "If this sentinel restarts while an edited address waits, the edit is forgotten. Then edit it again"
         );
     }
     while !edits.is_empty() {
         tokio::time::sleep(RECHECK_INTERVAL).await;
-        let _applying = applying.lock().await;
         let each = edits.iter().map(|edit| async {
             Some(propose_all(vec![edit.command_if_safe(raft, via).await?], raft, &by).await)
         });
@@ -206,27 +212,8 @@ pub async fn apply_withheld(
     }
 }
 
-/// Proposes this file's `auth-user` and `auth-pass` for each master whose servers accept them, but not the committed ones.
-pub async fn correct_logins(
-    mut masters: Vec<MasterConfig>,
-    raft: &RaftHandle,
-    via: (&SentinelId, &Outgoing),
-    by: impl Fn() -> Attribution,
-) {
-    while !masters.is_empty() {
-        tokio::time::sleep(RECHECK_INTERVAL).await;
-        let state = raft.state();
-        let each = masters
-            .iter()
-            .map(|master| async { Some((master.clone(), corrected_login(master, &state, via).await?)) });
-        let (open, corrections): (Vec<_>, Vec<_>) = run_bounded(each.collect()).await.into_iter().unzip();
-        propose_all(corrections.into_iter().flatten().collect(), raft, &by).await;
-        masters = open;
-    }
-}
-
 /// Records finished edits as applied. Otherwise the next start would take them for new edits, and revert a later `SENTINEL SET`.
-async fn store_edits(facts: &LocalFacts, edits: Vec<WithheldEdit>) -> Option<()> {
+async fn store_edits(facts: &LocalFacts, edits: Vec<WithheldAddress>) -> Option<()> {
     let source = facts.clone();
     let lines = tokio::task::spawn_blocking(move || StoredLines::new(&source).get(APPLIED_KEY))
         .await
@@ -255,43 +242,6 @@ fn canonicalized(
     masters
 }
 
-/// Leaves out the options that a member could not read. The next start applies them.
-async fn readable_by_all(masters: &[MasterConfig], raft: &RaftHandle) -> Vec<MasterConfig> {
-    let mut masters = masters.to_vec();
-    let refusal = |change: &OptionChange| match change {
-        OptionChange::Durability(true) if !raft.state().supports_durability() => {
-            Some(DURABILITY_NEEDS_UPGRADE)
-        }
-        _ => (change.is_safeguard() && !raft.state().supports_safeguards())
-            .then_some(safeguards::NEEDS_UPGRADE),
-    };
-    let first_refusal = |masters: &[MasterConfig]| {
-        masters
-            .iter()
-            .flat_map(|master| &master.explicit_options)
-            .find_map(refusal)
-    };
-    wait_for_majority(raft).await;
-    for _ in 0..VERSION_TRIES {
-        if first_refusal(&masters).is_none() {
-            return masters;
-        }
-        tokio::time::sleep(RETRY_AFTER).await;
-    }
-    first_refusal(&masters).inspect(|text| tracing::warn!("{text}, then restart this sentinel"));
-    for MasterConfig {
-        options,
-        explicit_options,
-        ..
-    } in &mut masters
-    {
-        for change in explicit_options.extract_if(.., |change| refusal(change).is_some()) {
-            change.value_in(&GroupOptions::with_quorum(1)).apply_to(options);
-        }
-    }
-    masters
-}
-
 /// Returns at once on a node that has not joined, because it applies changes to its local settings.
 async fn wait_for_majority(raft: &RaftHandle) {
     let mut status = raft.watch();
@@ -299,60 +249,6 @@ async fn wait_for_majority(raft: &RaftHandle) {
     let _ = status
         .wait_for(|s| s.role == RaftRole::Unjoined || (s.has_majority && s.raft_leader.is_some()))
         .await;
-}
-
-/// Proposes the commands in order. Returns false if they must be computed again.
-pub(super) async fn propose_all(
-    commands: Vec<Command>,
-    raft: &RaftHandle,
-    by: impl Fn() -> Attribution,
-) -> bool {
-    for command in commands {
-        let description = describe(&command);
-        let is_import = matches!(command, Command::Import(_));
-        // Avoid the warning in `attributed`: the file of a node that has not joined, or has only just joined, is mostly not
-        // an operator's change.
-        let state = raft.state();
-        let is_change = !matches!(command, Command::RecordFile(_));
-        let command = match is_change && !state.is_unjoined() && state.supports_attribution() {
-            true => attributed(&state, by(), command),
-            false => command,
-        };
-        match raft.propose(command, crate::deadlines::NO_MAJORITY).await {
-            Proposal::Applied { .. } if is_import => tracing::info!("imported {description}"),
-            Proposal::Applied { .. } => {}
-            // Lost a race against another node's file: the next round compares and warns.
-            Proposal::Rejected(Rejection::DuplicateMaster) => return false,
-            Proposal::Rejected(reason) => {
-                tracing::warn!("{description} in the configuration file was refused: {reason}")
-            }
-            Proposal::NoMajority(why) | Proposal::Unknown(why) => {
-                tracing::debug!("{description} in the configuration file cannot be applied yet: {why}");
-                return false;
-            }
-        }
-    }
-    true
-}
-
-fn describe(command: &Command) -> String {
-    match command {
-        Command::Monitor { master, .. } => format!("'sentinel monitor {master}'"),
-        Command::Import(Import {
-            master,
-            address,
-            config_epoch,
-            replicas,
-            ..
-        }) => format!(
-            "Sentinel's saved state for '{master}' (master {address} of config epoch {config_epoch}, {} replicas)",
-            replicas.len()
-        ),
-        Command::SetOptions { master, .. } => format!("a changed option of '{master}'"),
-        Command::RecordFile(_) => "the record of the options".to_owned(),
-        Command::SetAddress { master, .. } => format!("the changed address of '{master}'"),
-        _ => "a line".to_owned(),
-    }
 }
 
 fn warn(warnings: &[String], warned: &mut Vec<String>) {
@@ -424,6 +320,10 @@ impl<'a> StoredLines<'a> {
             .filter_map(|key| seed::from_lines(&self.get(key)?));
         let oldest_last = current.iter().cloned().chain(earlier.flatten());
         oldest_last.map(|master| (master.name, master.options)).collect()
+    }
+
+    fn is_inherited(&self) -> bool {
+        self.get(INHERITED_KEY).is_some_and(|mark| !mark.is_empty())
     }
 
     /// The operator's own lines.

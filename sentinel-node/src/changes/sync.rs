@@ -13,7 +13,7 @@ use sentinel_core::commit::{Command, Group, State};
 use sentinel_core::decide::groups::GroupsInput;
 use sentinel_core::observe::preflight::Surveyed;
 use sentinel_core::observe::preflight::sync::Survey;
-use sentinel_core::operators::{requests, safeguards};
+use sentinel_core::operators::{requests, trusted_aof, write_fence};
 use sentinel_proto::MasterName;
 
 use super::control::ControlError;
@@ -34,8 +34,9 @@ pub(super) async fn admit(
     survey: &SurveyPort,
     command: &Command,
 ) -> Result<Option<Command>, ControlError> {
-    if let Some(group) = safeguards::group_to_survey(state, command)? {
-        safeguards::after_survey(&survey(&group).await)?;
+    trusted_aof::check(state, command)?;
+    if let Some(group) = write_fence::group_to_survey(state, command)? {
+        write_fence::after_survey(&survey(&group).await)?;
     }
     match requests::group_to_survey(state, command)? {
         Some(group) => Ok(requests::after_survey(&group, command, &survey(&group).await)?),

@@ -1,4 +1,4 @@
-//! `sentinel-node apply` adds masters and sets their options to match a file.
+//! `sentinelctl apply` adds masters and sets their options to match a file.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;

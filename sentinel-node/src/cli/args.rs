@@ -3,8 +3,7 @@
 use clap::FromArgMatches as _;
 use sentinel_proto::resp::split_words;
 
-use super::commands::{Cli, definition, sentinelctl_definition};
-use super::program_name::{SENTINELCTL, renamed};
+use super::commands::{Cli, SENTINELCTL, definition, sentinelctl_definition};
 
 /// The action that the command line requests.
 pub enum Invocation {
@@ -77,13 +76,7 @@ pub fn parse(program: &str, args: &[String]) -> Invocation {
         let matches =
             command.try_get_matches_from(std::iter::once(program).chain(args.iter().map(String::as_str)));
         return match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-            Ok(mut cli) => {
-                cli.is_sentinelctl = is_sentinelctl;
-                Invocation::Command(Box::new(cli))
-            }
-            Err(error) if is_sentinelctl => {
-                Invocation::Message(renamed(&error.render().to_string()), error.use_stderr())
-            }
+            Ok(cli) => Invocation::Command(Box::new(cli)),
             Err(error) => Invocation::Message(error.render().to_string(), error.use_stderr()),
         };
     }

@@ -84,7 +84,7 @@ fn every_command_has_a_description_and_an_example_that_takes_global_options() {
             .get_after_help()
             .unwrap()
             .to_string()
-            .replace("Example: sentinel-node ", "");
+            .replace("Example: sentinelctl ", "");
         let example = example.split(['>', '|']).next().unwrap();
         assert!(example.starts_with(command.get_name()));
         let global = "--admin=h:1 --token t --json";

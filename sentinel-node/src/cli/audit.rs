@@ -1,4 +1,4 @@
-//! `sentinel-node audit` prints the audit log.
+//! `sentinelctl audit` prints the audit log.
 
 use std::process::ExitCode;
 

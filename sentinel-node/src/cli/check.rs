@@ -1,4 +1,4 @@
-//! `sentinel-node check` reports settings and permissions that would break a failover.
+//! `sentinelctl check` reports settings and permissions that would break a failover.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `sentinel-node check-config` validates a configuration file as a starting sentinel would, without writing anything.
+//! `sentinelctl check-config` validates a configuration file as a starting sentinel would, without writing anything.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

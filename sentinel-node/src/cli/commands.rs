@@ -7,9 +7,12 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use super::http::Client;
 use super::output::failed;
 use super::{
-    apply, audit, check, check_config, downtime, events, failover, members, options, program_name, recovery,
-    reference, replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
+    apply, audit, check, check_config, downtime, events, failover, members, options, recovery, reference,
+    replicas, rollback, servers, status, switchover, timeline, token, top, topology, why,
 };
+
+/// The name under which the program is only a command line. All advice uses it.
+pub(super) const SENTINELCTL: &str = "sentinelctl";
 
 const USAGE: &str = "sentinel-node /path/to/sentinel.conf [--directive value ...] [-]\n       sentinel-node [OPTIONS] <COMMAND>";
 
@@ -30,9 +33,6 @@ pub struct Cli {
     command: Command,
     #[command(flatten)]
     pub(super) client: Client,
-    /// The program was started under that name.
-    #[arg(skip)]
-    pub(super) is_sentinelctl: bool,
 }
 
 #[derive(Subcommand)]
@@ -145,7 +145,7 @@ enum Cluster {
     #[command(after_help = example("members"))]
     Members,
     /// Bootstrap a cluster from this sentinel without waiting for others
-    #[command(after_help = example("found"), visible_alias = "bootstrap")]
+    #[command(after_help = example("found"))]
     Found,
     /// Permanently remove a stopped sentinel from the cluster
     #[command(after_help = example("remove 3f2a9c1e --dry-run"))]
@@ -169,7 +169,7 @@ enum Other {
 }
 
 fn example(arguments: &str) -> String {
-    format!("Example: sentinel-node {arguments}")
+    format!("Example: {SENTINELCTL} {arguments}")
 }
 
 /// Each heading, as a command that holds the subcommands under it.
@@ -201,7 +201,7 @@ pub(super) fn definition() -> clap::Command {
 /// The command line of `sentinelctl`, which cannot run a sentinel.
 pub(super) fn sentinelctl_definition() -> clap::Command {
     definition()
-        .name(program_name::SENTINELCTL)
+        .name(SENTINELCTL)
         .override_usage("sentinelctl [OPTIONS] <COMMAND>")
         .after_help(NOTES.split_once("\n\n").map_or(NOTES, |(_, rest)| rest))
 }
@@ -211,9 +211,6 @@ impl Cli {
     #[must_use]
     pub fn run(&self) -> ExitCode {
         let client = &self.client;
-        if self.is_sentinelctl && !client.json {
-            program_name::use_sentinelctl();
-        }
         match &self.command {
             Command::Inspect(Inspect::Status(args)) => status::run(client, args),
             Command::Inspect(Inspect::Why(args)) => why::run(client, args),

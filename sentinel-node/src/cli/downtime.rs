@@ -1,4 +1,4 @@
-//! `sentinel-node downtime` starts, ends and lists maintenance windows for Redis servers.
+//! `sentinelctl downtime` starts, ends and lists maintenance windows for Redis servers.
 
 use std::process::ExitCode;
 
@@ -49,7 +49,7 @@ pub(super) fn downtime(client: &Client, args: &DowntimeArgs) -> ExitCode {
         client.post::<Health>(&path).map(|_| match seconds {
             0 => "The downtime has ended.\n".to_owned(),
             _ => format!(
-                "Downtime set for {seconds} s. To end it early, run 'sentinel-node downtime <host:port> 0'.\n"
+                "Downtime set for {seconds} s. To end it early, run 'sentinelctl downtime <host:port> 0'.\n"
             ),
         }),
     )

@@ -1,4 +1,4 @@
-//! `sentinel-node events` prints recent events, and `history` prints a master's recent failovers.
+//! `sentinelctl events` prints recent events, and `history` prints a master's recent failovers.
 
 use sentinel_proto::MasterName;
 use std::process::ExitCode;

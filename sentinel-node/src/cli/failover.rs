@@ -1,4 +1,4 @@
-//! Implements `sentinel-node failover`, `accept-loss` and `pause`.
+//! Implements `sentinelctl failover`, `accept-loss` and `pause`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -39,12 +39,12 @@ pub(super) struct FailoverArgs {
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     pub(super) master: MasterName,
     /// The replica to promote, as host:port (default: the best)
-    #[arg(long, conflicts_with = "coordinated")]
+    #[arg(long)]
     pub(super) to: Option<HostPort>,
     /// Also promote it if it is empty, unrelated or protected, which --to alone refuses
     #[arg(long, requires = "to")]
     pub(super) accept_loss: bool,
-    /// Use Redis's FAILOVER command
+    /// Has no effect: every planned failover is coordinated with the master
     #[arg(long)]
     pub(super) coordinated: bool,
     /// Only show the chosen replica and the estimated loss
@@ -79,7 +79,7 @@ pub(super) fn failover(client: &Client, args: &FailoverArgs) -> ExitCode {
     print(&match &closed {
         _ if client.json => json(&closed),
         Some(closed) => finished("failover", closed),
-        None => "The failover is still in progress: run 'sentinel-node why' for the reason.\n".to_owned(),
+        None => "The failover is still in progress: run 'sentinelctl why' for the reason.\n".to_owned(),
     });
     let is_done = closed.is_some_and(|closed| closed.outcome == PlanOutcome::Done.name());
     ExitCode::from(if is_done { 0 } else { 2 })
@@ -100,11 +100,7 @@ pub(super) fn request_path(args: &FailoverArgs, dry_run: bool) -> String {
     if let Some(to) = &args.to {
         query.push(format!("to={}", url_encode(&to.to_string())));
     }
-    for (is_set, name) in [
-        (args.accept_loss, "accept_loss=true"),
-        (args.coordinated, "coordinated=true"),
-        (dry_run, "dry_run=true"),
-    ] {
+    for (is_set, name) in [(args.accept_loss, "accept_loss=true"), (dry_run, "dry_run=true")] {
         if is_set {
             query.push(name.to_owned());
         }
@@ -179,9 +175,7 @@ pub(super) fn accept_loss(client: &Client, args: &AcceptLossArgs) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Ok(predicted) => predicted.to,
-        Err(text) if args.dry_run => return failed(&text),
-        // Earlier releases have no dry run.
-        Err(_) => named,
+        Err(text) => return failed(&text),
     };
     if let Some(kept) = kept.as_ref().filter(|_| !client.json) {
         print(&format!("Chose {kept}.\n"));
@@ -202,8 +196,6 @@ pub(super) fn pause_master(client: &Client, args: &PauseArgs) -> ExitCode {
     let done = client.post::<Health>(&format!("/v1/masters/{}/pause", url_encode(name)));
     print_message(
         client,
-        done.map(|_| {
-            format!("{name} is paused: no failover or repair until 'sentinel-node resume {name}'.\n")
-        }),
+        done.map(|_| format!("{name} is paused: no failover or repair until 'sentinelctl resume {name}'.\n")),
     )
 }

@@ -139,7 +139,7 @@ async fn send_to_any(
     let (address, mut deadline) = (&target.address, pin!(sleep(limit)));
     let is_change = request.method() == Method::POST;
     let caveat = if is_change {
-        " The change may have been applied: check with 'sentinel-node audit'."
+        " The change may have been applied: check with 'sentinelctl audit'."
     } else {
         ""
     };
@@ -210,15 +210,7 @@ async fn exchange(
     ))
 }
 
-/// Percent-encodes a path segment or query value.
-pub(super) fn url_encode(name: &str) -> String {
-    let mut out = String::new();
-    for byte in name.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
+/// Encodes a path segment or a query value.
+pub(super) fn url_encode(text: &str) -> String {
+    percent_encoding::utf8_percent_encode(text, percent_encoding::NON_ALPHANUMERIC).to_string()
 }

@@ -1,4 +1,4 @@
-//! Implements `sentinel-node members`, `found` (alias `bootstrap`), `remove` and `resume`.
+//! Implements `sentinelctl members`, `found`, `remove` and `resume`.
 
 use sentinel_proto::MasterName;
 use std::process::ExitCode;
@@ -57,7 +57,7 @@ pub(super) fn bootstrap(client: &Client) -> ExitCode {
     let done = with_progress("founding", || client.post::<Health>("/v1/members/found"));
     print_message(
         client,
-        done.map(|_| "The cluster is bootstrapped; 'sentinel-node members' shows it.\n".to_owned()),
+        done.map(|_| "The cluster is bootstrapped; 'sentinelctl members' shows it.\n".to_owned()),
     )
 }
 
@@ -72,7 +72,7 @@ fn id_prefix(text: &str) -> Result<String, &'static str> {
     let is_id = (8..=40).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_id
         .then(|| text.to_ascii_lowercase())
-        .ok_or("expected 8 to 40 hexadecimal characters, as 'sentinel-node members' shows")
+        .ok_or("expected 8 to 40 hexadecimal characters, as 'sentinelctl members' shows")
 }
 
 fn full_id(client: &Client, prefix: &str) -> Result<String, String> {
@@ -85,7 +85,7 @@ fn full_id(client: &Client, prefix: &str) -> Result<String, String> {
         .filter_map(|member| member.myid)
         .filter(|id| id.starts_with(prefix));
     ids.next().filter(|_| ids.next().is_none()).ok_or_else(|| {
-        format!("{prefix} does not identify exactly one member: 'sentinel-node members' shows the full IDs")
+        format!("{prefix} does not identify exactly one member: 'sentinelctl members' shows the full IDs")
     })
 }
 

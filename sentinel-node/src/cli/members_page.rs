@@ -1,4 +1,4 @@
-//! Renders the output of `sentinel-node members`: the sentinels, the masters, and any reasons why failover is disabled.
+//! Renders the output of `sentinelctl members`: the sentinels, the masters, and any reasons why failover is disabled.
 
 use crate::admin::model::{Member, MemberName, Members};
 

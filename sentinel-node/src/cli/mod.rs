@@ -23,7 +23,6 @@ mod members_page;
 mod options;
 mod output;
 mod per_master;
-mod program_name;
 mod progress;
 mod recovery;
 mod reference;

@@ -1,4 +1,4 @@
-//! `sentinel-node set` and `auto` change the options of a master.
+//! `sentinelctl set` and `auto` change the options of a master.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -97,7 +97,7 @@ pub(super) fn auto(client: &Client, args: &AutoArgs) -> ExitCode {
         Auto::On => ("yes", "now fails over automatically"),
         Auto::Off => (
             "no",
-            "no longer fails over automatically: use 'sentinel-node failover', or 'auto on'",
+            "no longer fails over automatically: use 'sentinelctl failover', or 'auto on'",
         ),
     };
     let name = args.master.as_str();

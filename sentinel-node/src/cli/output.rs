@@ -4,15 +4,9 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use super::http::Client;
-use super::program_name::as_invoked;
 
 /// Writes text for an operator to standard output. Returns false if the reader has closed it.
 pub(super) fn print(text: &str) -> bool {
-    print_data(&as_invoked(text))
-}
-
-/// Like [`print`], for output that must not be reworded.
-pub(super) fn print_data(text: &str) -> bool {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
 }
@@ -35,7 +29,7 @@ pub(super) fn print_message(client: &Client, result: Result<String, String>) -> 
 }
 
 pub(super) fn warn(text: &str) {
-    eprintln!("{}", as_invoked(text));
+    eprintln!("{text}");
 }
 
 pub(super) fn failed(text: &str) -> ExitCode {

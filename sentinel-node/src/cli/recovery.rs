@@ -1,10 +1,10 @@
-//! `sentinel-node export` prints the state as a `sentinel.conf`, and `recover` rebuilds a cluster that has lost its majority.
+//! `sentinelctl export` prints the state as a `sentinel.conf`, and `recover` rebuilds a cluster that has lost its majority.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use super::http::Client;
-use super::output::{failed, json, print, print_data, print_message};
+use super::output::{failed, json, print, print_message};
 use crate::admin::recovery::{Export, Recovery};
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
@@ -44,7 +44,7 @@ pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
             text
         }
     }) {
-        Ok(text) if print_data(&text) => ExitCode::SUCCESS,
+        Ok(text) if print(&text) => ExitCode::SUCCESS,
         Ok(_) => failed("the export could not be written: check the destination and its free space"),
         Err(why) => failed(&why),
     }

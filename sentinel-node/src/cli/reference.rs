@@ -83,7 +83,7 @@ pub fn markdown() -> String {
             );
         }
     }
-    super::program_name::renamed(&text.replace("\n\n\n", "\n\n"))
+    text.replace("\n\n\n", "\n\n")
 }
 
 fn arguments(command: &clap::Command) -> String {

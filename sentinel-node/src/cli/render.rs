@@ -1,4 +1,4 @@
-//! Renders the output of `sentinel-node status`, and formats tables, durations and sizes for other subcommands.
+//! Renders the output of `sentinelctl status`, and formats tables, durations and sizes for other subcommands.
 
 use crate::admin::model::{ClosedPlan, Instance, Master, MasterSummary, Plan, Status};
 
@@ -142,7 +142,7 @@ fn instances(master: &Master) -> Vec<Vec<String>> {
 }
 
 pub(super) fn is_parked(instance: &Instance) -> bool {
-    instance.follows == Some(sentinel_proto::HostPort::parking_address().to_string())
+    instance.follows == Some(sentinel_proto::types::PARKING_ADDRESS.to_string())
 }
 
 fn link(instance: &Instance) -> &'static str {

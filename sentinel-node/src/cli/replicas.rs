@@ -1,4 +1,4 @@
-//! `sentinel-node add-replica` adds a server to a master's group, and `declare-destroyed` removes one that will never run again.
+//! `sentinelctl add-replica` adds a server to a master's group, and `declare-destroyed` removes one that will never run again.
 
 use std::process::ExitCode;
 

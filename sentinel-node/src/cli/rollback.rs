@@ -1,4 +1,4 @@
-//! `sentinel-node rollback` restores a master's options to their values before an audited change.
+//! `sentinelctl rollback` restores a master's options to their values before an audited change.
 
 use std::process::ExitCode;
 

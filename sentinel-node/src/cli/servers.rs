@@ -1,4 +1,4 @@
-//! `sentinel-node drain` prepares a Redis server to be stopped, and `boot-role` prints the `replicaof` line to start it with.
+//! `sentinelctl drain` prepares a Redis server to be stopped, and `boot-role` prints the `replicaof` line to start it with.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `sentinel-node status` shows a sentinel, its cluster and its masters.
+//! `sentinelctl status` shows a sentinel, its cluster and its masters.
 
 use std::process::ExitCode;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `sentinel-node switchover` guides an operator through a planned failover.
+//! `sentinelctl switchover` guides an operator through a planned failover.
 //!
 //! ```text
 //! show the topology -> choose a replica -> show the prediction -> confirm -> show each step -> show the new topology
@@ -110,7 +110,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
         printed.clone_from(&plan.timeline);
     })?;
     let Some(closed) = ended else {
-        print("The failover is still in progress: run 'sentinel-node why' for the reason.\n");
+        print("The failover is still in progress: run 'sentinelctl why' for the reason.\n");
         return Ok(ExitCode::from(2));
     };
     let after = wait_until_healthy(client, &master, is_healthy(before));
@@ -119,7 +119,7 @@ fn follow(client: &Client, wanted: &FailoverArgs, before: &Master) -> Result<Exi
     print(&format!("\n{}", tree(&after)));
     if closed.outcome != PlanOutcome::Done.name() {
         print(&format!(
-            "\nThe switchover failed: {}. Run 'sentinel-node timeline {master}'.\n",
+            "\nThe switchover failed: {}. Run 'sentinelctl timeline {master}'.\n",
             super::descriptions::outcome(&closed.outcome)
         ));
         return Ok(ExitCode::from(2));

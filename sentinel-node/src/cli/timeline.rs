@@ -1,4 +1,4 @@
-//! `sentinel-node timeline` describes a master's current or last failover step by step.
+//! `sentinelctl timeline` describes a master's current or last failover step by step.
 
 use std::process::ExitCode;
 

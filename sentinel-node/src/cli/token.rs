@@ -1,4 +1,4 @@
-//! `sentinel-node token` generates a token for the admin port, without contacting a sentinel.
+//! `sentinelctl token` generates a token for the admin port, without contacting a sentinel.
 
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! `sentinel-node top` is an interactive view of masters and events, with keys to fail over, pause and resume a master.
+//! `sentinelctl top` is an interactive view of masters and events, with keys to fail over, pause and resume a master.
 //!
 //! This module does the IO: it polls the sentinel every second, reads keys, and sends the commands that the operator
 //! confirms with `y`. The view's state and layout are in `top/screen.rs`.
@@ -26,7 +26,7 @@ const EVENTS: usize = 50;
 /// Runs until `q` is pressed. Exits with 1 if there is no terminal or the first request fails.
 pub(super) fn top(client: &Client) -> ExitCode {
     if client.json {
-        return failed("top is interactive: for JSON, run 'sentinel-node why --json'");
+        return failed("top is interactive: for JSON, run 'sentinelctl why --json'");
     }
     let mut screen = Screen::default();
     match fetch_snapshot(client) {

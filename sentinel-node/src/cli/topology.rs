@@ -1,4 +1,4 @@
-//! `sentinel-node topology` prints each master's replication tree. A server that is down keeps its last known position.
+//! `sentinelctl topology` prints each master's replication tree. A server that is down keeps its last known position.
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;

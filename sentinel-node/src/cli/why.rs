@@ -1,4 +1,4 @@
-//! `sentinel-node why` explains whether each master can fail over, and what blocks it.
+//! `sentinelctl why` explains whether each master can fail over, and what blocks it.
 
 use sentinel_core::decide::quorum::sync::Level;
 use sentinel_proto::MasterName;

@@ -47,17 +47,12 @@ pub(super) async fn answer(context: &Context, master: Option<&str>) -> Frame {
         asked_at,
         wall,
     };
-    // Redis's own hand-over waits up to a second for an acknowledgement, and then opens a new connection.
-    let limit = match query.is_coordinated(&context.view.state.load()) {
-        true => 2 * CONTACT,
-        false => CONTACT,
-    };
     let switched = async {
         while must_wait(context, query) {
             tokio::time::sleep(POLL_EVERY).await;
         }
     };
-    let _ = tokio::time::timeout(limit, switched).await;
+    let _ = tokio::time::timeout(CONTACT, switched).await;
     let is_fresh = context.view.freshness.is_fresh();
     super::sentinel::discovery_reply(context, (is_fresh, &context.view.state.load()), master)
 }

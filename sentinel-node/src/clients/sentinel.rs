@@ -7,9 +7,7 @@ use bytes::Bytes;
 use sentinel_core::clients::boot_role::{BootRole, StartingServer};
 use sentinel_core::clients::scripts::{ScriptJob, ScriptPhase};
 use sentinel_core::commit::{Command, Group};
-use sentinel_proto::command::{
-    FailoverKind, MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply,
-};
+use sentinel_proto::command::{MonitorArgs, SentinelRequest, SimulatedFailure, SimulationReply};
 use sentinel_proto::reply::sentinel::{CachedInfo, ScriptTiming};
 use sentinel_proto::reply::session::integer;
 use sentinel_proto::reply::{ErrorReply, help, sentinel as replies};
@@ -217,9 +215,6 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
         SentinelRequest::Remove(name) => master_write(context, &name, |master| Command::Remove { master })?,
         SentinelRequest::Failover { master, kind } => {
             let (name, kind) = (existing(context, &master)?, kind?);
-            if kind == FailoverKind::Coordinated && !context.view.supports_hand_over(&name) {
-                return Err(ErrorReply::no_good_primary());
-            }
             Deferred::Write(Write::Failover(name, kind))
         }
         SentinelRequest::AddReplica(master, server) => {

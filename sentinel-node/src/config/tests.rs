@@ -111,7 +111,7 @@ fn sentinel_lines_may_come_in_any_order() {
     let config = ok(
         "sentinel down-after-milliseconds m 1000\nSentinel Monitor m ::1 6379 2\nsentinel auth-pass m \"a b\"\n\
                      sentinel resolve-hostnames yes\nsentinel monitor n redis.example 1 1\nloglevel WARNING\n\
-                     sentinel peer 10.0.0.1 26379\nadmin-port 8080\nsentinel admin-token t\nsentinel stale-reads no",
+                     sentinel peer 10.0.0.1 26379\nadmin-port 8080\nadmin-token t\nsentinel stale-reads no",
     );
     let master = &config.masters[0];
     assert_eq!(master.address, HostPort::new("::1", 6379));
@@ -435,6 +435,19 @@ fn only_edited_lines_take_effect() {
     let seeding = plan(&edited, Some(&remembered), &state);
     assert!(matches!(&seeding.commands[..], [Command::SetOptions { .. }]));
     assert_eq!(seeding.warnings.len(), 1, "{:?}", seeding.warnings);
+
+    // In a cluster, the log's records of the files decide.
+    std::sync::Arc::make_mut(&mut state.membership).cluster_id = 1;
+    let seeding = plan(&edited, Some(&remembered), &state);
+    assert_eq!(seeding.commands, []);
+    assert_eq!(
+        seeding.replaced[&before[0].name],
+        [
+            OptionChange::OdownQuorum(2),
+            OptionChange::DownAfterMs(5000),
+            OptionChange::RenameCommand("INFO".into(), "x".into())
+        ]
+    );
 }
 
 #[test]
@@ -446,8 +459,7 @@ fn a_second_file_that_disagrees_only_warns() {
             .masters;
     let seeding = plan(&mine, None, &state);
     assert!(seeding.commands.is_empty());
-    assert_eq!(seeding.warnings.len(), 4, "{:#?}", seeding.warnings);
-    assert!(!seeding.warnings.concat().contains("other"));
+    assert_eq!(seeding.warnings.len(), 1, "{:#?}", seeding.warnings);
     assert_eq!(plan(&committed, None, &state).warnings, Vec::<String>::new());
     let gone = plan(&[], Some(&seed::to_lines(&committed)), &state);
     assert_eq!((gone.commands.len(), gone.warnings.len()), (0, 1));

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Proposal, RaftHandle};
-use sentinel_core::commit::{Attribution, Command, State};
+use sentinel_core::commit::{Attribution, Command};
 use sentinel_core::membership::{Input, MembershipCore, Removal, Request};
 use sentinel_proto::SentinelId;
-use sentinel_proto::peer::ATTRIBUTION_SINCE;
+use sentinel_proto::peer::OLDEST_LOG_VERSION;
 use tokio::sync::oneshot;
 
 use super::inputs::{Inputs, Notice};
@@ -19,7 +19,7 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::NodeId;
 use std::collections::BTreeSet;
 
-use crate::deadlines::{AUDIT_READY, CONTACT, NO_MAJORITY, STEP, TASK};
+use crate::deadlines::{CONTACT, NO_MAJORITY, STEP, TASK};
 
 /// A sentinel knows within this time that its majority is gone.
 const MAJORITY_LOSS_DELAY: Duration = CONTACT.saturating_add(NO_MAJORITY);
@@ -161,7 +161,7 @@ impl MembersHandle {
         if self.raft.identity().cluster_id != 0 {
             return Err(ControlError::Refused(
                 "this sentinel is already in a cluster: SENTINEL RAFT MEMBERS shows it. If its majority \
-                 is lost for good, run 'sentinel-node recover'"
+                 is lost for good, run 'sentinelctl recover'"
                     .to_owned(),
             ));
         }
@@ -186,19 +186,9 @@ impl MembersHandle {
 
     /// Records in the audit log who bootstrapped the cluster. The bootstrap succeeds even if this fails.
     async fn audit_bootstrap(&self, by: Attribution) {
-        let is_ready = |state: &State| !state.is_unjoined() && state.supports_attribution();
-        let ready = self.wait_until(|| is_ready(&self.raft.state()));
-        // A timeout means that a sentinel of an earlier release is about to join. `attributed` logs that.
-        let _ = tokio::time::timeout(AUDIT_READY, ready).await;
-        let raise_version = Command::RaiseLogVersion {
-            version: ATTRIBUTION_SINCE,
-        };
-        let state = self.raft.state();
-        let command = attributed(&state, by, raise_version);
-        if is_ready(&state) {
-            if let Err(error) = self.propose(command).await {
-                tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
-            }
+        let version = OLDEST_LOG_VERSION;
+        if let Err(error) = self.propose_for(&by, Command::RaiseLogVersion { version }).await {
+            tracing::warn!("Cannot record the bootstrap in the audit log: {error}");
         }
     }
 
@@ -241,8 +231,7 @@ impl MembersHandle {
     }
 
     async fn propose_for(&self, by: &Attribution, command: Command) -> Result<(), ControlError> {
-        self.propose(attributed(&self.raft.state(), by.clone(), command))
-            .await
+        self.propose(attributed(by.clone(), command)).await
     }
 
     async fn propose(&self, command: Command) -> Result<(), ControlError> {

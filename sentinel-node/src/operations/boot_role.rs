@@ -85,7 +85,7 @@ impl Operations {
             master: group.name.clone(),
             needs_adding: is_parked && !group.has_server(&server),
             role: match is_parked {
-                true => BootRole::ReplicaOf(reader.state.parking_address(&server)),
+                true => BootRole::ReplicaOf(sentinel_proto::types::PARKING_ADDRESS.clone()),
                 false => role,
             },
         })

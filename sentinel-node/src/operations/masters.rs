@@ -87,7 +87,7 @@ impl Operations {
         self.change(by, write).await
     }
 
-    /// Adds a server to the ledger. A fenced server replicates from no master, so it cannot be discovered.
+    /// Adds a server to the ledger. A parked server replicates from no master, so it cannot be discovered.
     pub(crate) async fn add_replica(&self, by: Attribution, master: MasterName, server: HostPort) -> Result {
         let change = LedgerChange::Add(self.recorded_address(&master, server), self.clock.wall());
         self.change(by, Command::Ledger(master, Box::new(change))).await

@@ -7,7 +7,6 @@ use sentinel_core::observe::preflight::sync::SILENT_S;
 use sentinel_core::operators::drain::{DrainFacts, Drained, drained, mark_command, successors};
 use sentinel_core::operators::requests;
 use sentinel_proto::command::FailoverKind;
-use sentinel_proto::peer::DRAIN_MARKS_SINCE;
 use sentinel_proto::{HostPort, MasterName};
 
 use super::{Operations, Result};
@@ -63,14 +62,11 @@ impl Operations {
                 .filter(|best| free.contains(&best))
                 .or(free.first().copied().cloned());
         }
-        let supports_marks = self.view.state.load().log_version >= DRAIN_MARKS_SINCE;
-        if let Some(mark) =
-            mark_command(group, server, successor.as_ref(), observed, now).filter(|_| supports_marks)
-        {
+        if let Some(mark) = mark_command(group, server, successor.as_ref(), observed, now) {
             self.change(by.clone(), mark).await?;
         }
         let Some(target) = successor else {
-            if supports_marks && state.may_stop() {
+            if state.may_stop() {
                 // Let the proxies move their readers off this replica first.
                 self.view.replica_users.wait_unused(server).await;
             }
@@ -91,7 +87,7 @@ impl Operations {
         let reader = self.reader();
         if reader.state.is_unjoined() || !reader.has_majority() {
             return Err(ControlError::NoMajority(
-                "no failover is possible now: 'sentinel-node members' shows which sentinels are missing"
+                "no failover is possible now: 'sentinelctl members' shows which sentinels are missing"
                     .to_owned(),
             ));
         }
@@ -115,7 +111,7 @@ impl Operations {
                 .group_of_server(server)
                 .map(|(group, address)| (&**group, address));
             let known = known.ok_or_else(|| requests::unknown_server(server));
-            requests::downtime(&reader.state, known, &by, seconds, reason)?
+            requests::downtime(known, &by, seconds, reason)?
         };
         self.change(by, command).await
     }

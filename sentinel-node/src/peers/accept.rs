@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use sentinel_proto::peer::PEER_VERSION;
+use sentinel_proto::peer::{PEER_VERSION, UPGRADE_REMEDY};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
@@ -137,7 +137,7 @@ fn admit(
     }
     if version != PEER_VERSION {
         return Err(format!(
-            "ERR sentinels of this build speak version {PEER_VERSION} with each other, not {version}: run the same build everywhere"
+            "ERR sentinels of this build speak version {PEER_VERSION} with each other, not {version}: {UPGRADE_REMEDY}"
         ));
     }
     if cluster_id != cluster_id_text(0)

@@ -147,19 +147,6 @@ async fn wait_while_duplicate(shared: &Shared, key: &PublicKey, stopped: &Atomic
     }
 }
 
-/// Why the sentinel at an address refuses a request, if it does.
-pub(crate) async fn refusal(
-    outgoing: &Outgoing,
-    address: &HostPort,
-    request: &[u8],
-    limit: Duration,
-) -> Option<String> {
-    match connect(outgoing, address, request, limit).await {
-        Err(Ended::Refused(why)) => Some(why),
-        _ => None,
-    }
-}
-
 /// Connects and upgrades; returns the stream and what came after the reply.
 async fn connect(
     outgoing: &Outgoing,
@@ -217,7 +204,7 @@ fn handshake_failed(error: std::io::Error) -> Ended {
 }
 
 /// `SENTINEL PEER <version> <cluster ID or -> [<user>] [<pass>]` as a RESP array.
-pub(crate) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Vec<u8> {
+pub(super) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Vec<u8> {
     let mut words = vec![
         "SENTINEL".to_owned(),
         "PEER".to_owned(),

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use sentinel_proto::peer::{PeerBody, PeerFrame, PeerHello, Statement};
+use sentinel_proto::peer::{OLDEST_LOG_VERSION, PeerBody, PeerFrame, PeerHello, Statement, UPGRADE_REMEDY};
 use sentinel_proto::{HostPort, PublicKey};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::watch;
@@ -101,10 +101,17 @@ where
     };
     connection.send(first.frame.clone()).await?;
     connection.reader.set_limit(MAX_STATEMENT_BYTES);
-    let statement = match connection.receive("statement").await? {
+    let statement: Arc<Statement> = match connection.receive("statement").await? {
         PeerBody::Statement(statement) => Arc::from(statement),
         _ => return Err(connection.refuse("its third frame was not a statement").await),
     };
+    if statement.version < OLDEST_LOG_VERSION {
+        let reason = format!(
+            "the sentinel at {} is too old to share a cluster with this release: {UPGRADE_REMEDY}",
+            via.address(&hello)
+        );
+        return Err(connection.refuse(&reason).await);
+    }
     if let Some(reason) = id_conflict(&statement, &first.statement, via, &hello) {
         return Err(connection.refuse(&reason).await);
     }

@@ -24,7 +24,7 @@ use futures::FutureExt as _;
 use raft_store::transport::TransportError;
 use sentinel_core::observe::infrastructure::{Measured, RoundTrip};
 use sentinel_core::time::MonoTime;
-use sentinel_proto::peer::{DISK_REPORT_SINCE, DiskReport};
+use sentinel_proto::peer::DiskReport;
 use sentinel_proto::peer::{MAX_FRAME_BYTES, Opinion, PeerBody, PeerFrame, PeerHello, Statement, Targets};
 use sentinel_proto::{HostPort, MasterName, NodeId, PublicKey};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, ReadHalf, split};
@@ -119,8 +119,6 @@ pub(super) struct Link {
     pub(super) key: PublicKey,
     /// Identifies this run of the peer's process.
     pub(super) boot: u64,
-    /// The `LOG_VERSION` of its build.
-    pub(super) version: u32,
     pub(super) via: Via,
     /// The peer presented the cluster's secret, or a certificate.
     pub(super) has_secret: bool,
@@ -298,7 +296,6 @@ impl Link {
             id: shared.next_connection(),
             key: handshake.hello.key,
             boot: handshake.hello.boot,
-            version: handshake.statement.version,
             via,
             has_secret,
             local,
@@ -495,12 +492,7 @@ impl Core {
         if self.lanes.push(ONE_WAY, PeerBody::Ping) && self.pings.len() < MAX_PENDING {
             self.pings.push_back(Moment::now());
         }
-        if let Some(raft) = self
-            .shared
-            .raft
-            .get()
-            .filter(|_| self.link.version >= DISK_REPORT_SINCE)
-        {
+        if let Some(raft) = self.shared.raft.get() {
             self.lanes.push(ONE_WAY, PeerBody::Disk(raft.disk()));
         }
         Ok(())

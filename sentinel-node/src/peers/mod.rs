@@ -44,7 +44,6 @@ mod warnings;
 
 pub use accept::PeerAcceptor;
 pub use allowlist::{Allowlist, AllowlistEntry};
-pub(crate) use dial::{refusal, upgrade_request};
 pub use frame::{FrameDecoder, FrameError};
 pub use keys::{KeyError, KeyPair, verify};
 pub use own_address::{OwnAddress, own_address, own_address_change};

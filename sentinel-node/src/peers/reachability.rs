@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
-use sentinel_proto::peer::{PeerBody, REACHABILITY_SINCE, Reachability, TargetStatus, Targets};
+use sentinel_proto::peer::{PeerBody, Reachability, TargetStatus, Targets};
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId};
 
 use super::service::{Peers, Shared};
@@ -38,9 +38,7 @@ async fn ask(shared: &Shared, node: NodeId, targets: Targets) -> Option<(NodeId,
     if node == shared.view.node() {
         return Some((node, check_reachability(shared, &targets).await));
     }
-    let link = shared
-        .route_to(node)
-        .filter(|link| link.is_responsive() && link.version >= REACHABILITY_SINCE)?;
+    let link = shared.route_to(node).filter(|link| link.is_responsive())?;
     match link.request(PeerBody::CheckReachability(targets), STEP).await {
         Ok(PeerBody::Reachability(report)) => Some((node, report)),
         Ok(_) | Err(_) => None,

@@ -5,9 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
-use sentinel_proto::peer::{
-    DIGEST_SINCE, Digest, JoinAnswer, Opinion, PeerBody, PeerFrame, PeerHello, Statement,
-};
+use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, PeerBody, PeerFrame, PeerHello, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -286,10 +284,10 @@ impl Peers {
         }
     }
 
-    /// Sends a digest to all peers on the allowlist whose version supports it.
+    /// Sends a digest to all peers on the allowlist.
     pub fn broadcast_digest(&self, digest: &Digest) {
         for key in self.shared.allowed.load().all_keys() {
-            if let Some(link) = self.shared.route(key).filter(|link| link.version >= DIGEST_SINCE) {
+            if let Some(link) = self.shared.route(key) {
                 link.send(PeerBody::Digest(digest.clone()));
             }
         }

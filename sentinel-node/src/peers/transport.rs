@@ -41,12 +41,6 @@ impl Transport for PeerTransport {
         })
     }
 
-    fn checks_receiver(&self, target: NodeId) -> bool {
-        self.shared
-            .route_to(target)
-            .is_none_or(|link| link.version >= sentinel_proto::peer::RECEIVER_SINCE)
-    }
-
     fn is_connected(&self, target: NodeId) -> bool {
         self.shared
             .route_to(target)

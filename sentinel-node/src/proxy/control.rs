@@ -1,7 +1,8 @@
 //! Runs the proxy's control connection to a server, which batches barriers, role checks, unblocking and script loading for
 //! all clients. A barrier is an `SPUBLISH` followed by `WAIT`. It confirms that a replica has received all earlier writes.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -53,8 +54,8 @@ pub(super) struct Servers {
     /// The proxy listens beyond loopback.
     pub(super) is_exposed: bool,
     pub(super) require_sync: bool,
-    /// Whether a refusal of `CLIENT UNBLOCK`, of `SCRIPT LOAD`, and of `SCRIPT EXISTS`, has been logged.
-    pub(super) has_warned: [Cell<bool>; 3],
+    /// The commands, as ACL rights, whose refusal has been logged.
+    pub(super) refused: RefCell<BTreeSet<&'static str>>,
 }
 
 impl Servers {
@@ -211,12 +212,7 @@ impl Control<'_> {
             let reply = self.reply().await?;
             match reply.as_i64() {
                 Some(count) => drop(done.send(count > 0)),
-                None => warn_once(
-                    &self.servers.has_warned[0],
-                    &reply,
-                    "blocked clients",
-                    "+client|unblock",
-                ),
+                None => warn_once(self.servers, &reply, "blocked clients", "+client|unblock"),
             }
         }
         Ok(())
@@ -237,12 +233,7 @@ impl Control<'_> {
             let reply = self.reply().await?;
             if reply.as_error().is_some() {
                 self.has_scripts = false;
-                warn_once(
-                    &self.servers.has_warned[1],
-                    &reply,
-                    "clients that use scripts",
-                    "+script|load",
-                );
+                warn_once(self.servers, &reply, "clients that use scripts", "+script|load");
             }
         }
         Ok(self.has_scripts)
@@ -256,7 +247,7 @@ impl Control<'_> {
         let reply = self.reply().await?;
         let Some(answers) = reply.elements() else {
             let clients = "clients whose scripts another proxy has loaded";
-            warn_once(&self.servers.has_warned[2], &reply, clients, "+script|exists");
+            warn_once(self.servers, &reply, clients, "+script|exists");
             return Ok(false);
         };
         Ok(answers.iter().all(|answer| answer.as_i64() == Some(1)))
@@ -281,8 +272,8 @@ fn answer(waiting: &mut Vec<oneshot::Sender<()>>) {
     waiting.drain(..).for_each(|done| done.send(()).unwrap_or(()));
 }
 
-fn warn_once(has_warned: &Cell<bool>, reply: &Frame, clients: &str, right: &str) {
-    if !has_warned.replace(true) {
+fn warn_once(servers: &Servers, reply: &Frame, clients: &str, right: &'static str) {
+    if servers.refused.borrow_mut().insert(right) {
         // The rest of an error can quote a script.
         let code = reply
             .as_error()

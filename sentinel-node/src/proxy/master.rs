@@ -109,7 +109,7 @@ impl MasterConnector {
     ) -> Result<Infallible> {
         ensure!(
             !self.servers.require_sync || route.mode == Mode::Sync,
-            "--require-sync is set, but durability sync is not in force; see 'sentinel-node why'"
+            "--require-sync is set, but durability sync is not in force; see 'sentinelctl why'"
         );
         // `false`: the server must answer as a master, not as a replica.
         let mut control = self.servers.control(&route.address.to_string(), false).await?;

@@ -152,7 +152,7 @@ fn start(args: &ProxyArgs, is_exposed: bool, stop: &CancellationToken) -> anyhow
         memory: Default::default(),
         is_exposed,
         require_sync: args.require_sync,
-        has_warned: Default::default(),
+        refused: Default::default(),
     });
     let front = Rc::new(Frontend {
         tls,

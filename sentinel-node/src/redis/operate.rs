@@ -25,11 +25,9 @@ pub(super) async fn operate(
     settings: &LinkSettings,
     operation: &Operation,
 ) -> OperationResult {
-    let may_be_blocked = matches!(
-        operation,
-        Operation::PauseWrites { .. } | Operation::HandOver { .. }
-    );
-    if may_be_blocked && let Err(error) = abort_failover(channel, settings).await {
+    if matches!(operation, Operation::PauseWrites { .. })
+        && let Err(error) = abort_failover(channel, settings).await
+    {
         return OperationResult::Unreachable(error.to_string());
     }
     // The connection was open, so the commands may have arrived.
@@ -42,20 +40,6 @@ async fn run(channel: &mut Channel, settings: &LinkSettings, operation: &Operati
         Operation::CutConnections { of } => kill_connections(channel, settings, of.short()).await,
         Operation::ReadRole => read_role(channel, settings).await,
         Operation::ReadReplication => read_replication(channel, settings).await,
-        Operation::AbortHandOver => {
-            if let OperationResult::Refused(error) = run_bare(channel, settings, operation).await? {
-                tracing::info!("{}: FAILOVER ABORT: {error}", settings.address);
-            }
-            read_replication(channel, settings).await
-        }
-        // `Release` ends the write pause, and writes must not resume on a second master.
-        Operation::Release { demoted: true } => match read_role(channel, settings).await? {
-            OperationResult::Done {
-                role: Some(RoleReport::Master { .. }),
-                ..
-            } => Ok(OperationResult::Refused("it is still a master".to_owned())),
-            _ => reconfigure(channel, settings, operation).await,
-        },
         _ if operation.is_transaction() => reconfigure(channel, settings, operation).await,
         _ => run_bare(channel, settings, operation).await,
     }
@@ -123,8 +107,6 @@ async fn reconfigure(channel: &mut Channel, settings: &LinkSettings, operation: 
             },
         );
     }
-    // Only `INFO` shows the progress of a hand-over, which is Redis's own `FAILOVER` command.
-    let role = role.filter(|_| !matches!(operation, Operation::HandOver { .. }));
     if let Some(RoleAnswer::Role(role)) = role.as_ref().map(reply::role) {
         return Ok(OperationResult::Done {
             role: Some(role),
@@ -151,7 +133,7 @@ async fn abort_failover(channel: &mut Channel, settings: &LinkSettings) -> Resul
             "{}: aborting the FAILOVER command that is in progress there",
             settings.address
         );
-        run_bare(channel, settings, &Operation::AbortHandOver).await?;
+        send_bare(channel, settings, &[RedisCommand::AbortFailover]).await?;
     }
     Ok(())
 }

@@ -30,9 +30,6 @@ const FAILOVER_COMMANDS: &[&[&str]] = &[
     &["PUBLISH", sentinel_proto::hello::HELLO_CHANNEL, ""],
 ];
 
-/// The additional command of a coordinated failover, tested only on servers that support it.
-const HAND_OVER: &[&str] = &["FAILOVER", "ABORT"];
-
 /// The additional command of `fence-isolated-master`.
 const SET_FENCE: &[&str] = &["CONFIG", "SET", "min-replicas-to-write", "0"];
 
@@ -142,11 +139,9 @@ async fn run_checks(
         Some(options) => surveyed.config = options,
         None => surveyed.missing_permissions.push("config|get"),
     }
-    let hand_over = report.failover_state.map(|_| HAND_OVER);
     let commands: Vec<&[&str]> = FAILOVER_COMMANDS
         .iter()
         .copied()
-        .chain(hand_over)
         .chain(has_fence.then_some(SET_FENCE))
         .collect();
     let (fence, failover): (Vec<_>, _) = refused_commands(settings, connection, &commands)

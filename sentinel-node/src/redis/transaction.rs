@@ -76,7 +76,7 @@ async fn send_once(
     pipe.cmd(settings.name("EXEC")).cmd(settings.name("ROLE"));
     let replies = send(channel, &pipe).await?;
     let is_full = first_error_text(&replies).is_some_and(|error| error.starts_with("OOM"));
-    if !is_full || matches!(commands.last(), Some(RedisCommand::Failover(..))) {
+    if !is_full {
         return Ok(replies);
     }
     send_without_multi(channel, settings, commands).await

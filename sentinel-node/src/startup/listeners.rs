@@ -100,28 +100,12 @@ impl Listeners {
         clients::serve(context, self.clients);
         let admin = admin::Admin {
             context: Arc::clone(context),
-            access: Arc::new(
-                admin::Access::new(&config.admin).with_open_metrics(super::upgrade::has_open_metrics(config)),
-            ),
+            access: Arc::new(admin::Access::new(&config.admin).with_open_metrics(config.open_metrics)),
             recorder,
             why,
             reachability,
             surveyor: Arc::new(admin::Surveyor::new(outgoing)),
         };
-        // Also serve port + 20000, the default admin port of release 1247ca4, so that clients configured for it keep working.
-        let is_default = config.admin.port.is_none() && config.admin_port().is_some();
-        if let Some(port) = config.main_port().checked_add(20_000).filter(|_| is_default) {
-            let (address, admin_tls, admin) = (
-                SocketAddr::new(config.admin.bind, port),
-                self.admin_tls.clone(),
-                admin.clone(),
-            );
-            self.admin_runtime.spawn(async move {
-                if let Ok(listener) = admin::bind(address).await {
-                    admin::serve(listener, admin_tls, admin).await;
-                }
-            });
-        }
         match self.admin {
             AdminPort::Off => {}
             AdminPort::Open(listener) => drop(self.admin_runtime.spawn(admin::serve(

@@ -72,7 +72,7 @@ pub(super) fn execute(majority: MajorityCheck, view: Arc<NodeView>, clock: Share
             ))
             .boxed();
         }
-        let operation = canonicalized(operation, &view, &guard.master, &link.address());
+        let operation = canonicalized(operation, &view);
         async move {
             let (asked, master) = (operation.clone(), guard.master.clone());
             if matches!(operation, Operation::PauseWrites { .. }) {
@@ -143,26 +143,10 @@ pub(super) fn kill_script(majority: MajorityCheck, main: Handle) -> KillScriptPo
     })
 }
 
-/// Rewrites an operation's addresses: a master as it is announced to clients, and a replica as its master lists it.
-fn canonicalized(
-    mut operation: Operation,
-    view: &NodeView,
-    group: &MasterName,
-    instance: &HostPort,
-) -> Operation {
-    let resolver = &view.resolver;
-    match &mut operation {
-        Operation::HandOver { to, .. } => {
-            let info = view.instance(group, instance).and_then(|i| i.info_text.clone());
-            let listed = info.map(|text| text.report().replicas);
-            let same = |listed: &HostPort| resolver.same(listed, to);
-            let listed = listed.and_then(|replicas| replicas.into_iter().find(same));
-            *to = listed.unwrap_or_else(|| resolver.announced(to));
-        }
-        Operation::Follow { master, .. }
-        | Operation::TakeBack { master, .. }
-        | Operation::StepDown { parking: master, .. } => *master = resolver.announced(master),
-        _ => {}
+/// Names the master in an operation as it is announced to clients.
+fn canonicalized(mut operation: Operation, view: &NodeView) -> Operation {
+    if let Operation::Follow { master, .. } | Operation::TakeBack { master, .. } = &mut operation {
+        *master = view.resolver.announced(master);
     }
     operation
 }
@@ -249,9 +233,7 @@ pub(super) fn forced_choice(view: Arc<NodeView>, quorum_actor: Recipient<AskFail
         requested.target = requested
             .target
             .map(|target| canonical_if_known(&view, &requested.master, target));
-        let can_run = !requested.coordinated || view.supports_hand_over(&requested.master);
         let checked = request::check(&view.state.load(), &requested.master);
-        let checked = checked.and(can_run.then_some(()).ok_or(NoChoice::NoHandOver));
         let asked = checked.map(|()| quorum_actor.send(AskFailover(requested.clone())));
         async move {
             let answer = tokio::time::timeout(crate::deadlines::STEP, asked?).await;

@@ -78,11 +78,11 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     stop_on_signals(&stop)?;
     let (tls, listeners) = open_listeners(&config, &clock, runtimes).await?;
     let outgoing = outgoing(&config, tls.as_ref(), &stop)?;
-    let dir = open_dir(&config, &outgoing, &clock).await?;
+    let dir = open_dir(&config).await?;
     let pidfile = config.pidfile.as_deref().and_then(PidFile::write);
     tracing::info!("Sentinel ID is {}", dir.myid());
 
-    let (facts, rewrites) = (dir.facts(), should_rewrite(&config, &dir).await?);
+    let (facts, rewrites) = (dir.facts(), should_rewrite(&config).await?);
     let settings = with_stored_credentials(settings, &dir).await?;
     let view = start_view(&config, &dir, &clock).await?;
     let hub = Hub::start(Arc::clone(&clock));
@@ -149,17 +149,9 @@ async fn with_stored_credentials(mut settings: Settings, dir: &DataDir) -> anyho
     Ok(settings)
 }
 
-async fn should_rewrite(config: &Config, dir: &DataDir) -> anyhow::Result<bool> {
-    let (config, facts, is_first_start) = (config.clone(), dir.facts(), dir.is_first_start());
-    if is_first_start {
-        // The start does not wait for a slow disk.
-        let facts = facts.clone();
-        tokio::task::spawn_blocking(move || crate::changes::rewriter::mark_new_directory(&facts));
-    }
-    Ok(tokio::task::spawn_blocking(move || {
-        crate::changes::rewriter::should_rewrite(&config, &facts, is_first_start)
-    })
-    .await?)
+async fn should_rewrite(config: &Config) -> anyhow::Result<bool> {
+    let config = config.clone();
+    Ok(tokio::task::spawn_blocking(move || crate::changes::rewriter::should_rewrite(&config)).await?)
 }
 
 fn spawn_raft_tasks(raft: &RaftHandle, view: &Arc<NodeView>, clock: &SharedClock) -> [AbortHandle; 3] {
@@ -319,8 +311,7 @@ async fn start_view(config: &Config, dir: &DataDir, clock: &SharedClock) -> anyh
     Ok(Arc::new(view))
 }
 
-async fn open_dir(config: &Config, outgoing: &Outgoing, clock: &SharedClock) -> anyhow::Result<DataDir> {
-    super::upgrade::refuse_old_peers(config, outgoing, clock).await?;
+async fn open_dir(config: &Config) -> anyhow::Result<DataDir> {
     let path = config.data_dir();
     let options = DirOptions {
         myid: config.sentinel.myid.clone(),
@@ -350,7 +341,7 @@ fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> any
     Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)).with_file_logins(logins.collect()))
 }
 
-pub(super) fn peer_secret(config: &Config) -> PeerSecret {
+fn peer_secret(config: &Config) -> PeerSecret {
     let sentinel = &config.sentinel;
     PeerSecret::new(
         sentinel.sentinel_user.clone(),
@@ -498,14 +489,13 @@ async fn import_config(
         .is_config_pending
         .store(false, std::sync::atomic::Ordering::Release);
     let facts = requests.is_none().then(|| source.facts.clone());
-    let logins = seeding::correct_logins(source.config.masters.clone(), &raft, via, by);
+    let logins = crate::changes::logins::correct(source.config.masters.clone(), &raft, via, by);
     let rewriting = futures::future::OptionFuture::from(requests.map(|requests| source.run(requests)));
-    let applying = tokio::sync::Mutex::default();
     tokio::join!(
         rewriting,
         logins,
-        seeding::apply_withheld(seeded.withheld, &applying, facts, &raft, via, by),
-        file_records::run(file, seeded.operator, &applying, &raft, via, by)
+        seeding::apply_withheld(seeded.withheld, facts, &raft, via, by),
+        file_records::run(file, seeded.operator, &raft, via, by)
     );
 }
 

@@ -85,7 +85,6 @@ pub(crate) fn observation(view: &InstanceView) -> ServerObservation<'_> {
         role: view.has_current_snapshot.then_some(view.role),
         follows: view.follows.as_ref(),
         is_linked: view.master_link_up,
-        no_hand_over_after: view.no_hand_over_after,
         run_id: &view.run_id,
     }
 }
@@ -253,9 +252,6 @@ impl<'a> Reader<'a> {
         summary.flags.o_down = observations.odown_since.is_some();
         summary.flags.failover_in_progress = observations.executing.is_some();
         summary.flags.force_failover = observations.executing.is_some_and(|executing| executing.forced);
-        summary.flags.coordinated_failover = observations
-            .executing
-            .is_some_and(|executing| executing.coordinated);
         let (role_reported, role_reported_ms) = self.role(view.as_deref(), WireRole::Master);
         MasterDescription {
             summary,

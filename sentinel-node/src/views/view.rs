@@ -171,19 +171,6 @@ impl NodeView {
             .map_or(Cow::Borrowed(group), |late| Cow::Owned(late.shown(group)))
     }
 
-    /// Whether a master supports `FAILOVER` (Redis 6.2 and later), judging by the failover state in its `INFO`.
-    #[must_use]
-    pub fn supports_hand_over(&self, name: &MasterName) -> bool {
-        let master = self
-            .state
-            .load()
-            .groups
-            .get(name)
-            .and_then(|group| self.instance(name, &group.address));
-        let info = master.and_then(|master| master.info_text.clone());
-        info.is_some_and(|text| text.report().failover_state.is_some())
-    }
-
     /// Whether a member's disk has stalled.
     #[must_use]
     pub fn is_stalled(&self, node: NodeId) -> bool {
@@ -331,8 +318,6 @@ pub struct InstanceView {
     pub role_since: MonoTime,
     /// The server has reported its state on the current connection.
     pub has_current_snapshot: bool,
-    /// Its last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
-    pub no_hand_over_after: Option<MonoTime>,
     /// When the last INFO arrived; `None` = never.
     pub info_at: Option<MonoTime>,
     /// Raw text of that INFO.

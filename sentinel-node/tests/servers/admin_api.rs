@@ -359,12 +359,11 @@ async fn failover_supports_dry_runs_and_a_target_replica() {
             200,
             Some("failover m to 127.0.0.1:6381 true"),
         ),
-        ("?coordinated=true", 200, Some("failover m coordinated")),
+        ("?coordinated=true", 200, Some("failover m")),
         ("?dryrun=true", 400, None),
         ("?dry_run=yes", 400, None),
         ("?accept_loss=true", 400, None),
         ("?to=nowhere", 400, None),
-        ("?to=127.0.0.1:6381&coordinated=true", 400, None),
     ] {
         let (status, body) = http(address, &format!("{path}{query}"), auth).await;
         assert_eq!(status, expected, "{query}: {body}");

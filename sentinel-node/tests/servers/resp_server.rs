@@ -19,7 +19,6 @@ use sentinel_core::commit::{Command, Outcome, PlanCause, State, apply};
 use sentinel_core::decide::groups::Executing;
 use sentinel_core::time::{MonoTime, WallTime};
 use sentinel_node::config::StaleReads;
-use sentinel_node::redis::info_text::InfoText;
 use sentinel_node::views::view::{GroupView, ReportedRole};
 use sentinel_proto::resp::{Frame, Protocol};
 use sentinel_proto::{Event, MasterName, NodeId};
@@ -121,7 +120,6 @@ async fn flags_follow_the_snapshots() {
         executing: Some(Executing {
             state: "wait_promotion",
             forced: true,
-            coordinated: false,
         }),
         ..GroupView::default()
     };
@@ -158,12 +156,10 @@ async fn flags_follow_the_snapshots() {
 }
 
 #[tokio::test]
-async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
+async fn coordinated_is_the_only_option_of_a_plain_failover() {
     let mut server = start(|_| {});
     let mut client = Client::connect(&server).await;
-    let unable = "NOGOODPRIMARY Primary does not support FAILOVER command";
     for (request, reply) in [
-        ("SENTINEL FAILOVER m COORDINATED", unable),
         (
             "SENTINEL FAILOVER m FORCED",
             "ERR Unknown failover option specified",
@@ -180,33 +176,8 @@ async fn a_coordinated_failover_needs_a_master_that_knows_the_command() {
         assert_eq!(client.text(request).await, reply, "{request}");
         assert!(server.writes.try_recv().is_err(), "{request}");
     }
-    let now = server.context.clock.mono();
-    let mut able = healthy(ReportedRole::Master, now);
-    able.info_text = Some(InfoText::new(
-        b"role:master\r\nmaster_failover_state:no-failover\r\n",
-    ));
-    server.view.instances.load()[&(name("m"), at(6379))].store(Arc::new(able));
     assert_eq!(client.text("SENTINEL FAILOVER m COORDINATED").await, "OK");
-    assert_eq!(
-        server.writes.try_recv().ok().as_deref(),
-        Some("failover m coordinated")
-    );
-    let group = GroupView {
-        executing: Some(Executing {
-            state: "wait_promotion",
-            forced: false,
-            coordinated: true,
-        }),
-        ..GroupView::default()
-    };
-    server.view.groups.store(Arc::new(
-        [(name("m"), Arc::new(arc_swap::ArcSwap::from_pointee(group)))].into(),
-    ));
-    let master = fields(&client.ask("SENTINEL MASTER m").await);
-    assert_eq!(
-        field(&master, "flags"),
-        "master,failover_in_progress,coordinated_failover"
-    );
+    assert_eq!(server.writes.try_recv().ok().as_deref(), Some("failover m"));
 }
 
 #[tokio::test]

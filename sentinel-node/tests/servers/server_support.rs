@@ -144,7 +144,6 @@ pub fn healthy(role: ReportedRole, now: MonoTime) -> InstanceView {
         role,
         role_since: now,
         has_current_snapshot: true,
-        no_hand_over_after: None,
         info_at: Some(now),
         info_text: Some(InfoText::new(b"role:master\r\n")),
         run_id: "r".repeat(40).into(),
@@ -276,7 +275,6 @@ impl Control for Recorder {
                 format!("monitor {master} {address} {}", options.odown_quorum)
             }
             Write::Failover(master, FailoverKind::Plain) => format!("failover {master}"),
-            Write::Failover(master, FailoverKind::Coordinated) => format!("failover {master} coordinated"),
             Write::Failover(master, FailoverKind::To { target, accept_loss }) => {
                 format!("failover {master} to {target} {accept_loss}")
             }
@@ -302,7 +300,7 @@ impl Control for Recorder {
     fn would_promote(&self, master: MasterName, kind: FailoverKind) -> Answer<Option<HostPort>> {
         let target = match &kind {
             FailoverKind::To { target, .. } => target.clone(),
-            FailoverKind::Plain | FailoverKind::Coordinated => at(6380),
+            FailoverKind::Plain => at(6380),
         };
         drop(self.record(format!("would fail over {master} to {target}")));
         let answer = match target == at(6379) {

@@ -11,10 +11,8 @@ use crate::types::HostPort;
 /// The variants of `SENTINEL FAILOVER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum FailoverKind {
-    /// No option: promote the best replica.
+    /// No option, or COORDINATED: promote the best replica.
     Plain,
-    /// COORDINATED: the master itself hands over.
-    Coordinated,
     /// `TO <host> <port>` (extension): promote a specific replica.
     To {
         /// The replica.
@@ -28,7 +26,7 @@ pub(super) fn failover(words: &[Bytes]) -> Parsed {
     let is = |word: &Bytes, option: &[u8]| word.eq_ignore_ascii_case(option);
     let kind = match rest(words, 3) {
         [] => Ok(FailoverKind::Plain),
-        [word] if is(word, b"coordinated") => Ok(FailoverKind::Coordinated),
+        [word] if is(word, b"coordinated") => Ok(FailoverKind::Plain),
         [_] => Err(ErrorReply::failover_option()),
         [to, host, port] if is(to, b"to") => failover_to(host, port, false),
         [to, host, port, loss] if is(to, b"to") && is(loss, b"accept-loss") => failover_to(host, port, true),

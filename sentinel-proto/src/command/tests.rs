@@ -270,7 +270,7 @@ fn failover_options_are_parsed_and_their_errors_deferred() {
     };
     for (line, kind) in [
         ("SENTINEL FAILOVER m", Ok(FailoverKind::Plain)),
-        ("SENTINEL failover m Coordinated", Ok(FailoverKind::Coordinated)),
+        ("SENTINEL failover m Coordinated", Ok(FailoverKind::Plain)),
         ("SENTINEL FAILOVER m now", Err(ErrorReply::failover_option())),
         ("SENTINEL FAILOVER m to 10.0.0.1 6380", Ok(to(false))),
         ("SENTINEL FAILOVER m TO 10.0.0.1 6380 accept-loss", Ok(to(true))),

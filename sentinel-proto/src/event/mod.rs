@@ -142,15 +142,12 @@ impl Event {
         Self::with(EventName::Monitor, master, &format!("quorum {odown_quorum}"))
     }
 
-    /// `+set`: one applied pair of `SENTINEL SET`. The caller hides passwords, see [`Event::HIDDEN_VALUE`].
+    /// `+set`: one applied pair of `SENTINEL SET`. The caller hides passwords.
     #[must_use]
     pub fn set(master: &InstanceRef, option: &str, values: &[&str]) -> Self {
         let rest = format!("{option} {}", values.join(" "));
         Self::with(EventName::Set, master, &rest)
     }
-
-    /// What `+set` shows instead of a password.
-    pub const HIDDEN_VALUE: &str = "******";
 
     /// `+sentinel-address-switch`: a known id at a new address.
     #[must_use]
@@ -247,7 +244,7 @@ impl Event {
     pub fn data_parked(master: &InstanceRef, grace_ms: u64) -> Self {
         let rest = format!(
             "#servers that are away may hold more than it came back with: it is read-only until they are back, for at \
-             most {grace_ms} ms (data-grace). To end it sooner: sentinel-node why {}",
+             most {grace_ms} ms (data-grace). To end it sooner: sentinelctl why {}",
             master.master_name()
         );
         Self::with(EventName::DataParked, master, &rest)

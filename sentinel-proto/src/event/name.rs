@@ -129,7 +129,7 @@ catalogue! {
     FailoverStateWaitPromotion = "+failover-state-wait-promotion" Notice,
     /// Promotion not confirmed in time.
     FailoverAbortSlaveTimeout = "-failover-abort-slave-timeout" Warning,
-    /// A coordinated failover could not be handed to the master in time.
+    /// A planned failover was rolled back, because the replica did not catch up in time.
     FailoverAbortMasterTimeout = "-failover-abort-master-timeout" Warning,
     /// Promotion confirmed.
     PromotedSlave = "+promoted-slave" Warning,

@@ -17,7 +17,7 @@ use crate::types::{HostPort, MasterName, NodeId, PublicKey};
 mod reachability;
 mod statement;
 
-pub use reachability::{REACHABILITY_SINCE, Reachability, TargetStatus, Targets};
+pub use reachability::{Reachability, TargetStatus, Targets};
 pub use statement::{
     ClusterStatement, FormerMembership, JoinAnswer, JoinRefusal, KnownCluster, LeaveReason, MasterStatement,
     Statement,
@@ -27,69 +27,15 @@ pub use statement::{
 pub const PEER_VERSION: u32 = 2;
 
 /// The feature level of this build, sent in each [`Statement`]. Builds with the same [`PEER_VERSION`] may differ in it.
-/// A feature is used only once all members support it.
-///
-/// | Version | Adds |
-/// |---|---|
-/// | 2 | the first builds |
-/// | 3 | attributed changes and the audit log; a state may have parts that its reader does not know |
-/// | 4 | [`PeerBody::CheckReachability`]; the log is as before |
-/// | 5 | [`PeerBody::Digest`]; the log is as before |
-/// | 6 | the replication positions of many groups in one entry |
-/// | 7 | protected servers; Raft requests that name their receiver |
-/// | 8 | `durability sync` |
-/// | 9 | servers are parked at `HostPort::parking_address`; sentinels report their disks |
-/// | 10 | automatic recovery |
-/// | 11 | strays in the ledger of `durability sync` |
-/// | 12 | `Reset` keeps the replicas; draining servers are recorded; merging the state of another cluster |
-/// | 13 | records of the members' files; `fence-isolated-master` and `trust-aof` |
+/// A new kind of entry or frame needs a new version, and is used only once its readers support it.
 pub const LOG_VERSION: u32 = 13;
 
-/// The first [`LOG_VERSION`] that records the options in each member's file.
-pub const FILE_RECORDS_SINCE: u32 = 13;
+/// The [`LOG_VERSION`] of the previous release. Older peers are refused, and an older log is raised to it before any proposal.
+pub const OLDEST_LOG_VERSION: u32 = 13;
 
-/// The first [`LOG_VERSION`] with the options `fence-isolated-master` and `trust-aof`.
-pub const SAFEGUARDS_SINCE: u32 = 13;
-
-/// The first [`LOG_VERSION`] whose `Reset` entry forgets no replica.
-pub const RESET_KEEPS_SINCE: u32 = 12;
-
-/// The first [`LOG_VERSION`] that records which servers are being drained with `drain`.
-pub const DRAIN_MARKS_SINCE: u32 = 12;
-
-/// The first [`LOG_VERSION`] with [`PeerBody::Merge`], and with the entries that it leads to.
-pub const MERGE_SINCE: u32 = 12;
-
-/// The first [`LOG_VERSION`] whose ledger (the replicated state of `durability sync`) records strays: replicas that were
-/// released without being fenced.
-pub const STRAYS_SINCE: u32 = 11;
-
-/// The first [`LOG_VERSION`] with automatic recovery from a lost majority, and with `PeerBody::RecoverySupport`.
-pub const RECOVERY_SINCE: u32 = 10;
-
-/// The first [`LOG_VERSION`] that recognises a replica of `HostPort::parking_address` as parked: read-only, with its data intact.
-pub const PARKING_ADDRESS_SINCE: u32 = 9;
-
-/// A peer of an earlier [`LOG_VERSION`] cannot read a [`DiskReport`], and would close the connection.
-pub const DISK_REPORT_SINCE: u32 = 9;
-
-/// The first [`LOG_VERSION`] with the `durability` option.
-pub const DURABILITY_SINCE: u32 = 8;
-
-/// The first [`LOG_VERSION`] that can protect a server's data from being overwritten.
-pub const PROTECTION_SINCE: u32 = 7;
-
-/// The first [`LOG_VERSION`] whose Raft requests name their receiver.
-pub const RECEIVER_SINCE: u32 = 7;
-
-/// The first [`LOG_VERSION`] that records the replication positions of many groups in one entry.
-pub const POSITIONS_SINCE: u32 = 6;
-
-/// A peer of an earlier [`LOG_VERSION`] cannot read a [`Digest`], and would close the connection.
-pub const DIGEST_SINCE: u32 = 5;
-
-/// The first [`LOG_VERSION`] that attributes changes to their authors.
-pub const ATTRIBUTION_SINCE: u32 = 3;
+/// What to do about a peer that is older than the previous release.
+pub const UPGRADE_REMEDY: &str =
+    "upgrade through 0.6.0, or stop all sentinels and start them together with the new release";
 
 /// Largest frame accepted, in bytes. Checked before anything is allocated.
 pub const MAX_FRAME_BYTES: usize = 64 * 1024 * 1024;
@@ -164,7 +110,7 @@ pub enum PeerBody {
     /// First frame in both directions.
     Hello(PeerHello),
     /// Second frame in both directions: the signature (Ed25519, 64 bytes) of both hellos.
-    Proof(#[serde(with = "as_bytes")] Vec<u8>),
+    Proof(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The sender's description of itself, its cluster and its masters. Third frame in both directions, and sent again on change.
     Statement(Box<Statement>),
     /// Liveness of the connection; echoed.
@@ -174,9 +120,9 @@ pub enum PeerBody {
     /// Opinions that changed, or are repeated.
     Opinions(Vec<Opinion>),
     /// A request for `raft-store` (Raft RPC, forwarded proposal, authority check); opaque here.
-    Raft(#[serde(with = "as_bytes")] Vec<u8>),
+    Raft(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The reply to `Raft`.
-    RaftReply(#[serde(with = "as_bytes")] Vec<u8>),
+    RaftReply(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The reply to a request that the receiver rejected without acting on it.
     Refused(String),
     /// A request for admission, from a node that has not joined or has received no entry yet.
@@ -218,7 +164,7 @@ pub enum MergeMessage {
         /// No part follows.
         is_last: bool,
         /// A replicated state, encoded as in a snapshot.
-        #[serde(with = "as_bytes")]
+        #[serde(with = "serde_bytes")]
         state: Vec<u8>,
     },
     /// Acknowledges that the part with this number has been merged.
@@ -250,38 +196,4 @@ pub struct PeerFrame {
     pub id: u64,
     /// Content.
     pub body: PeerBody,
-}
-
-/// Serializes a byte vector as one block instead of element by element, because a snapshot can have megabytes.
-mod as_bytes {
-    use std::fmt;
-
-    use serde::de::{Deserializer, Error, Visitor};
-    use serde::ser::Serializer;
-
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(bytes)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
-        deserializer.deserialize_byte_buf(Bytes)
-    }
-
-    struct Bytes;
-
-    impl Visitor<'_> for Bytes {
-        type Value = Vec<u8>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("bytes")
-        }
-
-        fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<Vec<u8>, E> {
-            Ok(bytes.to_vec())
-        }
-
-        fn visit_byte_buf<E: Error>(self, bytes: Vec<u8>) -> Result<Vec<u8>, E> {
-            Ok(bytes)
-        }
-    }
 }

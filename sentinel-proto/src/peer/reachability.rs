@@ -5,9 +5,6 @@ use serde::{Deserialize, Serialize};
 use crate::evidence::EvidenceClass;
 use crate::types::{HostPort, MasterName, WallTime};
 
-/// A peer of an earlier [`super::LOG_VERSION`] cannot read the request, and would close the connection.
-pub const REACHABILITY_SINCE: u32 = 4;
-
 /// What the receiver should report on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Targets {

@@ -203,7 +203,7 @@ pub enum JoinRefusal {
     /// The cluster has no Raft leader.
     #[error(
         "its cluster has no Raft leader at the moment. If the majority is lost for good, run \
-         'sentinel-node recover' there"
+         'sentinelctl recover' there"
     )]
     NoRaftLeader,
     /// The node and the cluster monitor no master in common.

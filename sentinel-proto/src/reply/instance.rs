@@ -46,8 +46,6 @@ pub struct Flags {
     pub reconf_done: bool,
     /// `force_failover` (masters).
     pub force_failover: bool,
-    /// `coordinated_failover` (masters).
-    pub coordinated_failover: bool,
     /// `script_kill_sent`.
     pub script_kill_sent: bool,
     /// `master_reboot` (masters).
@@ -81,7 +79,6 @@ impl fmt::Display for Flags {
             (self.reconf_inprog, "reconf_inprog"),
             (self.reconf_done, "reconf_done"),
             (self.force_failover, "force_failover"),
-            (self.coordinated_failover, "coordinated_failover"),
             (self.script_kill_sent, "script_kill_sent"),
             (self.master_reboot, "master_reboot"),
         ];

@@ -150,14 +150,13 @@ fn flags_have_sentinels_order() {
         reconf_inprog: true,
         reconf_done: true,
         force_failover: true,
-        coordinated_failover: true,
         script_kill_sent: true,
         master_reboot: true,
     };
     assert_eq!(
         all.to_string(),
         "s_down,o_down,slave,disconnected,master_down,failover_in_progress,promoted,reconf_sent,\
-         reconf_inprog,reconf_done,force_failover,coordinated_failover,script_kill_sent,master_reboot"
+         reconf_inprog,reconf_done,force_failover,script_kill_sent,master_reboot"
     );
     assert_eq!(Flags::default().to_string(), "master");
 }

@@ -199,7 +199,7 @@ impl World {
                 let server = self.resolve(at);
                 self.servers.list[server].settings.priority = priority;
             }
-            Fault::Failover { node, coordinated } => self.manual_failover(node, coordinated),
+            Fault::Failover { node, may_name } => self.manual_failover(node, may_name),
             _ => {}
         }
     }
@@ -354,9 +354,9 @@ impl World {
         }
     }
 
-    fn manual_failover(&mut self, node: usize, coordinated: bool) {
+    fn manual_failover(&mut self, node: usize, may_name: bool) {
         if self.nodes[node].runs(self.now) {
-            let requested = self.draw_failover_request(coordinated);
+            let requested = self.draw_failover_request(may_name);
             self.ask_failover(node, requested);
         }
     }
@@ -386,21 +386,19 @@ impl World {
             master: self.master.clone(),
             target: Some(self.servers.address_of(server)),
             accept_loss: false,
-            coordinated: false,
         };
         self.ask_failover(node, requested);
     }
 
     /// Builds a random request. Some name the replica, and some of those also accept data loss.
-    fn draw_failover_request(&mut self, coordinated: bool) -> FailoverRequest {
+    fn draw_failover_request(&mut self, may_name: bool) -> FailoverRequest {
         // A scenario's request is not randomised.
-        let named = !coordinated && self.transcript.is_none() && self.rng.chance(2_500);
+        let named = may_name && self.transcript.is_none() && self.rng.chance(2_500);
         let server = self.rng.index(self.servers.list.len());
         FailoverRequest {
             master: self.master.clone(),
             target: named.then(|| self.servers.list[server].address.clone()),
             accept_loss: named && self.rng.chance(3_000) && !self.is_sync(),
-            coordinated,
         }
     }
 

@@ -99,13 +99,10 @@ impl DataCoverage {
             Operation::ReadRole => "order: read role",
             Operation::ReadReplication => "order: read replication",
             Operation::ReadAll => "order: read all",
-            Operation::HandOver { .. } => "order: hand over",
             Operation::CloseClients => "order: close clients",
             Operation::ReadWriteFence | Operation::SetWriteFence(_) | Operation::RemoveWriteFence => {
                 "order: write fence"
             }
-            Operation::AbortHandOver => "order: call off",
-            Operation::Release { .. } => "order: release",
             Operation::Promote { .. } => "order: promote",
             Operation::Follow { .. } => "order: follow",
             Operation::StepDown { .. } => "order: step down",
@@ -190,7 +187,7 @@ fn closed(outcome: &PlanOutcome) -> &'static str {
 }
 
 /// Required in every run of 500 histories or more.
-const REQUIRED: [&str; 67] = [
+const REQUIRED: [&str; 64] = [
     "monitor: connect",
     "monitor: disconnect",
     "monitor: probe",
@@ -209,9 +206,6 @@ const REQUIRED: [&str; 67] = [
     "order: read role",
     "order: read replication",
     "order: read all",
-    "order: hand over",
-    "order: call off",
-    "order: release",
     "order: promote",
     "order: follow",
     "order: step down",

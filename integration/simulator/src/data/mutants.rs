@@ -74,6 +74,8 @@ pub enum DataMutant {
     FenceStaysInFile,
     /// `trust-aof` does not check `appendfsync`.
     FsyncUnread,
+    /// The ledger forgets its strays: replicas that were released without being parked.
+    StraysForgotten,
 }
 
 /// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
@@ -254,6 +256,12 @@ const ROWS: &[Row] = &[
         M::FsyncUnread,
         &[K::Confirmed],
         scenario!("fsync-unread"),
+    ),
+    (
+        "strays-forgotten",
+        M::StraysForgotten,
+        &[K::Confirmed],
+        scenario!("strays-forgotten"),
     ),
 ];
 

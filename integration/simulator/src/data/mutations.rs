@@ -10,7 +10,7 @@ use sentinel_core::operation::{Guard, Operation, OperationResult};
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
-use sentinel_proto::types::HostPort;
+use sentinel_proto::types::PARKING_ADDRESS;
 
 use super::mutants::DataMutant;
 use super::node::{ActiveRequest, Request};
@@ -119,9 +119,7 @@ impl World {
             {
                 self.servers.operate(server, operation, sending).with_max_offset()
             }
-            (DataMutant::NotDemoted, Operation::StepDown { parking: itself, .. }) => {
-                self.fake_demotion(server, itself)
-            }
+            (DataMutant::NotDemoted, Operation::StepDown { .. }) => self.fake_demotion(server),
             (DataMutant::PauseTrusted, Operation::PauseWrites { ms, .. }) => {
                 self.paused_at = self.servers.process(server).map(|p| p.offset);
                 let shorter = Operation::PauseWrites {
@@ -153,14 +151,14 @@ impl World {
     }
 
     /// Fakes a demotion: the server reports the replica role and its offset, but remains a writable master.
-    fn fake_demotion(&mut self, server: usize, master: &HostPort) -> AttemptOutcome {
+    fn fake_demotion(&mut self, server: usize) -> AttemptOutcome {
         self.servers.resume_writes(server);
         let report = match self.servers.read_replication(server) {
             OperationResult::Done { report, .. } => report,
             _ => None,
         };
         let role = Some(RoleReport::Replica {
-            master: master.clone(),
+            master: PARKING_ADDRESS.clone(),
             link: ReplicaLink::Connect,
             offset: -1,
         });
@@ -194,6 +192,9 @@ impl World {
                     evidence.clear();
                 }
                 Some(command)
+            }
+            (Some(DataMutant::StraysForgotten), Command::LedgerWithStrays(master, change, _), _) => {
+                Some(Command::LedgerWithStrays(master, change, Default::default()))
             }
             (_, command, _) => Some(command),
         }

@@ -3,9 +3,8 @@
 use sentinel_core::operation::{Operation, OperationResult, Recheck, RedisCommand};
 use sentinel_proto::info::InstanceReport;
 use sentinel_proto::role::RoleReport;
-use sentinel_proto::types::HostPort;
 
-use super::redis::{HandingOver, SetBy};
+use super::redis::SetBy;
 use super::replication::Servers;
 use super::replies::CommandClass;
 
@@ -127,9 +126,6 @@ impl Servers {
         match operation {
             Operation::ReadRole => return answer(self.read_role(server)),
             Operation::ReadReplication => return answer(self.read_replication(server)),
-            Operation::Release { demoted: true } if self.process(server).is_some_and(|p| p.is_master()) => {
-                return refused("it is still a master");
-            }
             _ => {}
         }
         let commands = match self.accepted(server, operation, sending) {
@@ -187,7 +183,6 @@ impl Servers {
             RewriteConfig | MinReplicas(_) => return denied.config.then_some("NOPERM"),
             AbortFailover | PauseAll(_) => return None,
             ReplicaOf(_) => CommandClass::ReplicaOf,
-            Failover(..) => CommandClass::Failover,
             Info | InfoReplication => CommandClass::Info,
             Role => CommandClass::Role,
             Pause(_) | Unpause => CommandClass::Pause,
@@ -208,18 +203,12 @@ impl Servers {
             return Ok(());
         };
         match command {
-            // The node then sends `FAILOVER ABORT`.
-            ReplicaOf(_) if process.handing_over.take().is_some() => {
-                return Err("ERR REPLICAOF not allowed while failing over.");
-            }
             ReplicaOf(None) => self.promote(server),
             ReplicaOf(Some(master)) => {
-                // The model represents a parked (fenced) server as a replica of itself.
+                // The model represents a parked server as a replica of itself.
                 let master = self.number_of(master).unwrap_or(server);
                 self.follow(server, master, SetBy::Sentinel(sending.number));
             }
-            Failover(to, ms) => return self.begin_hand_over(server, to, ms),
-            AbortFailover => process.handing_over = None,
             KillReplicas => self.drop_replicas(server, 0),
             Pause(ms) => self.pause(server, ms),
             Unpause => self.resume_writes(server),
@@ -228,6 +217,8 @@ impl Servers {
             MinReplicas(count) => process.min_replicas = count.into(),
             // The model's replicas keep their connections to a master that steps down, so they need no time to catch up.
             PauseAll(_) => {}
+            // The model has no `FAILOVER` command.
+            AbortFailover => {}
             // The caller reads reports and closes clients.
             Info | InfoReplication | Role | KillClients | KillSubscribers => {}
         }
@@ -241,7 +232,6 @@ impl Servers {
         report: Option<Box<InstanceReport>>,
     ) -> OperationResult {
         let role = match operation {
-            Operation::HandOver { .. } | Operation::AbortHandOver => return self.read_replication(server),
             _ if operation.sync_role_change().is_some() => report.as_deref().and_then(RoleReport::from_info),
             _ if operation.is_transaction() => match self.read_role(server) {
                 OperationResult::Done { role, .. } => role,
@@ -316,17 +306,5 @@ impl Servers {
             role: report.as_ref().and_then(RoleReport::from_info),
             report: report.map(Box::new),
         }
-    }
-
-    fn begin_hand_over(&mut self, server: usize, to: &HostPort, ms: u64) -> Result<(), &'static str> {
-        let target = self
-            .number_of(to)
-            .filter(|to| self.attached(server).any(|r| r == *to));
-        let until = self.now + ms;
-        let master = self.process_mut(server).filter(|p| p.is_master());
-        let master = master.ok_or("ERR FAILOVER is not valid when server is a replica.")?;
-        let to = target.ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
-        master.handing_over = Some(HandingOver { to, until });
-        Ok(())
     }
 }

@@ -49,7 +49,6 @@ impl World {
                 master: self.master.clone(),
                 target: Some(note.server),
                 accept_loss: true,
-                coordinated: false,
             };
             self.ask_failover(node, requested);
         } else if server != master && note.name() == "foreign-instance" {

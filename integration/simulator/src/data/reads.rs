@@ -55,7 +55,6 @@ fn observation(monitor: &MonitorCore) -> ServerObservation<'_> {
         role: facts.role().filter(|_| facts.has_current_snapshot),
         // `stale-reads auto` needs none of these.
         is_linked: false,
-        no_hand_over_after: None,
         follows: None,
         run_id: "",
     }

@@ -177,13 +177,6 @@ pub(crate) struct Upstream {
     pub(crate) master_run: u64,
 }
 
-/// A `FAILOVER TO` in progress.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct HandingOver {
-    pub(crate) to: usize,
-    pub(crate) until: u64,
-}
-
 /// The volatile state of a running server.
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
@@ -215,7 +208,6 @@ pub(crate) struct Process {
     pub(crate) paused_since: u64,
     /// The generation of the failover leader that is responsible for the pause.
     pub(crate) paused_by: Option<u32>,
-    pub(crate) handing_over: Option<HandingOver>,
     /// When a delayed `CONFIG REWRITE` arrives.
     pub(crate) rewrite_at: Option<u64>,
     /// Snapshots fail, so it refuses writes and answers PING with MISCONF.
@@ -408,18 +400,13 @@ impl Server {
                 "slave{number}:ip={ip},port={port},state=online,offset={offset},lag={lag}"
             )?;
         }
-        let state = if process.handing_over.is_some() {
-            "waiting-for-sync"
-        } else {
-            "no-failover"
-        };
         let (former, second) = process.former.map_or((0, -1), |(id, from)| {
             (id, i64::try_from(from).unwrap_or(i64::MAX))
         });
         let active = u8::from(process.backlog.is_some());
         writeln!(
             text,
-            "master_failover_state:{state}\nmaster_replid:{}",
+            "master_failover_state:no-failover\nmaster_replid:{}",
             hex_id(process.id)
         )?;
         writeln!(

@@ -108,7 +108,7 @@ impl Servers {
                     .count()
                     >= p.min_replicas
             };
-            answers && p.is_master() && now >= p.paused_until && p.handing_over.is_none() && enough()
+            answers && p.is_master() && now >= p.paused_until && enough()
         })
     }
 
@@ -343,7 +343,6 @@ impl Servers {
             paused_until: 0,
             paused_since: 0,
             paused_by: None,
-            handing_over: None,
             rewrite_at: None,
             disk_full: false,
             failed_commands: 0,
@@ -395,7 +394,6 @@ impl Servers {
                 )
             }
         };
-        process.handing_over = None;
         process.upstream = Some(Upstream {
             master,
             link: Link::Down { retry_at: now + soon },
@@ -483,7 +481,6 @@ impl Servers {
                 process.id = id;
             }
         }
-        self.hand_over(server);
     }
 
     fn sends_full_sync(&self, master: usize) -> bool {
@@ -492,27 +489,6 @@ impl Servers {
                 .is_some_and(|u| u.master == master && matches!(u.link, Link::FullSync(_)))
         };
         self.list.iter().any(|s| s.process.as_ref().is_some_and(copies))
-    }
-
-    /// Advances `FAILOVER TO`, which swaps the roles once the target has caught up.
-    fn hand_over(&mut self, server: usize) {
-        let now = self.now;
-        let Some(process) = self.process(server) else {
-            return;
-        };
-        let Some(swap) = process.handing_over else { return };
-        let equal = self.attached(server).any(|r| r == swap.to)
-            && self
-                .process(swap.to)
-                .is_some_and(|p| p.data == process.data && !p.is_hung(now));
-        if equal {
-            self.promote(swap.to);
-            self.follow(server, swap.to, SetBy::Operator);
-        } else if now >= swap.until {
-            if let Some(process) = self.process_mut(server) {
-                process.handing_over = None;
-            }
-        }
     }
 
     fn persist(&mut self, server: usize) {

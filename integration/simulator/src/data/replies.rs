@@ -13,7 +13,6 @@ pub(crate) enum CommandClass {
     Info,
     Role,
     ReplicaOf,
-    Failover,
     Pause,
     ScriptKill,
 }

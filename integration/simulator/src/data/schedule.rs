@@ -140,7 +140,8 @@ pub(crate) enum Fault {
     /// SENTINEL FAILOVER at a node.
     Failover {
         node: usize,
-        coordinated: bool,
+        /// The request may name a replica.
+        may_name: bool,
     },
     /// `SENTINEL FAILOVER ... TO`. Only scenarios have it: a random `Failover` may name a replica itself.
     FailoverTo {
@@ -466,7 +467,7 @@ impl Schedule {
             },
             _ => Fault::Failover {
                 node: rng.index(self.nodes),
-                coordinated: rng.chance(4_000),
+                may_name: !rng.chance(4_000),
             },
         }
     }
@@ -619,7 +620,7 @@ impl Schedule {
             },
             _ => Fault::Failover {
                 node: 0,
-                coordinated: rng.chance(5_000),
+                may_name: !rng.chance(5_000),
             },
         };
         vec![(at, fault)]
@@ -629,7 +630,7 @@ impl Schedule {
         let at = rng.range(6_500, 9_000);
         let request = Fault::Failover {
             node: rng.index(self.nodes),
-            coordinated: rng.chance(4_000),
+            may_name: !rng.chance(4_000),
         };
         let mut events = vec![(at, request)];
         for _ in 0..rng.range(0, 3) {

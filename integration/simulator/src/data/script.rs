@@ -319,15 +319,11 @@ fn operator_action(words: &[&str]) -> Result<Fault, String> {
         },
         ["failover", "at", node] => Fault::Failover {
             node: sentinel(node)?,
-            coordinated: false,
+            may_name: true,
         },
         ["failover", "to", to, "at", node] => Fault::FailoverTo {
             node: sentinel(node)?,
             to: server(to)?,
-        },
-        ["coordinated", "failover", "at", node] => Fault::Failover {
-            node: sentinel(node)?,
-            coordinated: true,
         },
         _ => return Err(format!("unknown event {words:?}")),
     })
@@ -393,9 +389,8 @@ impl Fault {
             }
             Self::Priority { at, priority } => format!("priority {} {priority}", at.label()),
             Self::FailoverTo { node, to } => format!("failover to {} at s{}", to.label(), node + 1),
-            Self::Failover { node, coordinated } => {
-                let kind = if coordinated { "coordinated " } else { "" };
-                format!("{kind}failover at s{}", node + 1)
+            Self::Failover { node, .. } => {
+                format!("failover at s{}", node + 1)
             }
         }
     }
@@ -506,7 +501,6 @@ mod tests {
             "make r1 replica of r2",
             "stranger at r1 with the same file",
             "priority r2 0",
-            "coordinated failover at s2",
             "move raft_leader",
         ] {
             let split: Vec<&str> = words.split(' ').collect();

@@ -34,13 +34,11 @@ pub enum Durability {
     Sync,
     /// The faults and checks of `Sync` under the default rules, which must lose writes.
     Control,
-    /// `Sync` with a voter too old to record strays (replicas released without being fenced). Must lose writes after an override.
-    WithoutStrays,
 }
 
 impl Durability {
     pub(super) fn is_sync(self) -> bool {
-        matches!(self, Self::Sync | Self::WithoutStrays)
+        self == Self::Sync
     }
 }
 
@@ -202,7 +200,6 @@ impl World {
             master: self.master.clone(),
             target: is_named.then(|| self.servers.address_of(master)),
             accept_loss: true,
-            coordinated: false,
         };
         self.ask_failover(node, requested);
     }

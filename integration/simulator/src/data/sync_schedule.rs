@@ -49,10 +49,7 @@ impl Schedule {
                 }
                 Fault::ManualReplica { at, .. } => Fault::CutReplication { at, lasts: 5_000 },
                 Fault::Priority { at, priority: 0 } => Fault::Priority { at, priority: 1 },
-                Fault::Failover { node, .. } => Fault::Failover {
-                    node,
-                    coordinated: false,
-                },
+                Fault::Failover { node, .. } => Fault::Failover { node, may_name: true },
                 other => other,
             };
         }
@@ -77,13 +74,10 @@ impl Schedule {
     }
 
     /// Creates a stray: a replica that the sentinels cannot reach, and that `ACCEPT-LOSS` or a planned failover removes from the
-    /// ledger without fencing it. Then the other servers fall behind or fail.
+    /// ledger without parking it. Then the other servers fall behind or fail.
     fn strays(&self, rng: &mut Rng) -> Vec<(u64, Fault)> {
         let (count, node) = (self.servers.len(), rng.index(self.nodes));
-        let switchover = Fault::Failover {
-            node,
-            coordinated: false,
-        };
+        let switchover = Fault::Failover { node, may_name: true };
         let lost = Fault::CutServer {
             at: Target::Server(rng.range(1, count as u64) as usize),
             nodes: u32::MAX,

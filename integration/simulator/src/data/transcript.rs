@@ -155,16 +155,13 @@ fn command(operation: &Operation) -> Option<String> {
         Operation::Promote { .. } | Operation::StepUp { .. } | Operation::Unpark { .. } => {
             "REPLICAOF NO ONE".to_owned()
         }
-        Operation::TakeBack { master, .. }
-        | Operation::StepDown { parking: master, .. }
-        | Operation::Protect { parking: master, .. }
-        | Operation::Park { parking: master, .. } => {
-            format!("REPLICAOF {} {}", master.host, master.port)
+        Operation::TakeBack { master, .. } => format!("REPLICAOF {} {}", master.host, master.port),
+        Operation::StepDown { .. } | Operation::Protect { .. } | Operation::Park { .. } => {
+            let parking = &sentinel_proto::types::PARKING_ADDRESS;
+            format!("REPLICAOF {} {}", parking.host, parking.port)
         }
         Operation::PauseWrites { ms, .. } => format!("CLIENT PAUSE {ms} WRITE"),
         Operation::ResumeWrites => "CLIENT UNPAUSE".to_owned(),
-        Operation::HandOver { to, ms } => format!("FAILOVER TO {} {} TIMEOUT {ms}", to.host, to.port),
-        Operation::AbortHandOver => "FAILOVER ABORT".to_owned(),
         Operation::RewriteFile => "CONFIG REWRITE".to_owned(),
         Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
         Operation::KillScript => "SCRIPT KILL".to_owned(),

@@ -782,10 +782,7 @@ fn first_state(
     };
     let mut state = State::default();
     Arc::make_mut(&mut state.membership).cluster_id = 1;
-    state.log_version = match schedule.durability {
-        super::Durability::WithoutStrays => sentinel_proto::peer::STRAYS_SINCE - 1,
-        _ => sentinel_proto::peer::LOG_VERSION,
-    };
+    state.log_version = sentinel_proto::peer::LOG_VERSION;
     for (index, command) in (1..).zip(members.chain([monitor, replicas, enable])) {
         let _ = apply(&mut state, index, &command);
     }

@@ -63,16 +63,6 @@ mod needs_idle_machine {
         }
     }
 
-    /// In this history, commits are so slow that an override comes before the ledger's upgrade. A script cannot order that.
-    #[test]
-    fn an_override_remembers_strays_before_the_ledger_is_upgraded() {
-        let options = Options {
-            durability: Durability::Sync,
-            ..Options::default()
-        };
-        assert_eq!(run_many(51_939..51_940, 1, &options).failures, []);
-    }
-
     /// In these histories, one sentinel wrongly reports that the master's writes reach no replica. A script cannot delay its probes so.
     #[test]
     fn a_receiving_replica_refutes_that_the_master_is_cut_off() {
@@ -116,8 +106,5 @@ mod needs_idle_machine {
         assert_eq!(sync.failures, []);
         let control = run_many(1..101, threads(), &under(Durability::Control));
         assert!(control.broken.contains_key(&InvariantKind::Confirmed));
-        // The same histories as above. About one in 200 needs the record of strays: replicas released without being fenced.
-        let without_strays = run_many(1..501, threads(), &under(Durability::WithoutStrays));
-        assert!(without_strays.broken.contains_key(&InvariantKind::Confirmed));
     }
 }

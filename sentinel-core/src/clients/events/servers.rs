@@ -1,4 +1,4 @@
-//! Builds the events about individual Redis servers: accepted data loss, parking (fencing a master) and scheduled downtime.
+//! Builds the events about individual Redis servers: accepted data loss, parking and scheduled downtime.
 
 use sentinel_proto::event::{Event, EventName};
 

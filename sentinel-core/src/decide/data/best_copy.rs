@@ -5,6 +5,7 @@
 
 use sentinel_proto::types::HostPort;
 
+use super::in_sync::stayed_in_sync;
 use super::{GroupView, Loss};
 use crate::model::durability::{Ledger, Receipt, Receipts};
 use crate::observe::preflight::sync::Fsync;
@@ -83,6 +84,6 @@ fn is_behind_master(view: &GroupView<'_>, survivor: &HostPort) -> Option<bool> {
         return Some(true);
     }
     // A link that is still up leads to a process that has ended, so the replica is cut off.
-    let was_linked = view.stayed_in_sync(survivor) && !view.snapshot(survivor)?.is_linked;
+    let was_linked = stayed_in_sync(view, survivor) && !view.snapshot(survivor)?.is_linked;
     (was_linked && view.includes(&own, seen?)).then_some(false)
 }

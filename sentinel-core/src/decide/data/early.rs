@@ -9,6 +9,9 @@ use std::fmt;
 use sentinel_proto::HostPort;
 
 use super::GroupView;
+use super::in_sync::stayed_in_sync;
+use super::lag::lag_limit;
+use super::lag::write_rate;
 use super::selection::{Criteria, select};
 use crate::deadlines::ANSWERING_MS;
 use crate::model::instance::ReplicationLink;
@@ -68,7 +71,7 @@ pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Opti
     if was_silent(view) {
         return Some(CrashDelay::WasSilent);
     }
-    let last_copy = current_replicas(view).find(|replica| !may_be_promoted(view, replica));
+    let last_copy = current_replicas(view).find(|replica| !is_eligible(view, replica));
     Some(
         last_copy
             .cloned()
@@ -81,7 +84,7 @@ fn recently_replaced<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     let old = &last.old_address;
     let is_attached = *old == view.group.address
         || view.record(old).is_some_and(|record| record.in_sync)
-        || view.stayed_in_sync(old);
+        || stayed_in_sync(view, old);
     (last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
 }
 
@@ -97,7 +100,7 @@ fn was_silent(view: &GroupView<'_>) -> bool {
 }
 
 /// Whether an early failover may choose this replica: it is current, and its data would outlive a crash of its own.
-pub(super) fn may_be_promoted(view: &GroupView<'_>, replica: &HostPort) -> bool {
+pub(super) fn is_eligible(view: &GroupView<'_>, replica: &HostPort) -> bool {
     let has_aof = view.snapshot(replica).is_some_and(|snapshot| snapshot.has_aof);
     is_current(view, replica) && (has_aof || current_replicas(view).any(|other| other != replica))
 }
@@ -131,7 +134,7 @@ fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
         ReplicationLink::Up => written.offset_at.ms_since(own.offset_at),
         ReplicationLink::Syncing | ReplicationLink::Down => 0,
     };
-    let written_since = match view.write_rate() {
+    let written_since = match write_rate(view) {
         _ if later_ms == 0 => 0,
         Some(rate) => rate.saturating_mul(later_ms).div_ceil(1_000),
         None => u64::MAX,
@@ -142,11 +145,11 @@ fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
         .zip(view.snapshot(replica));
     let is_other_stream =
         both.is_some_and(|(master, own)| master.memory.predecessor_seen.is_some() && master.id != own.id);
-    view.stayed_in_sync(replica)
+    stayed_in_sync(view, replica)
         && !is_other_stream
         && written
             .offset
             .saturating_sub(own.offset)
             .saturating_sub(written_since)
-            <= view.lag_limit()
+            <= lag_limit(view)
 }

@@ -26,7 +26,7 @@ pub(crate) enum RoleChange<'a> {
         /// It is the old master of a planned failover, and its clients are waiting.
         resume_writes: bool,
     },
-    /// Under `durability sync`: promotes the parked (fenced) process that reported this position.
+    /// Under `durability sync`: promotes the parked process that reported this position.
     PromoteParked(&'a Receipt),
     TakeBack,
     StepDown {
@@ -39,15 +39,14 @@ pub(crate) enum RoleChange<'a> {
     Protect,
 }
 
-/// The operation for a role change; `None` if the rules forbid it now. A parked server replicates from `parking`.
+/// The operation for a role change; `None` if the rules forbid it now.
 pub(crate) fn build_operation(
     view: &GroupView<'_>,
     server: &HostPort,
     change: RoleChange<'_>,
-    parking: HostPort,
 ) -> Option<Operation> {
     if let Some(ledger) = &view.group.ledger {
-        return build_sync_operation(view, ledger, server, change, parking);
+        return build_sync_operation(view, ledger, server, change);
     }
     let cause = view.group.plan.as_deref().map(|plan| &plan.cause);
     let accepts_loss = cause == Some(&PlanCause::Named { accept_loss: true });
@@ -90,7 +89,6 @@ pub(crate) fn build_operation(
             recheck: unchanged(),
         },
         RoleChange::StepDown { is_paused } => Operation::StepDown {
-            parking,
             is_paused,
             recheck: same_process(),
         },
@@ -98,14 +96,12 @@ pub(crate) fn build_operation(
             recheck: same_process(),
         },
         RoleChange::Park => Operation::Park {
-            parking,
             recheck: same_process(),
         },
         RoleChange::Unpark | RoleChange::PromoteParked(_) => Operation::Unpark {
             recheck: same_process(),
         },
         RoleChange::Protect => Operation::Protect {
-            parking,
             recheck: same_process(),
         },
     })
@@ -129,7 +125,6 @@ fn build_sync_operation(
     ledger: &Ledger,
     server: &HostPort,
     change: RoleChange<'_>,
-    parking: HostPort,
 ) -> Option<Operation> {
     let group = view.group;
     let recheck_of = |run_id: &str| {
@@ -162,7 +157,6 @@ fn build_sync_operation(
             let is_chosen = ledger.chosen.as_ref().is_some_and(|(_, chosen)| chosen == server);
             let is_alias = snapshot.run_id == ledger.master && *server != group.address && !is_chosen;
             (!is_alias && !is_unrelated(view, server)).then(|| Operation::Park {
-                parking,
                 recheck: recheck_of(&snapshot.run_id),
             })
         }

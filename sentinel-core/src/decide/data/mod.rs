@@ -20,6 +20,8 @@
 mod best_copy;
 pub(crate) mod early;
 pub(crate) mod gate;
+mod in_sync;
+pub(crate) mod lag;
 pub(crate) mod protection;
 pub(crate) mod recording;
 pub(crate) mod restart;

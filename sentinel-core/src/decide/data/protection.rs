@@ -110,7 +110,7 @@ pub(crate) fn overwrite(view: &GroupView<'_>, server: &HostPort) -> Overwrite {
     }
 }
 
-/// Whether a protected server is empty or has copied the master. A sync can finish just before the fence cuts its link.
+/// Whether a protected server is empty or has copied the master. A sync can finish just before parking cuts its link.
 fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
     let master = view
         .snapshot(&view.group.address)
@@ -124,7 +124,7 @@ fn has_nothing_to_protect(view: &GroupView<'_>, server: &HostPort) -> bool {
 
 /// Whether a server started parked and has never been seen in sync. New sentinels cannot tell it from the last good copy.
 fn is_parked_newcomer(view: &GroupView<'_>, server: &HostPort) -> bool {
-    view.is_fenced(server) && view.record(server).is_none()
+    view.is_parked(server) && view.record(server).is_none()
 }
 
 /// Whether somebody other than the sentinels turned a running replica into a master.
@@ -145,7 +145,7 @@ pub(crate) fn is_manually_promoted(view: &GroupView<'_>, server: &HostPort) -> b
         None => snapshot.memory.followed.is_some(),
     };
     let is_committed = || {
-        view.tip()
+        view.recorded_end()
             .is_some_and(|tip| view.chain.reach(&tip, &snapshot.id).is_some())
     };
     let closed = view.group.history.iter().map(|closed| &closed.plan);
@@ -212,7 +212,9 @@ fn has_manual_writes(view: &GroupView<'_>, server: &HostPort) -> bool {
         .into_iter()
         .chain([&own.id]);
     let is_open = |id: &str| {
-        let is_committed = view.tip().is_some_and(|tip| view.chain.reach(&tip, id).is_some());
+        let is_committed = view
+            .recorded_end()
+            .is_some_and(|tip| view.chain.reach(&tip, id).is_some());
         !is_committed
             && !view
                 .group

@@ -3,6 +3,7 @@
 use sentinel_proto::{HostPort, WallTime};
 
 use super::GroupView;
+use super::lag::lag_limit;
 use super::restart::{Verdict, may_have_lost_data, verdict};
 use super::unrelated::{MAX_CLOCK_SKEW_MS, has_foreign_data, is_unrelated};
 use crate::model::history::{Branch, Position, Record};
@@ -126,7 +127,7 @@ fn has_overtaken(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
     let own = view.last_position(replica)?;
     let is_overtaken = |other: Position| {
         let lead = own.offset.saturating_sub(other.offset);
-        other.id == own.id && lead > view.lag_limit() && view.includes(&other, recorded)
+        other.id == own.id && lead > lag_limit(view) && view.includes(&other, recorded)
     };
     let idle = view.replicas().filter(|other| !view.is_streaming(other));
     let has_overtaken = idle
@@ -150,7 +151,7 @@ pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, role: Repo
         has_aof: snapshot.has_aof,
         was_master: role == ReportedRole::Master,
         config_file: snapshot.config_file.clone(),
-        executable: snapshot.executable.clone(),
+        executable: Default::default(),
         seen: timestamp(view),
     }
 }

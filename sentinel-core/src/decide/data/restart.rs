@@ -2,6 +2,7 @@
 
 use sentinel_proto::HostPort;
 
+use super::in_sync::stayed_in_sync;
 use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
@@ -17,7 +18,7 @@ pub(crate) enum Verdict {
     Keep,
     /// Some replicas have not reported yet.
     Wait,
-    /// `data-park` fences it, because an unreachable server may have more.
+    /// `data-park` parks it, because an unreachable server may have more.
     Park,
     /// A candidate has data that it lost.
     Stale,
@@ -112,7 +113,9 @@ pub(super) fn before_restart(view: &GroupView<'_>) -> Option<Position> {
     };
     let is_recent = serving_ms < view.group.options.data_grace_ms;
     if view.has_restarted(master) {
-        return view.tip().filter(|_| is_recent || !view.is_master(master));
+        return view
+            .recorded_end()
+            .filter(|_| is_recent || !view.is_master(master));
     }
     // The process was recorded before a replica with more returned.
     let was_promoted = || {
@@ -151,9 +154,9 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     if is_given_up || has_synced_since || own.id == snapshot.id && view.is_master(master) {
         return false;
     }
-    // A fenced master and a replica that restarted from its AOF have no comparable offsets, so the key count breaks the tie.
+    // A parked master and a replica that restarted from its AOF have no comparable offsets, so the key count breaks the tie.
     let is_tie =
-        view.is_fenced(master) && !snapshot.has_aof && own.has_aof && view.position(server).is_none();
+        view.is_parked(master) && !snapshot.has_aof && own.has_aof && view.position(server).is_none();
     if is_tie && record.is_some_and(|record| record.in_sync) && own.keys > snapshot.keys {
         return true;
     }
@@ -172,7 +175,7 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
         (None, Some(Start::Empty)) => true,
         // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
         (None, Some(Start::PossiblyEmpty)) => {
-            view.stayed_in_sync(server) && (snapshot.has_aof || own.keys > snapshot.keys)
+            stayed_in_sync(view, server) && (snapshot.has_aof || own.keys > snapshot.keys)
         }
         (None, _) => part.is_some() && has_foreign_data(view, master),
     }

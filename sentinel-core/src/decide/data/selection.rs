@@ -8,6 +8,8 @@ use std::cmp::Reverse;
 
 use sentinel_proto::HostPort;
 
+use super::in_sync::stayed_in_sync;
+use super::lag::lag_limit;
 use super::protection::is_manually_promoted;
 use super::restart::{Verdict, before_restart, has_copied_stale_master, has_more_than_master, verdict};
 use super::unrelated::is_unrelated;
@@ -111,8 +113,7 @@ pub(crate) fn select(view: &GroupView<'_>, criteria: Criteria<'_>) -> Selection 
     let master = &view.group.address;
     let is_urgent = view.is_master(master) && !view.group.options.data_park && !awaited.contains(master);
     let waits = !awaited.is_empty() && !view.is_grace_over() && !is_urgent;
-    let eligible =
-        (candidates.iter().copied()).filter(|x| !criteria.is_early || early::may_be_promoted(view, x));
+    let eligible = (candidates.iter().copied()).filter(|x| !criteria.is_early || early::is_eligible(view, x));
     let chosen = best(view, eligible.collect()).filter(|_| !waits);
     for other in candidates.into_iter().filter(|x| Some(*x) != chosen) {
         refuse(
@@ -241,7 +242,7 @@ fn follows_newer_decision(view: &GroupView<'_>, server: &HostPort) -> bool {
 fn is_empty_unlike(view: &GroupView<'_>, x: &HostPort, others: &[&HostPort]) -> bool {
     let mut others = others.iter().copied().chain([&view.group.address]);
     let has_more = |y| view.has_data(y) && !is_unrelated(view, y) && view.loss(x, y) != Loss::None;
-    !view.are_rules_off() && !view.has_data(x) && !view.stayed_in_sync(x) && others.any(has_more)
+    !view.are_rules_off() && !view.has_data(x) && !stayed_in_sync(view, x) && others.any(has_more)
 }
 
 /// Rule 2: the servers that may return with more than any candidate has.
@@ -253,7 +254,7 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     // A replica that Redis Sentinel refuses is a last resort: even without persistence, the master may only be stalled.
     let is_last_resort = candidates.iter().all(|x| is_link_down_too_long(view, x))
         && (view.snapshot(master).is_none() || view.is_master(master) && verdict(view).is_none());
-    if !is_last_resort && candidates.iter().any(|x| view.stayed_in_sync(x)) {
+    if !is_last_resort && candidates.iter().any(|x| stayed_in_sync(view, x)) {
         return Vec::new();
     }
     // A candidate that restarted with data suggests that the other servers are persistent too.
@@ -285,8 +286,8 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
         });
         // A replica that fell out of sync must have everything that the in-sync ones have.
         narrow(&mut pool, |x, all| {
-            let mut in_sync = all.iter().filter(|y| view.stayed_in_sync(y));
-            view.stayed_in_sync(x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
+            let mut in_sync = all.iter().filter(|y| stayed_in_sync(view, y));
+            stayed_in_sync(view, x) || in_sync.all(|y| view.loss(x, y) == Loss::None)
         });
         narrow(&mut pool, |x, all| !all.iter().any(|y| trails(view, x, y)));
         narrow(&mut pool, |x, _| is_manually_promoted(view, x));
@@ -297,7 +298,7 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
         };
         narrow(&mut pool, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
         let is_comparable =
-            |x: &&HostPort| view.stayed_in_sync(x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
+            |x: &&HostPort| stayed_in_sync(view, x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
         if !pool.iter().all(is_comparable) {
             narrow(&mut pool, |x, all| !all.iter().any(|y| trails_aof(view, x, y)));
             // Without comparable offsets, prefer a process that kept running, then one recorded as in sync, then more keys.
@@ -353,14 +354,14 @@ pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
     };
     let tip = before_restart(view)
         .filter(|_| has_more_than_master(view, y))
-        .or_else(|| view.tip());
+        .or_else(|| view.recorded_end());
     let committed = tip
         .filter(|_| own.id != other.id)
         .and_then(|tip| view.chain.common(&other, &tip));
     let lacked = view
         .chain
         .excess(&committed.unwrap_or(other), &own, view.is_master(x));
-    lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > view.lag_limit())
+    lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > lag_limit(view))
 }
 
 /// Whether `y` has restarted from its AOF, and was recorded before that with all that `x` has, and more.
@@ -396,8 +397,8 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
     };
     let is_ahead = match view.last_position(late).map(|at| view.lacks(candidate, &at)) {
         Some(Loss::None) | None => false,
-        Some(Loss::Bytes(bytes)) => snapshot.is_linked || bytes > view.lag_limit(),
-        Some(Loss::Unknown) => !snapshot.is_empty && !view.stayed_in_sync(candidate),
+        Some(Loss::Bytes(bytes)) => snapshot.is_linked || bytes > lag_limit(view),
+        Some(Loss::Unknown) => !snapshot.is_empty && !stayed_in_sync(view, candidate),
     };
     is_ahead
         && !view.are_rules_off()
@@ -423,7 +424,7 @@ pub(crate) fn should_restore_master(view: &GroupView<'_>, selection: &Selection)
     let has_more = match view.loss(chosen, master) {
         Loss::None => false,
         Loss::Bytes(_) => trails(view, chosen, master),
-        Loss::Unknown => !view.stayed_in_sync(chosen) && verdict(view) == Some(Verdict::WrongRole),
+        Loss::Unknown => !stayed_in_sync(view, chosen) && verdict(view) == Some(Verdict::WrongRole),
     };
     has_more && view.has_data(master) && successor(view).is_none()
 }

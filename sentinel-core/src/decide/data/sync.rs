@@ -265,7 +265,6 @@ pub(crate) fn requested(
     let is_planned = is_serving(view, ledger);
     // With `ACCEPT-LOSS`, the floor is not checked, and even the master may be named.
     match &requested.target {
-        _ if requested.coordinated => return Err(NoChoice::Coordinated),
         Some(target) if !view.group.has_server(target) || target == master && !requested.accept_loss => {
             return Err(NoChoice::NotAReplica(target.clone()));
         }

@@ -383,12 +383,7 @@ fn an_unrelated_server_gets_no_role_change_even_after_its_restart() {
             RoleChange::Protect,
         ] {
             assert_eq!(
-                build_operation(
-                    &world.view(),
-                    &at(ONE),
-                    change,
-                    sentinel_proto::HostPort::parking_address()
-                ),
+                build_operation(&world.view(), &at(ONE), change,),
                 None,
                 "{change:?}"
             );
@@ -430,13 +425,7 @@ fn the_gate_notices_changes_since_the_decision() {
         ),
         (RoleChange::Park, &[RESTARTED], Err(Unfit::OtherProcess)),
     ] {
-        let operation = build_operation(
-            &World::new().view(),
-            &at(ONE),
-            change,
-            sentinel_proto::HostPort::parking_address(),
-        )
-        .unwrap();
+        let operation = build_operation(&World::new().view(), &at(ONE), change).unwrap();
         assert_eq!(
             operation.recheck().unwrap().check(&info(ONE, fields)),
             expected,

@@ -103,7 +103,8 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
 fn is_at_failover_offset(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSnapshot) -> bool {
     let failover_offset = || {
         let record = view.record(server).filter(|record| record.was_master)?;
-        view.chain.reach(&view.tip()?, &record.position.as_ref()?.id)
+        view.chain
+            .reach(&view.recorded_end()?, &record.position.as_ref()?.id)
     };
     let loaded = snapshot.former.as_ref().filter(|loaded| loaded.offset > 0);
     loaded.is_some_and(|loaded| Some(loaded.offset) == failover_offset())

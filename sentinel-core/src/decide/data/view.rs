@@ -1,5 +1,13 @@
 //! Joins a group's committed history with what its servers report, and compares the data of two servers. All data rules (see the
 //! parent module) read this view.
+//!
+//! | Source | The server's state | Its ID and offset |
+//! |---|---|---|
+//! | A server that answers now | `snapshot` | `position` |
+//! | Its last report, however old | `last_snapshot` | `last_position` |
+//! | The log | `record` | `recorded_master_id`, `recorded_end` |
+//!
+//! `lacks` compares a server with a position, `loss` with another server, and `includes` two positions.
 
 use std::borrow::Cow;
 
@@ -8,19 +16,11 @@ use smol_str::SmolStr;
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
-use crate::model::instance::{Instances, ReplicationLink, ReportedRole, ServerSnapshot, Start, has_writes};
+use crate::model::instance::{Instances, ReportedRole, ServerSnapshot, Start};
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.
 const PROBE_TIMEOUT_MS: u64 = 1_000;
-/// Redis reports the age of a broken link in whole seconds.
-const LINK_DOWN_ERROR_MS: u64 = 1_000;
-/// The smallest lag limit, and the lowest write rate per second that an estimate of loss assumes.
-const MIN_BYTES: u64 = 1_024;
-/// How old a reply may be when it is read.
-const IN_FLIGHT_MS: u64 = 250;
-/// A master without a write for this long gets no allowance for unseen writes.
-const IDLE_MS: u64 = 3_000;
 
 /// The hellos of Redis Sentinels that monitor a group.
 #[derive(Debug, Clone, Default)]
@@ -143,7 +143,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// The end of the committed history: everything under the master's recorded ID.
-    pub(super) fn tip(&self) -> Option<Position> {
+    pub(super) fn recorded_end(&self) -> Option<Position> {
         let recorded = self.record(&self.group.address)?.position.as_ref()?;
         Some(Position::end_of(&recorded.id))
     }
@@ -180,7 +180,7 @@ impl<'a> GroupView<'a> {
     }
 
     pub(super) fn record(&self, server: &HostPort) -> Option<&'a Record> {
-        crate::model::small_map::find(&self.group.lineage.servers, server)
+        self.group.lineage.servers.get(server)
     }
 
     pub(super) fn replicas(&self) -> impl Iterator<Item = &'a HostPort> + use<'a> {
@@ -193,7 +193,7 @@ impl<'a> GroupView<'a> {
     }
 
     /// Whether a server replicates from itself, which makes it read-only and impossible to copy.
-    pub(crate) fn is_fenced(&self, server: &HostPort) -> bool {
+    pub(crate) fn is_parked(&self, server: &HostPort) -> bool {
         self.snapshot(server)
             .is_some_and(|snapshot| snapshot.follows.as_ref() == Some(server))
     }
@@ -230,44 +230,6 @@ impl<'a> GroupView<'a> {
         both.is_some_and(|(snapshot, master)| snapshot.is_linked && snapshot.id == master.id)
     }
 
-    /// Whether one process replicated from the master until that failed, or still does.
-    pub(super) fn stayed_in_sync(&self, replica: &HostPort) -> bool {
-        let master = &self.group.address;
-        let report = self
-            .instances
-            .get(replica)
-            .and_then(|facts| facts.report.as_ref());
-        let Some((snapshot, report)) = self.snapshot(replica).zip(report) else {
-            return false;
-        };
-        let was_in_sync =
-            !self.has_restarted(replica) && self.record(replica).is_some_and(|record| record.in_sync);
-        let linked_until = match (
-            report.follows.as_ref() == Some(master),
-            report.link,
-            report.link_down_ms,
-        ) {
-            (true, ReplicationLink::Up, _) => self.now,
-            (true, _, Some(0)) => report.at,
-            (true, _, Some(down_ms)) => MonoTime(report.last_io_at.0.saturating_sub(down_ms)),
-            _ if report.role == ReportedRole::Master && was_in_sync => report.role_since,
-            _ => return false,
-        };
-        let failed_at = match self.last_snapshot(master) {
-            // The replica has already copied the restarted master.
-            Some(new) if self.has_restarted(master) && new.id == snapshot.id && new.follows.is_none() => {
-                return false;
-            }
-            Some(new) if self.has_restarted(master) => new.memory.predecessor_seen,
-            _ => self
-                .instances
-                .get(master)
-                .and_then(|facts| Some(facts.report.as_ref()?.at)),
-        };
-        !(snapshot.is_unsynced && snapshot.is_empty)
-            && failed_at.map_or(was_in_sync, |at| linked_until.plus(LINK_DOWN_ERROR_MS) >= at)
-    }
-
     /// The master and in-sync replicas that are unreachable, or are loading after a restart.
     pub(super) fn missing(&self) -> impl Iterator<Item = (&'a HostPort, &'a Record)> {
         self.group.servers().filter_map(|server| {
@@ -297,56 +259,10 @@ impl<'a> GroupView<'a> {
         self.waited_ms >= self.group.options.data_grace_ms
     }
 
-    /// The mean growth of the replication stream in bytes a second; `None` until it has been monitored for long enough.
-    pub(super) fn write_rate(&self) -> Option<u64> {
-        let rate = |server| Some(self.last_snapshot(server)?.memory.mean_rate).filter(|rate| *rate > 0);
-        // A replica that has just caught up received faster than clients wrote.
-        rate(&self.group.address).or_else(|| self.replicas().filter_map(rate).min())
-    }
-
-    /// How far a candidate may trail the best one and still win by priority: half a second of writes.
-    pub(super) fn lag_limit(&self) -> u64 {
-        (self.write_rate().unwrap_or(0) / 2).max(MIN_BYTES)
-    }
-
     /// Failovers that changed the master, newest first.
     pub(crate) fn switches(&self) -> impl Iterator<Item = &'a Plan> + use<'a> {
         let closed = self.group.history.iter().rev().map(|closed| &closed.plan);
         let plans = self.group.plan.as_deref().into_iter().chain(closed);
         plans.filter(|plan| matches!(plan.phase, Phase::Switched { .. }))
-    }
-
-    /// An estimate, for display only, of the bytes that a failover from a crashed master loses: what `new` lacks of its
-    /// last offset, plus twice its recent rate for the time that nobody observed. It is 0 if the group was idle.
-    pub(crate) fn estimate_loss(&self, old: &HostPort, new: &HostPort) -> Option<u64> {
-        let facts = self.instances.get(old).filter(|facts| facts.has_crashed())?;
-        let snapshot = self
-            .last_snapshot(old)
-            .filter(|snapshot| !snapshot.is_offset_frozen())?;
-        let known = self.chain.excess(
-            &self.last_position(old)?,
-            &self.last_snapshot(new)?.position()?,
-            false,
-        )?;
-        let reported_at = facts
-            .report
-            .as_ref()
-            .map_or(snapshot.at, |report| report.offset_at.max(snapshot.at));
-        let unseen_ms = facts
-            .class_since
-            .ms_since(reported_at)
-            .saturating_add(IN_FLIGHT_MS);
-        let was_idle = facts
-            .report
-            .as_ref()
-            .is_some_and(|report| report.offset_at.ms_since(report.written_after) >= IDLE_MS);
-        if was_idle && known.is_exact && !has_writes(0, known.bytes) {
-            return Some(0);
-        }
-        let rate = snapshot.memory.rate.max(MIN_BYTES).saturating_mul(2);
-        let unseen = rate.saturating_mul(unseen_ms).div_ceil(1_000);
-        known
-            .is_exact
-            .then(|| known.bytes.saturating_add(unseen).saturating_add(MIN_BYTES))
     }
 }

@@ -90,12 +90,12 @@ impl GroupObservations {
     ) -> bool {
         use RefusalReason::{Disconnected, StalePing, StaleReport};
         selection.refused.iter().any(|refusal| {
-            let may_be_promoted = self
+            let is_eligible = self
                 .instances
                 .get(&refusal.replica)
                 .is_some_and(|facts| facts.priority > 0);
             matches!(refusal.reason, Disconnected | StalePing | StaleReport)
-                && may_be_promoted
+                && is_eligible
                 && is_slow(&refusal.replica)
         })
     }

@@ -15,7 +15,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::{MasterName, NodeId};
 
 use super::{GroupObservations, GroupsEffect};
-use crate::commit::{Group, Phase, PlanCause};
+use crate::commit::{Group, Phase};
 use crate::observe::monitor::ProbeLevel;
 use crate::time::MonoTime;
 
@@ -165,14 +165,9 @@ pub(crate) fn update_probe_level(
     // Only a monitor without SDOWN needs `Agreed`. Avoid the extra work otherwise, because clients are waiting for the failover.
     let is_late =
         own.is_some_and(|f| f.sdown_since.is_none()) || observations.probing.level == ProbeLevel::Agreed;
-    let is_coordinated = group
-        .plan
-        .as_ref()
-        .is_some_and(|plan| plan.cause == PlanCause::Coordinated);
     observations.probing.level = match is_silent || is_replaced || others || group.plan.is_some() {
         false => ProbeLevel::Calm,
         true if is_late && observations.odown.reached_since().is_some() => ProbeLevel::Agreed,
-        true if is_coordinated && !is_switched(group) => ProbeLevel::Coordinated,
         true => ProbeLevel::Suspect,
     };
     let must_act = match &group.plan {

@@ -14,8 +14,14 @@ pub(crate) struct PublishedEvents {
     awaited: Vec<HostPort>,
     durability: Option<&'static str>,
     /// The states of `fence-isolated-master` and `trust-aof`, once one has been on.
-    safeguards: Option<Box<[Option<&'static str>; 2]>>,
+    safeguards: Option<Box<Safeguards>>,
     foreign_sentinels: BTreeSet<SentinelId>,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Safeguards {
+    write_fence: Option<&'static str>,
+    trusted_aof: Option<&'static str>,
 }
 
 impl PublishedEvents {
@@ -31,14 +37,22 @@ impl PublishedEvents {
         self.durability.replace(level).unwrap_or("async") != level
     }
 
-    pub(crate) fn note_safeguard(&mut self, index: usize, state: Option<&'static str>) -> bool {
-        let is_used = state.is_some() || self.safeguards.is_some();
-        is_used
-            && self
-                .safeguards
-                .get_or_insert_default()
-                .get_mut(index)
-                .is_some_and(|last| std::mem::replace(last, state) != state)
+    pub(crate) fn note_write_fence(&mut self, state: Option<&'static str>) -> bool {
+        self.safeguards_for(state)
+            .is_some_and(|last| std::mem::replace(&mut last.write_fence, state) != state)
+    }
+
+    pub(crate) fn note_trusted_aof(&mut self, state: Option<&'static str>) -> bool {
+        self.safeguards_for(state)
+            .is_some_and(|last| std::mem::replace(&mut last.trusted_aof, state) != state)
+    }
+
+    /// Most groups use neither option, and allocate nothing.
+    fn safeguards_for(&mut self, state: Option<&'static str>) -> Option<&mut Safeguards> {
+        if state.is_some() {
+            self.safeguards.get_or_insert_default();
+        }
+        self.safeguards.as_deref_mut()
     }
 
     pub(crate) fn note_foreign_sentinel(&mut self, id: &SentinelId) -> bool {

@@ -163,8 +163,6 @@ pub struct Executing {
     pub state: &'static str,
     /// Forced by SENTINEL FAILOVER.
     pub forced: bool,
-    /// Asked for by SENTINEL FAILOVER ... COORDINATED.
-    pub coordinated: bool,
 }
 
 /// Sentinel's `reconf` flags of a replica.

@@ -29,7 +29,7 @@ mod opinion;
 mod parking;
 mod recording;
 mod reporting;
-pub mod safeguards;
+pub mod safeguard;
 pub mod sync;
 mod unrelated;
 

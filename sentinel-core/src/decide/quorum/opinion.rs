@@ -34,10 +34,10 @@ pub(super) fn own_opinion(
         .report
         .as_ref()
         .filter(|report| report.at >= facts.class_since);
-    // A replica of itself was fenced by the sentinels, for an offset comparison or by `data-park`, and may serve again shortly.
+    // A replica of itself was parked by the sentinels, for an offset comparison or by `data-park`, and may serve again shortly.
     let says_replica = current.is_some_and(|report| report.role == ReportedRole::Replica)
         && !facts.follows_itself()
-        && !view.is_fenced(&group.address);
+        && !view.is_parked(&group.address);
     let wrong_role = is_alive && says_replica;
     let replaced = verdict(&view).is_some_and(Verdict::needs_failover)
         || super::sync::cannot_confirm(group, observations, now, wall);
@@ -63,7 +63,7 @@ pub(super) fn own_opinion(
             _ => facts.class,
         },
         class_age_ms: now.ms_since(facts.class_since),
-        // A nonzero count makes an early SDOWN depend on the replicas' confirmation, even under a Raft leader of an earlier release.
+        // A nonzero count makes an early SDOWN depend on the replicas' confirmation.
         refused_count: facts.refused_count.max(facts.has_vanished.into()),
         silent_ms: facts.silent_since.map(|since| now.ms_since(since)),
         promotable_replicas: open::promotable(group, observations, &view, now),
@@ -74,7 +74,10 @@ pub(super) fn own_opinion(
 /// Whether the new master's last report still shows it as a replica, because probes pause during a planned failover
 /// ([`crate::observe::monitor::probe_pause_ms`]).
 fn predates_switch(group: &Group, observations: &GroupObservations, master: &InstanceFacts) -> bool {
-    let is_planned = group.plan.as_deref().is_some_and(|plan| plan.cause.is_forced());
+    let is_planned = group
+        .plan
+        .as_deref()
+        .is_some_and(|plan| plan.cause.is_requested());
     let is_old =
         |report: &Report| report.role == ReportedRole::Replica && report.at < observations.config_since;
     is_planned && master.is_healthy() && master.report.as_ref().is_some_and(is_old)

@@ -1,6 +1,5 @@
 //! Decides when to propose the replication IDs and server records that [`crate::decide::data::recording`] finds missing from the log.
 
-use sentinel_proto::peer::POSITIONS_SINCE;
 use sentinel_proto::{HostPort, MasterName, WallTime};
 
 use crate::commit::{Command, Group, Positions, Suspension};
@@ -58,7 +57,6 @@ pub(super) fn record(
     let is_progress =
         |(server, record): &(HostPort, Record)| before(server).is_some_and(|before| !differs(before, record));
     if branches.is_empty()
-        && core.state.log_version >= POSITIONS_SINCE
         && servers.iter().all(is_progress)
         && let Some(positions) = Positions::of(group, &servers, timestamp(&view))
     {

@@ -114,7 +114,6 @@ fn offsets_are_recorded_after_writes_but_not_after_pings() {
 /// Advances to half a minute after the first record, in a cluster that supports `RecordPositions`, and returns that entry.
 fn advanced() -> (World, Command) {
     let mut world = known();
-    world.state.log_version = sentinel_proto::peer::POSITIONS_SINCE;
     world.pass(1_000);
     recorded(&mut world).unwrap();
     pass(&mut world, 31_000);

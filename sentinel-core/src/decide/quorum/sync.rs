@@ -48,12 +48,12 @@ pub(crate) fn all_answer(group: &Group, view: &GroupView<'_>, blocker: &Blocker)
 pub(crate) fn remedy_when_all_answer(master: &MasterName) -> String {
     format!(
         "all servers answer, so waiting will not help. Continue from the server with the most data, which may lack confirmed writes: \
-         sentinel-node accept-loss {master}"
+         sentinelctl accept-loss {master}"
     )
 }
 
 pub(crate) fn remedy_when_one_is_missing(master: &MasterName) -> String {
-    format!("bring back the missing server, or give up confirmed writes: sentinel-node accept-loss {master}")
+    format!("bring back the missing server, or give up confirmed writes: sentinelctl accept-loss {master}")
 }
 
 /// Whether a replica has received from the master too recently for its link to count as silent.
@@ -214,7 +214,7 @@ pub(crate) fn sync_health(
         });
     };
     findings.extend(ledger.alarm.iter().map(|server| Finding::new("sync-void", server, "it did not start parked, or was attached by someone else", Level::Void.text(),
-        format!("start every server through boot-role and check your data, then clear this alarm with 'sentinel-node set {} durability=sync'", group.name))));
+        format!("start every server through boot-role and check your data, then clear this alarm with 'sentinelctl set {} durability=sync'", group.name))));
     let is_void = findings
         .iter()
         .any(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));
@@ -238,7 +238,7 @@ pub(crate) fn sync_health(
             &group.name,
             "a sentinel has not stored durability sync yet",
             "that sentinel could recover the cluster automatically, without the guarantee",
-            "wait a few seconds. If this lasts, start or remove the sentinel that 'sentinel-node members' shows as missing",
+            "wait a few seconds. If this lasts, start or remove the sentinel that 'sentinelctl members' shows as missing",
         )
     }));
     let level = if is_void {
@@ -301,7 +301,7 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
             None => (
                 "this sync replica is unreachable, which blocks an automatic failover",
                 format!(
-                    "start it, or drop it with a switchover: sentinel-node failover {name}. If it will never run again: sentinel-node declare-destroyed {name} {server}"
+                    "start it, or drop it with a switchover: sentinelctl failover {name}. If it will never run again: sentinelctl declare-destroyed {name} {server}"
                 ),
             ),
             Some(receipt) if receipt.priority == 0 => (
@@ -310,7 +310,7 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
             ),
             Some(_) if sync::exclusion(view, &servers, server).is_some() => (
                 "it is in downtime, but may be the only replica with a confirmed write",
-                format!("sentinel-node downtime {server} 0"),
+                format!("sentinelctl downtime {server} 0"),
             ),
             Some(receipt) if sync::is_attached(view, ledger, server, receipt) => return None,
             Some(_) => (
@@ -324,7 +324,7 @@ fn weaknesses(view: &GroupView<'_>, group: &Group, ledger: &Ledger) -> Vec<Findi
         weakness(
             name,
             "it has fewer than two sync replicas",
-            format!("start the missing server, or add one: sentinel-node add-replica {name} <host:port>"),
+            format!("start the missing server, or add one: sentinelctl add-replica {name} <host:port>"),
         )
     });
     ledger

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use sentinel_proto::peer::{LeaveReason, MERGE_SINCE, Statement};
+use sentinel_proto::peer::{LeaveReason, Statement};
 use sentinel_proto::types::{MasterName, PublicKey};
 
 use crate::commit::merge::MergeStep;
@@ -39,7 +39,7 @@ pub(super) struct Merging {
 impl Merging {
     pub(super) fn step(&mut self, known: &Knowledge, out: &mut Output<'_>) {
         let now = out.now;
-        if known.raft.state.log_version >= MERGE_SINCE && !known.mutants.has(Mutant::MergeWithoutHold) {
+        if !known.mutants.has(Mutant::MergeWithoutHold) {
             self.suspend_disputed(known, out);
         }
         let offer = known
@@ -118,9 +118,6 @@ impl Merging {
 /// The cluster whose state a peer is about to bring.
 fn leaving_cluster(known: &Knowledge, peer: &Peer) -> Option<u64> {
     let (raft, statement) = (&known.raft, &peer.statement);
-    if statement.version < MERGE_SINCE {
-        return None;
-    }
     if statement.cluster_id == 0 {
         let left = statement
             .former_memberships
@@ -185,13 +182,6 @@ fn merge_offer(
     let Some(departure) = departure else {
         return out.propose(Topic::Merged(key, offer.part), Vec::new());
     };
-    if ours.log_version < MERGE_SINCE {
-        out.log(format!(
-            "The state of cluster {:016x} is not merged, because a member runs an earlier release. Its changes since the two parted are lost",
-            departure.cluster_id
-        ));
-        return out.propose(Topic::Merged(key, offer.part), Vec::new());
-    }
     let by = attribution(known);
     let sides: Vec<MasterMerge<'_>> = (theirs.groups.values())
         .filter(|other| !departure.file_masters.contains(&other.name))

@@ -25,7 +25,7 @@ pub struct Record {
     pub was_master: bool,
     /// `config_file`.
     pub config_file: SmolStr,
-    /// `executable`.
+    /// Unused. It keeps its place in the stored layout.
     pub executable: SmolStr,
     /// When this state was observed, by the proposer's clock.
     pub seen: WallTime,

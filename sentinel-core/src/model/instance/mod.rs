@@ -334,7 +334,7 @@ impl Instances {
     /// The facts of a server; `None` if its monitor has not reported.
     #[must_use]
     pub fn get(&self, address: &HostPort) -> Option<&InstanceFacts> {
-        crate::model::small_map::find(&self.0, address).map(Arc::as_ref)
+        self.0.get(address).map(Arc::as_ref)
     }
 
     /// Clones the facts first if they are shared.

@@ -65,10 +65,8 @@ pub struct ServerSnapshot {
     pub loaded_snapshot: bool,
     /// `aof_enabled`.
     pub has_aof: bool,
-    /// `config_file`. No rule reads it; sentinels of earlier releases do during an upgrade.
+    /// `config_file`, for the admin API.
     pub config_file: SmolStr,
-    /// `executable`, kept for the same reason.
-    pub executable: SmolStr,
     /// `uptime_in_seconds`.
     pub uptime_s: Option<u64>,
     /// `loading`.
@@ -227,7 +225,6 @@ impl ServerSnapshot {
             loaded_snapshot: !has_aof && info.rdb_last_load_keys_loaded > Some(0),
             has_aof,
             config_file: info.config_file.clone().unwrap_or_default(),
-            executable: info.executable.clone().unwrap_or_default(),
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
             at: same.map_or(now, |same| same.at),

@@ -97,9 +97,9 @@ impl Addresses {
         self.canonicalized(server, &raw)
     }
 
-    /// The log's form of an address. A parked (fenced) server appears as a replica of itself, however it was parked.
+    /// The log's form of an address. A parked server appears as a replica of itself, however it was parked.
     fn canonicalized(&self, server: &Server, address: &HostPort) -> Option<HostPort> {
-        if *address == HostPort::parking_address() {
+        if *address == sentinel_proto::types::PARKING_ADDRESS {
             return Some(server.facts.address.clone());
         }
         match self.hostnames.canonical(address, &*server.assignment.group) {

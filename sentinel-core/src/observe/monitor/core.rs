@@ -18,9 +18,7 @@ use super::sdown::{Judgement, judge};
 use super::server::Server;
 use super::silence::Silence;
 use super::stalls::Stalls;
-use super::types::{
-    Assignment, LinkFailure, MonitorEffect, MonitorInput, PingAnswer, ProbeLevel, RoleAnswer,
-};
+use super::types::{Assignment, LinkFailure, MonitorEffect, MonitorInput, PingAnswer, RoleAnswer};
 use crate::model::hostnames::Hostnames;
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
@@ -176,7 +174,7 @@ impl MonitorCore {
             self.schedule.ask_info(now);
         }
         let pace = |of: &Conditions| (of.periods, of.is_throttled, of.many_are_unreachable);
-        if pace(&new.conditions) != pace(&old.conditions) || new.probe_level == ProbeLevel::Coordinated {
+        if pace(&new.conditions) != pace(&old.conditions) {
             self.schedule.periods_changed(&self.server, now);
         }
         if is_switched || new.is_probing_fast() && !old.is_probing_fast() {
@@ -412,12 +410,6 @@ impl MonitorCore {
     #[must_use]
     pub fn answered_probe(&self) -> Option<MonoTime> {
         self.reports.answered_probe()
-    }
-
-    /// The last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
-    #[must_use]
-    pub fn no_hand_over_after(&self) -> Option<MonoTime> {
-        self.reports.no_hand_over_after()
     }
 
     /// The number of requests without a reply.

@@ -50,8 +50,6 @@ pub(super) struct Reports {
     answered_probe: MonoTime,
     /// The server made its last report after this time, however much later it was read.
     report_asked: MonoTime,
-    /// The last `INFO` was made after this time, and showed no `FAILOVER` command in progress.
-    no_hand_over_after: MonoTime,
     /// `replica_announced` of the last full `INFO`.
     announced: bool,
 }
@@ -63,17 +61,12 @@ impl Reports {
             last_role: role,
             answered_probe: NEVER,
             report_asked: now,
-            no_hand_over_after: NEVER,
             announced: true,
         }
     }
 
     pub(super) fn answered_probe(&self) -> Option<MonoTime> {
         Some(self.answered_probe).filter(|at| *at != NEVER)
-    }
-
-    pub(super) fn no_hand_over_after(&self) -> Option<MonoTime> {
-        Some(self.no_hand_over_after).filter(|at| *at != NEVER)
     }
 
     pub(super) fn announced(&self) -> bool {
@@ -370,11 +363,6 @@ impl Reports {
         now: MonoTime,
     ) {
         let follows = server.facts.report.as_ref().and_then(|r| r.follows.clone());
-        self.no_hand_over_after = if info.is_handing_over() {
-            NEVER
-        } else {
-            self.answered_probe
-        };
         if full {
             self.announced = info.replica_announced.unwrap_or(true);
             server.facts.snapshot =

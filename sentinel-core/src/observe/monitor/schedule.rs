@@ -3,7 +3,7 @@
 use sentinel_proto::info::ReportedRole;
 
 use super::server::Server;
-use super::types::{MonitorEffect, ProbeLevel, SUSPECT_PROBE_PERIOD_MS};
+use super::types::{MonitorEffect, SUSPECT_PROBE_PERIOD_MS};
 use crate::model::instance::{ReplicationLink, Report, ServerSnapshot};
 use crate::time::MonoTime;
 
@@ -164,9 +164,7 @@ impl Schedule {
                 .as_ref()
                 .is_some_and(|s| !s.is_linked && !s.is_loading);
         let link_down = link_down && !(server.assignment.conditions.many_are_unreachable && has_final_offset);
-        if server.assignment.is_probing_fast() && replica
-            || server.assignment.probe_level == ProbeLevel::Coordinated
-        {
+        if server.assignment.is_probing_fast() && replica {
             SUSPECT_PROBE_PERIOD_MS
         } else if link_down
             || self.role_refused

@@ -122,7 +122,6 @@ impl Server {
             (&mut info.run_id, &snapshot.run_id),
             (&mut info.replid, &snapshot.id),
             (&mut info.config_file, &snapshot.config_file),
-            (&mut info.executable, &snapshot.executable),
         ] {
             if let Some(reported) = reported.as_mut().filter(|reported| *reported == known) {
                 reported.clone_from(known);

@@ -2,7 +2,7 @@ use sentinel_proto::info::ReportedRole;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::MasterName;
 
-use super::super::types::{LinkFailure, RoleAnswer};
+use super::super::types::{LinkFailure, ProbeLevel, RoleAnswer};
 use super::*;
 use crate::fixture::at;
 use crate::observe::monitor::Conditions;

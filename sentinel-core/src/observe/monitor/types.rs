@@ -36,8 +36,6 @@ pub enum ProbeLevel {
     Calm,
     /// A failure is suspected, or a failover is in progress: probe fast, and poll the replication state.
     Suspect,
-    /// A coordinated failover has not switched yet. Address queries wait for the master's `INFO`, so poll that too.
-    Coordinated,
     /// An ODOWN quorum reports the master down.
     Agreed,
 }
@@ -80,7 +78,7 @@ impl Assignment {
     pub fn expects_commands(&self) -> bool {
         match self.probe_level {
             ProbeLevel::Calm => false,
-            ProbeLevel::Suspect | ProbeLevel::Coordinated => !self.conditions.has_many_groups,
+            ProbeLevel::Suspect => !self.conditions.has_many_groups,
             ProbeLevel::Agreed => true,
         }
     }

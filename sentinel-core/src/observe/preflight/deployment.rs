@@ -37,7 +37,7 @@ fn early_failover(group: &Group, servers: &[Surveyed]) -> Option<Finding> {
             &group.name,
             "the master has appendfsync always, and crash-down-after-milliseconds is set",
             "a failover after a crash can discard the last 1.3 s of writes, although the master would restart with them",
-            format!("run 'sentinel-node set {} crash-down-after-milliseconds=0', or use durability sync", group.name),
+            format!("run 'sentinelctl set {} crash-down-after-milliseconds=0', or use durability sync", group.name),
         )
     })
 }
@@ -87,7 +87,7 @@ fn quorum_out_of_reach(state: &State, group: &Group) -> Option<Finding> {
             format!("the quorum is {odown_quorum}, but only {watchers} sentinels monitor the master"),
             "the quorum can never be reached, so no automatic failover is possible",
             format!(
-                "run 'sentinel-node set {} quorum={}', or start more sentinels",
+                "run 'sentinelctl set {} quorum={}', or start more sentinels",
                 group.name,
                 (watchers / 2).saturating_add(1)
             ),
@@ -120,8 +120,8 @@ pub fn no_recovery_token(state: &State, group: &Group) -> Option<Finding> {
             "no-admin-token",
             &group.name,
             "this sentinel has no admin token",
-            "after losing one host there is no majority, and 'sentinel-node recover' needs a token",
-            "run 'sentinel-node token admin NAME', add its line to each sentinel's file, and restart them one at a time",
+            "after losing one host there is no majority, and 'sentinelctl recover' needs a token",
+            "run 'sentinelctl token admin NAME', add its line to each sentinel's file, and restart them one at a time",
         )
     })
 }
@@ -247,7 +247,7 @@ fn short_failover_timeout(group: &Group) -> Option<Finding> {
             &group.name,
             format!("failover-timeout is only {timeout} ms"),
             "a slightly slow promotion is aborted",
-            format!("run 'sentinel-node set {} failover-timeout=60000'", group.name),
+            format!("run 'sentinelctl set {} failover-timeout=60000'", group.name),
         )
     })
 }

@@ -36,7 +36,11 @@ pub fn differing_line(group: &Group, sentinel: &impl ToString, line: &OptionChan
             "file-differs",
             sentinel,
             what,
-            "the cluster's value is in force until most sentinels' files change",
+            match line {
+                OptionChange::AuthUser(_) | OptionChange::AuthPass(_) => "the cluster's value is in force until most sentinels' files change, and the servers accept the new login",
+                OptionChange::OdownQuorum(_) => "the cluster's value is in force until most sentinels' files change, and there are that many sentinels",
+                _ => "the cluster's value is in force until most sentinels' files change",
+            },
             format!(
                 "correct the file, or apply it with SENTINEL SET {} {}",
                 group.name,

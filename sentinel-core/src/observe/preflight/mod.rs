@@ -8,10 +8,11 @@
 
 mod deployment;
 pub mod files;
-pub mod safeguards;
 mod sentinels;
 mod servers;
 pub mod sync;
+pub mod trusted_aof;
+pub mod write_fence;
 
 #[cfg(test)]
 mod tests;

@@ -68,7 +68,7 @@ fn silent(sentinel: &HostPort) -> Finding {
         sentinel,
         "this sentinel did not report: it is unreachable, or runs an earlier version",
         "it may be unable to take part in a failover",
-        "start or upgrade it. If it is gone for good, run 'sentinel-node remove <myid>'",
+        "start or upgrade it. If it is gone for good, run 'sentinelctl remove <myid>'",
     )
 }
 

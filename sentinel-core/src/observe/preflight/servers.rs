@@ -36,7 +36,7 @@ pub(super) fn findings(group: &Group, server: &Surveyed, all: &[Surveyed]) -> Ve
                     "start it, or check its 'bind', 'protected-mode' and the network. If it is gone for good, run {}",
                     match group.options.is_sync {
                         true => format!(
-                            "'sentinel-node declare-destroyed {} {}'",
+                            "'sentinelctl declare-destroyed {} {}'",
                             group.name, server.address
                         ),
                         false => "SENTINEL RESET".to_owned(),
@@ -141,7 +141,7 @@ fn is_limited(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Finding> {
             "limited-server",
             &server.address,
             what,
-            "writes fail during a planned failover instead of waiting, and COORDINATED and durability sync are refused",
+            "writes fail during a planned failover instead of waiting, and durability sync is refused",
             remedy,
         )
     })
@@ -195,7 +195,7 @@ fn forgets_its_role(_: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
             &server.address,
             "it runs without a configuration file",
             "after a restart it returns to its original role until the sentinels correct it",
-            "start it with a writable file, or use 'sentinel-node boot-role' at each start",
+            "start it with a writable file, or use 'sentinelctl boot-role' at each start",
         )
     })
 }
@@ -210,7 +210,7 @@ fn comes_back_empty(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<
             "the master has no persistence",
             "after a quick restart it is empty, and its replicas may copy the empty data set",
             "CONFIG SET save \"3600 1\" or appendonly yes on all servers, or start them through \
-             'sentinel-node boot-role'",
+             'sentinelctl boot-role'",
         )
     })
 }

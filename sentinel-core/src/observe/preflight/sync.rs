@@ -51,7 +51,7 @@ pub struct Survey {
     /// The master's setting, when it last reported one.
     pub master_fsync: Option<Fsync>,
     /// Why the master's AOF cannot be trusted.
-    pub aof_doubt: Option<super::safeguards::AofDoubt>,
+    pub aof_doubt: Option<super::trusted_aof::AofDoubt>,
 }
 
 impl Survey {
@@ -62,7 +62,7 @@ impl Survey {
             was_in_force: group.ledger.is_some(),
             findings,
             master_fsync: Fsync::of_master(group, servers),
-            aof_doubt: super::safeguards::AofDoubt::of_master(group, servers),
+            aof_doubt: super::trusted_aof::AofDoubt::of_master(group, servers),
         }
     }
 
@@ -285,7 +285,7 @@ pub fn enable(group: &Group, servers: &[Surveyed], min_replicas: usize) -> Resul
         found.push(finding(
             name,
             "a server is protected or parked",
-            "resolve that first; see 'sentinel-node why'",
+            "resolve that first; see 'sentinelctl why'",
         ));
     }
     for server in servers {
@@ -294,7 +294,7 @@ pub fn enable(group: &Group, servers: &[Surveyed], min_replicas: usize) -> Resul
         let Some(receipt) = Receipt::of(report) else {
             add(
                 "it does not answer",
-                &format!("start it, or forget it with 'sentinel-node declare-destroyed {name} {address}'"),
+                &format!("start it, or forget it with 'sentinelctl declare-destroyed {name} {address}'"),
             );
             continue;
         };

@@ -1,6 +1,6 @@
 //! Repairs the master's role between failovers.
 //!
-//! Under `data-park`, a restarted master and the replicas that might copy it are fenced: pointed at an unreachable master, so that
+//! Under `data-park`, a restarted master and the replicas that might copy it are parked: pointed at an unreachable master, so that
 //! they keep their data and accept no writes. A master that wrongly reports the replica role is made writable again.
 
 use sentinel_proto::info::ReportedRole;
@@ -30,11 +30,11 @@ pub(super) fn step(cx: &mut Context<'_>) {
 
 /// The role change that the master needs.
 fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
-    let (address, fenced) = (&cx.group.address, cx.group.lineage.parked.as_ref());
+    let (address, parked) = (&cx.group.address, cx.group.lineage.parked.as_ref());
     let facts = cx
         .facts(address)
         .filter(|facts| facts.answers(cx.now, 1_000) && facts.has_current_snapshot)?;
-    if let Some(run_id) = fenced {
+    if let Some(run_id) = parked {
         return (*run_id == facts.run_id && facts.role() == Some(ReportedRole::Master))
             .then_some(RoleChange::Park);
     }
@@ -48,13 +48,13 @@ fn change(cx: &Context<'_>) -> Option<RoleChange<'static>> {
     {
         return Some(RoleChange::StepUp);
     }
-    // It is fenced and the log does not say why: a command arrived late, or all sentinels have restarted.
+    // It is parked and the log does not say why: a command arrived late, or all sentinels have restarted.
     facts
         .snapshot
         .as_ref()
         .filter(|snapshot| snapshot.follows.as_ref() == Some(address))?;
     let view = cx.view();
-    (matches!(verdict(&view), None | Some(Verdict::Keep)) && view.is_fenced(address))
+    (matches!(verdict(&view), None | Some(Verdict::Keep)) && view.is_parked(address))
         .then_some(RoleChange::Unpark)
 }
 

@@ -53,8 +53,8 @@ pub(super) struct Attempt {
     not_before: Option<MonoTime>,
     /// Its progress in the open plan.
     pub(super) stage: Option<Reconf>,
-    /// When it was told to replicate or, during a failover, last seen copying the master.
-    pub(super) sent_at: MonoTime,
+    /// When it last made progress in that plan: it was told to replicate, or was seen copying the master.
+    pub(super) progressed_at: MonoTime,
 }
 
 impl Attempt {

@@ -3,7 +3,6 @@
 
 use sentinel_proto::event::{Event, EventName, InstanceRef};
 use sentinel_proto::info::ReportedRole;
-use sentinel_proto::peer::PROTECTION_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::{Need, needs};
@@ -130,7 +129,7 @@ pub(crate) fn send_replicaof(cx: &mut Context<'_>, replica: &HostPort, need: Nee
     );
     attempt.tries = attempt.tries.saturating_add(1);
     if in_plan && attempt.stage.is_none() {
-        (attempt.stage, attempt.sent_at) = (Some(Reconf::Sent), cx.now);
+        (attempt.stage, attempt.progressed_at) = (Some(Reconf::Sent), cx.now);
         flag(cx, replica, Reconf::Sent);
     }
     let name = match need {
@@ -182,11 +181,10 @@ pub(crate) fn clear_flags(cx: &mut Context<'_>) {
     }
 }
 
-/// Commits a protection, then fences the server. During an upgrade the server is only left alone.
+/// Commits a protection, then parks the server.
 fn protect(cx: &mut Context<'_>, server: &HostPort) {
     let view = cx.view();
     let protection = match overwrite(&view, server) {
-        _ if cx.node.state.log_version < PROTECTION_SINCE => return,
         Overwrite::Protect(protection) => Some(protection),
         Overwrite::Allowed => None,
         Overwrite::Wait | Overwrite::Unrelated | Overwrite::Disputed => return,
@@ -201,7 +199,7 @@ fn protect(cx: &mut Context<'_>, server: &HostPort) {
             server,
             protection,
         });
-    } else if protection.is_some() && !view.is_fenced(server) {
+    } else if protection.is_some() && !view.is_parked(server) {
         send_throttled(cx, server, RoleChange::Protect);
     }
 }

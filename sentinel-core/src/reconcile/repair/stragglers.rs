@@ -34,14 +34,11 @@ pub(crate) struct Demoted {
     must_close: bool,
 }
 
-/// Handles the reply to `REPLICAOF`, or to the command that ends a hand-over.
+/// Handles the reply to `REPLICAOF`.
 pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     let is_demotion = matches!(
         reply.parts(),
-        (
-            Operation::Follow { .. } | Operation::Release { demoted: true },
-            OperationResult::Done { .. }
-        )
+        (Operation::Follow { .. }, OperationResult::Done { .. })
     );
     if is_demotion
         && cx

@@ -1,15 +1,14 @@
 //! Keeps the ledger of a `durability sync` group current while its master serves, and collects the servers' receipts.
 //!
 //! The ledger is the log's record of the replicas that may have confirmed a write (see `model/durability.rs`). A receipt is a
-//! server's report of its run ID and offset. Fencing detaches a server and makes it read-only, so that its receipt stays valid.
+//! server's report of its run ID and offset. Parking detaches a server and makes it read-only, so that its receipt stays valid.
 //!
-//! To enrol a new or restarted server, it is fenced, then the master's offset is read, then both are committed to the ledger.
+//! To enrol a new or restarted server, it is parked, then the master's offset is read, then both are committed to the ledger.
 //! Only then is it attached with `REPLICAOF`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use sentinel_proto::info::ReportedRole;
-use sentinel_proto::peer::STRAYS_SINCE;
 use sentinel_proto::types::HostPort;
 
 use super::need::Need;
@@ -27,7 +26,7 @@ const RETRY_MS: u64 = 250;
 const REFUSED_RETRY_MS: u64 = 1_000;
 
 /// No server is attached while a plan replaces the master. Between plans, one is attached only after the ledger has changed.
-/// So a fenced server stays fenced for as long as the scope stays the same. `Ledger` holds the ledger's version.
+/// So a parked server stays parked for as long as the scope stays the same. `Ledger` holds the ledger's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Scope {
     Plan { failover_epoch: u64, generation: u32 },
@@ -38,16 +37,16 @@ enum Scope {
 #[derive(Debug, Default)]
 pub(crate) struct LedgerWork {
     scope: Option<Scope>,
-    fenced: Receipts,
-    /// The write counter of the master when it was fenced.
+    parked: Receipts,
+    /// The write counter of the master when it was parked.
     pub(crate) master_mark: Option<crate::model::instance::ChangeMark>,
-    /// The master's position, requested after the last server was fenced.
+    /// The master's position, requested after the last server was parked.
     master: Option<Receipt>,
     /// The number of the last command sent before that server's reply.
-    fenced_at_command: u64,
+    parked_at_command: u64,
     not_before: BTreeMap<HostPort, MonoTime>,
-    /// Fenced in the previous scope: these can be attached without waiting for their monitors.
-    just_fenced: BTreeSet<HostPort>,
+    /// Parked in the previous scope: these can be attached without waiting for their monitors.
+    just_parked: BTreeSet<HostPort>,
 }
 
 impl LedgerWork {
@@ -63,15 +62,15 @@ impl LedgerWork {
             }
         });
         if work.as_ref().and_then(|work| work.scope) != scope {
-            let just_fenced = work
+            let just_parked = work
                 .take()
                 .into_iter()
-                .flat_map(|work| work.fenced.into_keys())
+                .flat_map(|work| work.parked.into_keys())
                 .collect();
             *work = scope.map(|_| {
                 Box::new(Self {
                     scope,
-                    just_fenced,
+                    just_parked,
                     ..Self::default()
                 })
             });
@@ -79,17 +78,17 @@ impl LedgerWork {
     }
 }
 
-/// The receipts of the servers that are fenced.
+/// The receipts of the servers that are parked.
 pub(crate) fn receipts<'a>(cx: &'a Context<'_>) -> &'a Receipts {
     static NONE: Receipts = Receipts::new();
-    cx.work.ledger.as_ref().map_or(&NONE, |work| &work.fenced)
+    cx.work.ledger.as_ref().map_or(&NONE, |work| &work.parked)
 }
 
 pub(crate) fn forget_receipt(cx: &mut Context<'_>, server: &HostPort) {
     cx.work
         .ledger
         .as_mut()
-        .and_then(|work| work.fenced.remove(server));
+        .and_then(|work| work.parked.remove(server));
 }
 
 pub(crate) fn forget_delays(cx: &mut Context<'_>) {
@@ -106,8 +105,8 @@ pub(crate) fn is_due(cx: &mut Context<'_>, server: &HostPort) -> bool {
     cx.not_before(at).is_ok()
 }
 
-/// Fences a server by parking it, unless its receipt is here already.
-pub(crate) fn fence(cx: &mut Context<'_>, server: &HostPort) {
+/// Parks a server, unless its receipt is here already.
+pub(crate) fn park(cx: &mut Context<'_>, server: &HostPort) {
     if !receipts(cx).contains_key(server) && is_due(cx, server) {
         cx.change_role(server, RoleChange::Park, None);
     }
@@ -128,22 +127,13 @@ pub(crate) fn attach(cx: &mut Context<'_>, needs: &[(HostPort, Need)]) {
     }
 }
 
-/// The ledger on which to base the next change. It tracks strays (replicas that were released while unreachable) as soon as every
-/// sentinel supports them, even if a failover begins before the committed ledger does.
-pub(crate) fn upgraded(cx: &Context<'_>, ledger: &Ledger) -> Ledger {
-    let mut ledger = ledger.clone();
-    if cx.node.state.log_version >= STRAYS_SINCE {
-        ledger.strays.get_or_insert_default();
-    }
-    ledger
-}
-
 /// Proposes at most one change of the ledger, or sends the commands that the next change needs.
 pub(crate) fn maintain(cx: &mut Context<'_>) {
     let Some(ledger) = cx.group.ledger.as_deref() else {
         return;
     };
-    let next = with_alarm(cx, upgraded(cx, ledger));
+    let mut next = with_alarm(cx, ledger.clone());
+    next.strays.get_or_insert_default();
     if next != *ledger {
         return propose(cx, LedgerChange::Maintain(next));
     }
@@ -153,7 +143,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     let detached = detached(cx, ledger);
     for (server, receipt) in &detached {
         if !ledger.is_enrolled(server, &receipt.run_id) {
-            fence(cx, server);
+            park(cx, server);
         }
     }
     match with_enrolments(cx, ledger) {
@@ -162,7 +152,7 @@ pub(crate) fn maintain(cx: &mut Context<'_>) {
     }
 }
 
-/// The alarm names a server that ran without being enrolled or fenced. An alias of an enrolled process is harmless.
+/// The alarm names a server that ran without being enrolled or parked. An alias of an enrolled process is harmless.
 fn with_alarm(cx: &Context<'_>, mut ledger: Ledger) -> Ledger {
     let view = cx.view();
     ledger.alarm.take_if(|server| sync::is_alias(&view, server));
@@ -180,10 +170,10 @@ fn detached(cx: &Context<'_>, ledger: &Ledger) -> Receipts {
     servers
 }
 
-/// The ledger with the fenced servers enrolled, once the master's position has been read. `None` if nothing changes.
+/// The ledger with the parked servers enrolled, once the master's position has been read. `None` if nothing changes.
 fn with_enrolments(cx: &Context<'_>, ledger: &Ledger) -> Option<Ledger> {
     let work = cx.work.ledger.as_ref()?;
-    let next = ledger.maintained(work.master.as_ref()?, &work.fenced)?;
+    let next = ledger.maintained(work.master.as_ref()?, &work.parked)?;
     (next != *ledger).then_some(next)
 }
 
@@ -205,7 +195,7 @@ fn refresh_master(cx: &mut Context<'_>, ledger: &Ledger, detached: &Receipts) {
     if work.master.take().is_some() {
         work.not_before.insert(master.clone(), cx.now.plus(RETRY_MS));
     }
-    let is_outdated = has_new_id || has_unknown_process || !detached.is_empty() || !work.fenced.is_empty();
+    let is_outdated = has_new_id || has_unknown_process || !detached.is_empty() || !work.parked.is_empty();
     if is_outdated && is_due(cx, master) {
         cx.send(master, Operation::ReadAll);
     }
@@ -222,7 +212,7 @@ pub(super) fn need(cx: &Context<'_>, ledger: &Ledger, replica: &HostPort, report
         .work
         .ledger
         .as_ref()
-        .is_some_and(|work| work.just_fenced.contains(replica))
+        .is_some_and(|work| work.just_parked.contains(replica))
     {
         Need::Correction
     } else {
@@ -246,15 +236,15 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
             if *server == cx.group.address {
                 work.master_mark = report.and_then(crate::model::instance::ChangeMark::of);
             }
-            work.fenced.insert(server.clone(), receipt);
-            (work.master, work.fenced_at_command) = (None, *cx.last_command);
+            work.parked.insert(server.clone(), receipt);
+            (work.master, work.parked_at_command) = (None, *cx.last_command);
         }
         (Operation::ReadAll, Some(receipt))
-            if is_master && *server == cx.group.address && reply.command.number > work.fenced_at_command =>
+            if is_master && *server == cx.group.address && reply.command.number > work.parked_at_command =>
         {
             work.master = Some(receipt)
         }
-        (Operation::Follow { .. }, _) => drop(work.just_fenced.remove(server)),
+        (Operation::Follow { .. }, _) => drop(work.just_parked.remove(server)),
         _ => {}
     }
 }

@@ -46,7 +46,6 @@ pub(crate) fn step(cx: &mut Context<'_>) {
     let may_act = || {
         node.has_majority
             && node.state.may_act(&group.name)
-            && node.state.supports_safeguards()
             && monitors_here(&node.state, node.me, &group.name)
     };
     let kept = cx.work.repairs.write_fences.take();

@@ -250,7 +250,7 @@ pub(super) fn reports_role(
     ) || report.and_then(|report| report.role) == Some(wanted)
 }
 
-pub(crate) fn offset_of(role: Option<&RoleReport>, report: Option<&InstanceReport>) -> Option<u64> {
+fn offset_of(role: Option<&RoleReport>, report: Option<&InstanceReport>) -> Option<u64> {
     unsigned(match role {
         Some(RoleReport::Replica { offset, .. }) => Some(*offset),
         _ => report.and_then(|r| r.slave_repl_offset.or(r.master_repl_offset)),

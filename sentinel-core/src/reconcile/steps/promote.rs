@@ -12,6 +12,7 @@ use super::switch::LossBound;
 use crate::commit::{Plan, PlanCause, PlanOutcome};
 use crate::deadlines::ANSWERING_MS;
 use crate::decide::data::gate::RoleChange;
+use crate::decide::data::lag::estimate_loss;
 use crate::decide::data::restart::has_copied_stale_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::model::history::Position;
@@ -63,14 +64,6 @@ pub(super) enum Objection {
     Refused,
     /// It is no longer the server that was chosen. This is final.
     Unfit,
-}
-
-/// What it means if the monitor finds the chosen replica in the master role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MasterRole {
-    IsPromotion,
-    /// Somebody else has promoted it.
-    IsManual,
 }
 
 /// What a pause has established about the replica. The default is nothing.
@@ -179,20 +172,10 @@ impl Promotion {
         }
     }
 
-    /// The old master has promoted it, which it does only at equal offsets.
-    pub(crate) fn handed_over(&mut self, cx: &Context<'_>) {
-        (self.status, self.loss.bytes) = (Status::Promoted(cx.wall), Some(0));
-    }
-
-    /// Grants all of `failover-timeout` again.
-    pub(crate) fn restart_clock(&mut self, cx: &mut Context<'_>) {
-        (cx.work.term.started, self.backoff) = (cx.now, Backoff::default());
-    }
-
-    /// Continues after a rollback was given up.
+    /// Continues after a rollback was given up, with all of `failover-timeout`.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         self.demotion = super::rollback::Demotion::NotStarted;
-        self.restart_clock(cx);
+        (cx.work.term.started, self.backoff) = (cx.now, Backoff::default());
     }
 
     /// No promotion can still take effect. A promoted server has a new replication ID, so it looks unrelated for a moment.
@@ -201,7 +184,7 @@ impl Promotion {
     }
 
     /// Reads the monitor's report. This is how a successor detects that the promotion has already happened.
-    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan, master_role: MasterRole) {
+    pub(crate) fn observe(&mut self, cx: &Context<'_>, plan: &Plan) {
         if !self.is_switch_proposed && self.was_overwritten(cx) {
             (self.objection, self.status) = (Some(Objection::Unfit), Status::Replica);
             return;
@@ -216,9 +199,7 @@ impl Promotion {
             .facts(&self.replica)
             .filter(|facts| facts.connected && !cx.work.candidates.may_be_other(plan, facts));
         let report = facts.and_then(|facts| facts.report.as_ref());
-        if master_role == MasterRole::IsPromotion
-            && report.is_some_and(|report| report.role == ReportedRole::Master && report.at > self.since)
-        {
+        if report.is_some_and(|report| report.role == ReportedRole::Master && report.at > self.since) {
             self.note_promoted(cx);
         }
     }
@@ -291,7 +272,7 @@ impl Promotion {
             return Err(Stop::Abort(PlanOutcome::NoGoodReplica));
         }
         // Paused clients do not wait for a replica that refuses.
-        if self.objection == Some(Objection::Refused) && plan.cause.is_forced()
+        if self.objection == Some(Objection::Refused) && plan.cause.is_requested()
             || cx.now.ms_since(started) > cx.group.options.failover_timeout_ms
         {
             return Err(Stop::Abort(PlanOutcome::ReplicaTimeout));
@@ -412,7 +393,7 @@ impl Promotion {
     pub(crate) fn estimate_loss(&mut self, cx: &Context<'_>, plan: &Plan) {
         if self.loss.bytes.is_none() {
             self.loss = LossBound {
-                bytes: cx.view().estimate_loss(&plan.old_address, &self.replica),
+                bytes: estimate_loss(&cx.view(), &plan.old_address, &self.replica),
                 estimated_for: cx.facts(&plan.old_address).map(|facts| facts.run_id.clone()),
             };
         }

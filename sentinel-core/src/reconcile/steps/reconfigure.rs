@@ -1,8 +1,6 @@
 //! Finishes a failover after the new address is committed. It demotes the old master at once, points the replicas at the new one
 //! `parallel-syncs` at a time, and closes the plan (the log's record of the failover).
 
-use std::collections::BTreeSet;
-
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::EventName;
 use sentinel_proto::types::HostPort;
@@ -14,48 +12,38 @@ use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::groups::Reconf;
 use crate::model::instance::ReplicationLink;
 use crate::operation::Operation;
-use crate::reconcile::context::{ASK_AGAIN_MS, Context, Flow, Reply, WAIT};
+use crate::reconcile::context::{ASK_AGAIN_MS, Context, Reply};
 use crate::reconcile::repair::need::{Need, needs};
-use crate::reconcile::repair::{loss, replicas, sync};
+use crate::reconcile::repair::replicas::{self, Writes};
+use crate::reconcile::repair::{loss, sync};
 use crate::time::MonoTime;
 
 /// `REPLICAOF` also closes the monitor's connection, so a replica may appear unreachable for this long afterwards.
 const RECONNECT_TIMEOUT_MS: u64 = 1_500;
 /// A switch is usually committed within this time. A faster restart of the new master goes unnoticed.
 const RESTART_MS: u64 = 50;
-const RELEASE_RETRY_MS: u64 = 200;
 
 #[derive(Debug)]
 pub(crate) struct Reconfiguration {
     since: MonoTime,
     loss: LossBound,
-    /// Present if the master has handed over by itself.
-    releases: Option<Releases>,
 }
 
 impl Reconfiguration {
-    pub(crate) fn new(cx: &Context<'_>, loss: LossBound, releases: Option<Releases>) -> Self {
-        Self {
-            since: cx.now,
-            loss,
-            releases,
-        }
+    pub(crate) fn new(cx: &Context<'_>, loss: LossBound) -> Self {
+        Self { since: cx.now, loss }
     }
 
     pub(crate) fn step(&mut self, cx: &mut Context<'_>, plan: &Plan) {
         let needs = needs(cx);
         replicas::announce_held(cx, &needs);
         for (replica, need) in &needs {
-            note_sync(cx, plan, replica, *need);
+            note_copying(cx, plan, replica, *need);
             announce_progress(cx, replica, *need);
         }
-        let is_releasing = self
-            .releases
-            .as_ref()
-            .is_some_and(|releases| releases.after_switch(cx, plan));
         match cx.group.ledger {
             Some(_) => sync::attach(cx, &needs),
-            None => self.repoint(cx, plan, &needs),
+            None => repoint(cx, plan, &needs),
         }
         // Replicas cannot sync from a new master that is down or has restarted with less data, and the next failover must not wait.
         let is_hopeless = || {
@@ -64,8 +52,7 @@ impl Reconfiguration {
                 || verdict(&cx.view()).is_some_and(Verdict::needs_failover)
                 || cx.now.ms_since(self.since) > cx.group.options.failover_timeout_ms
         };
-        let outcome = match is_releasing || needs.iter().any(|(replica, need)| is_awaited(cx, replica, *need))
-        {
+        let outcome = match needs.iter().any(|(replica, need)| is_awaited(cx, replica, *need)) {
             false => PlanOutcome::Done,
             true if is_hopeless() => PlanOutcome::DoneForTimeout,
             true => return cx.wake_in(ASK_AGAIN_MS),
@@ -81,49 +68,45 @@ impl Reconfiguration {
     }
 
     pub(crate) fn on_reply(&mut self, cx: &Context<'_>, plan: &Plan, reply: &Reply<'_>) {
-        match (&reply.command.operation, &mut self.releases) {
-            (Operation::Release { .. }, Some(releases)) => releases.on_reply(cx, reply),
-            (Operation::Follow { .. }, _)
-                if *reply.server == plan.old_address && loss::voids_estimate(cx, reply) =>
-            {
-                self.loss.bytes = None
-            }
-            _ => {}
+        let is_demotion =
+            matches!(reply.command.operation, Operation::Follow { .. }) && *reply.server == plan.old_address;
+        if is_demotion && loss::voids_estimate(cx, reply) {
+            self.loss.bytes = None
         }
     }
+}
 
-    fn repoint(&self, cx: &mut Context<'_>, plan: &Plan, needs: &[(HostPort, Need)]) {
-        let parallel = usize::try_from(cx.group.options.parallel_syncs)
-            .unwrap_or(1)
-            .max(1);
-        for (replica, need) in needs {
-            let is_paused = plan.cause.is_requested() && *replica == plan.old_address;
-            let need = match &self.releases {
-                // The monitor's report is from before the hand-over.
-                Some(releases) if is_paused && !releases.done.contains(replica) => continue,
-                None if is_paused
-                    && !cx.work.repairs.attempts.contains_key(replica)
-                    && may_demote_at_once(cx, plan) =>
-                {
-                    Need::Demotion
-                }
-                _ => *need,
-            };
-            let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
-            if is_due && cx.cancel_late_commands(plan, replica).is_ok() {
-                let writes = if is_paused {
-                    replicas::Writes::Paused
-                } else {
-                    replicas::Writes::Untouched
-                };
-                replicas::send_replicaof(cx, replica, need, writes);
-            }
+/// Sends `REPLICAOF` to every master at once, and to the replicas `parallel-syncs` at a time.
+fn repoint(cx: &mut Context<'_>, plan: &Plan, needs: &[(HostPort, Need)]) {
+    let parallel = usize::try_from(cx.group.options.parallel_syncs)
+        .unwrap_or(1)
+        .max(1);
+    for (server, reported) in needs {
+        let writes = writes_of(plan, server);
+        let need = match writes {
+            Writes::Paused if may_demote_at_once(cx, plan) => Need::Demotion,
+            Writes::Paused | Writes::Untouched => *reported,
+        };
+        let is_due = need == Need::Demotion || need == Need::Correction && syncing(cx, plan) < parallel;
+        if is_due && cx.cancel_late_commands(plan, server).is_ok() {
+            replicas::send_replicaof(cx, server, need, writes);
         }
+    }
+}
+
+/// A planned failover has paused the writes of its old master.
+fn writes_of(plan: &Plan, server: &HostPort) -> Writes {
+    match plan.cause.is_requested() && *server == plan.old_address {
+        true => Writes::Paused,
+        false => Writes::Untouched,
     }
 }
 
 /// Whether the old master of a planned failover is demoted without waiting for the monitors, because its clients are waiting.
 fn may_demote_at_once(cx: &Context<'_>, plan: &Plan) -> bool {
+    if cx.work.repairs.attempts.contains_key(&plan.old_address) {
+        return false;
+    }
     let (view, old) = (cx.view(), &plan.old_address);
     let may_have_restarted = view.snapshot(&cx.group.address).is_none()
         && plan
@@ -142,7 +125,7 @@ fn syncing(cx: &Context<'_>, plan: &Plan) -> usize {
         .filter(|(server, attempt)| {
             **server != plan.old_address
                 && attempt.is_syncing()
-                && cx.now.ms_since(attempt.sent_at) < cx.node.times.reconf_timeout_ms
+                && cx.now.ms_since(attempt.progressed_at) < cx.node.times.reconf_timeout_ms
         })
         .count()
 }
@@ -152,7 +135,8 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
     let attempt = cx.work.repairs.attempts.get(replica);
     let is_given_up = attempt.is_some_and(|attempt| attempt.stage == Some(Reconf::Done));
     let is_reconnecting = attempt.is_some_and(|attempt| {
-        attempt.stage.is_some() && cx.now.ms_since(attempt.sent_at) < cx.with_slack(RECONNECT_TIMEOUT_MS)
+        attempt.stage.is_some()
+            && cx.now.ms_since(attempt.progressed_at) < cx.with_slack(RECONNECT_TIMEOUT_MS)
     });
     match need {
         Need::Nothing | Need::Loading | Need::Foreign | Need::DataHeld(_) => false,
@@ -168,8 +152,8 @@ fn is_awaited(cx: &Context<'_>, replica: &HostPort, need: Need) -> bool {
     }
 }
 
-/// A replica does not time out while it receives or loads a full copy. Nothing waits that long for the old master.
-fn note_sync(cx: &mut Context<'_>, plan: &Plan, replica: &HostPort, need: Need) {
+/// Receiving or loading a full copy counts as progress, so the replica does not time out. Nothing waits that long for the old master.
+fn note_copying(cx: &mut Context<'_>, plan: &Plan, replica: &HostPort, need: Need) {
     let is_copying = cx.facts(replica).is_some_and(|facts| {
         let link = facts.report.as_ref().map(|report| report.link);
         link == Some(ReplicationLink::Syncing) || facts.class == EvidenceClass::Loading
@@ -179,7 +163,7 @@ fn note_sync(cx: &mut Context<'_>, plan: &Plan, replica: &HostPort, need: Need) 
         && need == Need::AwaitLink
         && *replica != plan.old_address
     {
-        attempt.sent_at = cx.now;
+        attempt.progressed_at = cx.now;
     }
 }
 
@@ -192,7 +176,7 @@ fn announce_progress(cx: &mut Context<'_>, replica: &HostPort, need: Need) {
             }
             (Some(Reconf::InProgress), Need::Nothing) => (EventName::SlaveReconfDone, Reconf::Done),
             _ if attempt.is_syncing()
-                && cx.now.ms_since(attempt.sent_at) > cx.node.times.reconf_timeout_ms =>
+                && cx.now.ms_since(attempt.progressed_at) > cx.node.times.reconf_timeout_ms =>
             {
                 (EventName::SlaveReconfSentTimeout, Reconf::Done)
             }
@@ -201,54 +185,5 @@ fn announce_progress(cx: &mut Context<'_>, replica: &HostPort, need: Need) {
         attempt.stage = Some(stage);
         cx.publish(name, replica);
         replicas::flag(cx, replica, stage);
-    }
-}
-
-/// After a hand-over, both servers must disconnect their clients, end the pause and rewrite their files.
-#[derive(Debug, Default)]
-pub(crate) struct Releases {
-    done: BTreeSet<HostPort>,
-    not_before: Option<MonoTime>,
-}
-
-impl Releases {
-    /// The new master goes first, so that clients which arrive because of the switch are not disconnected again. A lost reply does
-    /// not delay the switch.
-    pub(crate) fn before_switch(&self, cx: &mut Context<'_>, replica: &HostPort) -> Flow {
-        if self.done.contains(replica) || self.not_before.is_some() {
-            return Ok(());
-        }
-        cx.send(replica, Operation::Release { demoted: false });
-        WAIT
-    }
-
-    /// Returns whether a reachable server is still to be released.
-    fn after_switch(&self, cx: &mut Context<'_>, plan: &Plan) -> bool {
-        let mut is_pending = false;
-        for (server, demoted) in [(&plan.old_address, true), (&cx.group.address, false)] {
-            if !self.done.contains(server) {
-                is_pending |= cx.may_answer(server);
-                if cx
-                    .not_before(self.not_before)
-                    .and_then(|()| cx.cancel_late_commands(plan, server))
-                    .is_ok()
-                {
-                    cx.send(server, Operation::Release { demoted });
-                }
-            }
-        }
-        is_pending
-    }
-
-    pub(crate) fn skip(&mut self, server: &HostPort) {
-        self.done.insert(server.clone());
-    }
-
-    /// An old master that refuses because it is still a master is demoted like any other.
-    pub(crate) fn on_reply(&mut self, cx: &Context<'_>, reply: &Reply<'_>) {
-        match reply.result.is_answer() {
-            true => self.skip(reply.server),
-            false => self.not_before = Some(cx.now.plus(RELEASE_RETRY_MS)),
-        }
     }
 }

@@ -112,18 +112,9 @@ impl Revocation {
         }
     }
 
-    pub(crate) fn has_begun(&self) -> bool {
-        !matches!(self.stage, Stage::Idle)
-    }
-
     /// Whether a rollback must make it a master again.
-    pub(crate) fn may_be_demoted(&self) -> bool {
+    fn may_be_demoted(&self) -> bool {
         self.demotion != Demotion::NotSent
-    }
-
-    /// Notes that it has stepped down by its own `FAILOVER` command.
-    pub(crate) fn note_hand_over(&mut self) {
-        self.demotion = self.demotion.sent();
     }
 
     /// Skips the revocation where it makes no sense.
@@ -136,22 +127,22 @@ impl Revocation {
             };
             return;
         }
-        // The master was fenced because a replica has more data, and the operator names that replica. It does not replicate from the
+        // The master was parked because a replica has more data, and the operator names that replica. It does not replicate from the
         // master, so it would never catch up, and the rollback would make the master writable.
-        let fenced = cx
+        let parked = cx
             .group
             .lineage
             .parked
             .as_ref()
             .filter(|_| plan.cause == PlanCause::Named { accept_loss: false });
-        if let Some((run_id, master)) = fenced.zip(cx.facts(&plan.old_address)) {
-            let is_fenced = master.run_id == *run_id && master.follows_itself();
+        if let Some((run_id, master)) = parked.zip(cx.facts(&plan.old_address)) {
+            let is_parked = master.run_id == *run_id && master.follows_itself();
             match self.stage {
-                Stage::Idle if is_fenced && better_than_master(&cx.view()) == Some(replica) => {
+                Stage::Idle if is_parked && better_than_master(&cx.view()) == Some(replica) => {
                     self.stage = Stage::Skipped
                 }
-                // A restart ends the fence.
-                Stage::Skipped if !is_fenced => self.stage = Stage::Idle,
+                // A restart makes it writable.
+                Stage::Skipped if !is_parked => self.stage = Stage::Idle,
                 _ => {}
             }
         }
@@ -266,7 +257,7 @@ impl Revocation {
         cx.wait(0)
     }
 
-    /// Fences the master, so that it keeps its data and its replicas still get the rest of it. It is not pointed at the chosen
+    /// Parks the master, so that it keeps its data and its replicas still get the rest of it. It is not pointed at the chosen
     /// replica before the switch, because it would copy whichever server is at that address by now.
     fn step_down(&mut self, cx: &mut Context<'_>, plan: &Plan) -> Flow {
         if cx.cancel_late_commands(plan, &plan.old_address).is_ok() {

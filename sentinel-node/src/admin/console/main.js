@@ -156,7 +156,7 @@ function signIn() {
     h("form", { id: "token-form" },
       h("label", { for: "token" }, "Token"),
       h("input", { id: "token", type: "password", autocomplete: "off", spellcheck: "false", required: true }),
-      h("p", { class: "quiet" }, "It is kept for this tab only. ", h("code", null, "sentinel-node token operator NAME"), " creates one."),
+      h("p", { class: "quiet" }, "It is kept for this tab only. ", h("code", null, "sentinelctl token operator NAME"), " creates one."),
       h("div", { class: "choice" },
         h("button", { type: "button", "data-do": "close" }, "Cancel"), h("button", { type: "submit", class: "main" }, "Sign in"))));
   byId("dialog").showModal();

@@ -1,4 +1,4 @@
-//! Writes metrics on whether each master can fail over, as `sentinel-node why` reports it, and on its last failover.
+//! Writes metrics on whether each master can fail over, as `sentinelctl why` reports it, and on its last failover.
 
 use sentinel_core::commit::{RefusalReason, Step};
 use sentinel_core::operators::{Explanation, Obstacle};
@@ -56,7 +56,7 @@ pub(super) fn write(page: &mut Page, reader: &Reader<'_>, all: &[Explanation]) {
     page.family(
         "server_held",
         "gauge",
-        "The server is fenced, protected or unrelated.",
+        "The server is parked, protected or unrelated.",
     );
     for Explanation {
         master,

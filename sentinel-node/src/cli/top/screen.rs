@@ -1,4 +1,4 @@
-//! Holds the state, layout and key bindings of `sentinel-node top`. The caller does the IO and passes in responses and keys.
+//! Holds the state, layout and key bindings of `sentinelctl top`. The caller does the IO and passes in responses and keys.
 
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

@@ -61,7 +61,7 @@ fn unreachable(config: &Config) -> Option<String> {
 fn closed_admin_port(config: &Config) -> Option<String> {
     let admin = &config.admin;
     (config.admin_port().is_some() && !admin.bind.is_loopback() && admin.token.is_none() && admin.tokens.is_empty()).then(|| {
-        "with this admin-bind, sentinelctl and boot-role need a token, and none is set: run 'sentinel-node token operator NAME'".to_owned()
+        "with this admin-bind, sentinelctl and boot-role need a token, and none is set: run 'sentinelctl token operator NAME'".to_owned()
     })
 }
 

@@ -40,7 +40,7 @@ impl Includes for FileIncludes {
             .into_iter()
             .map(|path| {
                 let name = path.display().to_string();
-                let text = decode(read_bytes(&path)?).map_err(|why| cannot_open(&path, &why))?;
+                let text = decode(&read_bytes(&path)?).map_err(|why| cannot_open(&path, &why))?;
                 self.bytes += text.len().max(1024);
                 if self.bytes > MAX_FILE_BYTES {
                     return Err("the included files exceed the limit of 16 MiB; include fewer".to_owned());
@@ -129,7 +129,7 @@ fn cannot_open(path: &Path, reason: &str) -> String {
 pub(crate) fn decode_or_recover(bytes: &[u8]) -> Result<String, String> {
     match journal::recover(bytes) {
         Some(text) => Ok(text),
-        None => decode(bytes.to_vec()),
+        None => decode(bytes),
     }
 }
 
@@ -143,7 +143,7 @@ fn read_main(path: &Path) -> Result<(String, Option<String>), String> {
         );
         return Ok((text, Some(repaired)));
     }
-    let text = decode(bytes).map_err(|why| cannot_open(path, &why))?;
+    let text = decode(&bytes).map_err(|why| cannot_open(path, &why))?;
     Ok((text, None))
 }
 

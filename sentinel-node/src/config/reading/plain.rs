@@ -67,7 +67,7 @@ pub(in crate::config) fn apply(config: &mut Config, line: &Line) -> Result<bool,
             })?;
         }
         "admin-port" => config.admin.port = Some(port(line)?),
-        "admin-open-metrics" => config.open_metrics = Some(is_yes(line)?),
+        "admin-open-metrics" => config.open_metrics = is_yes(line)?,
         "admin-tls" => config.tls.admin = is_yes(line)?,
         "admin-bind" => config.admin.bind = admin_bind(line)?,
         "admin-token" => {

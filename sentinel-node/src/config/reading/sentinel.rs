@@ -9,7 +9,6 @@ use sentinel_core::commit::options::{QUORUM, ValueKind, option_named};
 use sentinel_core::commit::{GroupOptions, OptionChange};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use super::plain;
 use crate::config::values::learned::{self, Learned, address, parse_epoch};
 use crate::config::values::lines::{ConfigError, Includes, Line, lenient_number};
 use crate::config::values::types::{Config, MasterConfig, StaleReads};
@@ -76,12 +75,6 @@ fn is_global(sub: &str) -> bool {
             | "alone"
             | "accept-moved-data"
             | "state-config-file"
-            | "admin-port"
-            | "admin-bind"
-            | "admin-tls"
-            | "admin-open-metrics"
-            | "admin-token"
-            | "admin-access"
     )
 }
 
@@ -94,15 +87,6 @@ fn global(config: &mut Config, line: &Line) -> Result<(), ConfigError> {
     let sub = subcommand(line);
     if sub == "peer" {
         return peer(config, line);
-    }
-    if sub.starts_with("admin-") {
-        // `sentinel admin-*` is an alias of `admin-*`.
-        let words = std::iter::once(sub).chain(rest(line).iter().cloned()).collect();
-        let plain_line = Line {
-            words,
-            ..line.clone()
-        };
-        return plain::apply(config, &plain_line).map(|_| ());
     }
     let [value] = rest(line) else {
         return Err(line.error(UNRECOGNIZED));

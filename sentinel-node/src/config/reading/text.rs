@@ -36,42 +36,27 @@ pub(crate) fn read_file(path: &Path, limit: usize) -> Result<Vec<u8>, String> {
 }
 
 pub(crate) fn read_text(path: &Path, limit: usize) -> Result<String, String> {
-    decode(read_file(path, limit)?)
+    decode(&read_file(path, limit)?)
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte order mark. Comments in another encoding are read as Latin-1.
+/// Decodes UTF-8, or the encoding that a byte order mark names. A comment may be in any encoding.
 ///
 /// # Errors
 /// A directive is in another encoding.
-pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    match &bytes[..] {
-        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        _ => {}
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    // Concatenated files have a byte order mark on later lines too.
+    let text = text.replace("\n\u{feff}", "\n");
+    let is_damaged = |line: &str| {
+        is_malformed
+            && line.contains(char::REPLACEMENT_CHARACTER)
+            && !line.trim_ascii_start().starts_with('#')
+    };
+    match text.lines().position(is_damaged) {
+        Some(index) => Err(format!(
+            "line {} is not valid UTF-8; save the file as UTF-8",
+            index + 1
+        )),
+        None => Ok(text),
     }
-    let mut text = String::with_capacity(bytes.len());
-    for (number, line) in (1..).zip(bytes.split_inclusive(|byte| *byte == b'\n')) {
-        // Concatenated files have a byte order mark on later lines too.
-        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
-        match std::str::from_utf8(line) {
-            Ok(line) => text.push_str(line),
-            Err(_) if line.trim_ascii_start().starts_with(b"#") => {
-                text.extend(line.iter().copied().map(char::from))
-            }
-            Err(_) => {
-                return Err(format!(
-                    "line {number} is not valid UTF-8; save the file as UTF-8"
-                ));
-            }
-        }
-    }
-    Ok(text)
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
-    let (pairs, odd) = bytes.as_chunks();
-    let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-    text.ok()
-        .filter(|_| odd.is_empty())
-        .ok_or_else(|| "it is not valid UTF-16; save the file as UTF-8".to_owned())
 }

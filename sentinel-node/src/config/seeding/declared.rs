@@ -1,4 +1,4 @@
-//! Computes the changes that `sentinel-node apply` needs to make the replicated state match a set of `sentinel.conf` lines.
+//! Computes the changes that `sentinelctl apply` needs to make the replicated state match a set of `sentinel.conf` lines.
 //!
 //! Masters and options that the lines do not mention stay unchanged. The cluster owns an existing master's address, so a
 //! different address only produces a remark.
@@ -6,7 +6,6 @@
 use sentinel_core::commit::{GroupOptions, OptionChange, State};
 use sentinel_proto::{HostPort, MasterName};
 
-use super::seed::value_of;
 use crate::config::values::types::MasterConfig;
 
 /// How one master differs from its declaration.
@@ -66,7 +65,7 @@ fn difference(master: &MasterConfig, state: &State) -> Option<Difference> {
         });
     };
     let changed = declared_options(master).filter_map(|wanted| {
-        let present = value_of(&group.options, &wanted)?;
+        let present = wanted.value_in(&group.options);
         (present != wanted).then_some((present, wanted))
     });
     let changed: Vec<(OptionChange, OptionChange)> = changed.collect();

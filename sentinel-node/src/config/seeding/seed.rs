@@ -6,16 +6,20 @@
 //! | new or edited | unknown | `Monitor` with the file's options, or `Import` if Redis Sentinel rewrote the file |
 //! | rewritten by Redis Sentinel | known | `Import`, if that changes anything: see `apply_import` |
 //! | unchanged | removed by `SENTINEL REMOVE` | A warning |
-//! | new or edited | known | `SetOptions` or `SetAddress` for the differences |
+//! | an edited address or script | known | `SetAddress` or `SetOptions` |
+//! | any other edited or deleted option | known | No command: the log's records of the files decide. An unjoined node sets it |
 //! | unchanged | known | Nothing, so runtime changes and failovers are kept |
-//! | applied for the first time | known from another node's file | One warning per difference |
-//! | deleted | known | An option returns to its default; a deleted `monitor` line only warns |
+//! | applied for the first time | known from another node's file | A warning about another address or script |
+//! | a deleted `monitor` line | known | A warning |
 //!
 //! Invariant: an unchanged file never produces a command, whatever the state.
 //! The caller stores [`to_lines`] once every command has been answered. If a `Monitor` is rejected as a duplicate, another
 //! node won the race, and the caller should call `plan_seeding` again to get the warnings.
 
+use std::collections::BTreeSet;
+
 use sentinel_core::commit::apply_import::{ImportEffect, effect_of, is_change};
+use sentinel_core::commit::files::{FileLines, is_recorded};
 use sentinel_core::commit::options::{OPTIONS, QUORUM, ValueKind};
 use sentinel_core::commit::payload::Import;
 use sentinel_core::commit::{Command, Group, GroupOptions, OptionChange, State};
@@ -37,6 +41,8 @@ pub struct Seeding {
     /// Edited addresses of masters that have failed over since the line was written. The caller applies one only if a master
     /// answers there, and none at the committed address.
     pub disputed: Vec<(sentinel_proto::MasterName, sentinel_proto::HostPort)>,
+    /// The values that the edited options had in this file before. The caller records the edit in the log.
+    pub replaced: FileLines,
 }
 
 /// Compares the file with what this node applied last and with the applied state.
@@ -136,23 +142,19 @@ fn plan_edits(
             ));
         }
     }
-    let changes: Vec<OptionChange> = differences(&before.options, &master.options)
-        .into_iter()
-        // The same edit on another node may have set the value already.
-        .filter(|change| changes_something(&group.options, change))
-        .collect();
+    let (recorded, mut changes): (Vec<_>, Vec<_>) = differences(&before.options, &master.options)
+        .partition(|change| is_recorded(change) && !state.is_unjoined());
+    if !recorded.is_empty() {
+        let values = recorded.iter().map(|change| change.value_in(&before.options));
+        seeding.replaced.insert(master.name.clone(), values.collect());
+    }
+    changes.retain(|change| change.value_in(&group.options) != *change);
     if !changes.is_empty() {
         seeding.commands.push(Command::SetOptions {
             master: master.name.clone(),
             changes,
         });
     }
-}
-
-fn changes_something(options: &GroupOptions, change: &OptionChange) -> bool {
-    let mut changed = options.clone();
-    change.apply_to(&mut changed);
-    changed != *options
 }
 
 /// Warns where a file applied for the first time disagrees with an already committed master. The log's values win.
@@ -166,64 +168,32 @@ fn warn_differences(master: &MasterConfig, (group, state): (&Group, &State), war
             master.name, master.address, group.address
         ));
     }
-    let mut declared: Vec<OptionChange> = vec![OptionChange::OdownQuorum(master.options.odown_quorum)];
-    declared.extend(master.explicit_options.iter().cloned());
-    for (file, committed) in declared.iter().filter_map(|declared| {
-        let committed = value_of(&group.options, declared)?;
-        (committed != *declared).then_some((declared, committed))
-    }) {
-        // Each sentinel may have its own scripts.
-        let is_script = matches!(
-            file,
-            OptionChange::NotificationScript(_) | OptionChange::ClientReconfigScript(_)
-        );
-        let used = match is_script {
-            true => "the file's script is run here unless deny-scripts-reconfig is no",
-            false => "the cluster's value is used",
-        };
-        warnings.push(format!(
-            "the file says '{}' for {}, but the cluster has '{}': {used}",
-            file.event_text(),
-            master.name,
-            committed.event_text()
-        ));
+    // Each sentinel may have its own scripts. `changes::file_records` warns of the other options.
+    for script in master.explicit_options.iter().filter(|line| !is_recorded(line)) {
+        let committed = script.value_in(&group.options);
+        if committed != *script {
+            warnings.push(format!(
+                "the file says '{}' for {}, but the cluster has '{}': the file's script is run here unless deny-scripts-reconfig is no",
+                script.event_text(),
+                master.name,
+                committed.event_text()
+            ));
+        }
     }
-}
-
-/// The value in `options` of the option that `like` sets. `None` for a `rename-command` that already matches.
-pub(in crate::config) fn value_of(options: &GroupOptions, like: &OptionChange) -> Option<OptionChange> {
-    let OptionChange::RenameCommand(old, new) = like else {
-        return like.row().map(|row| row.value_in(options));
-    };
-    let committed = options.rename_commands.get(old).unwrap_or(old);
-    (committed != new).then(|| OptionChange::RenameCommand(old.clone(), committed.clone()))
 }
 
 /// The changes that turn `from` into `to`.
-fn differences(from: &GroupOptions, to: &GroupOptions) -> Vec<OptionChange> {
-    let mut changes = Vec::new();
-    for change in all_options(to) {
-        if changes_something(from, &change) {
-            changes.push(change);
-        }
-    }
-    for old in from.rename_commands.keys() {
-        if !to.rename_commands.contains_key(old) {
-            changes.push(OptionChange::RenameCommand(old.clone(), old.clone()));
-        }
-    }
-    changes
-}
-
-/// Every option with its value.
-fn all_options(options: &GroupOptions) -> Vec<OptionChange> {
-    let renamed = options.rename_commands.iter();
-    let renamed = renamed.map(|(old, new)| OptionChange::RenameCommand(old.clone(), new.clone()));
-    OPTIONS
-        .iter()
-        .map(|row| row.value_in(options))
-        .chain(renamed)
-        .collect()
+fn differences<'a>(from: &'a GroupOptions, to: &'a GroupOptions) -> impl Iterator<Item = OptionChange> + 'a {
+    let commands: BTreeSet<&String> = from
+        .rename_commands
+        .keys()
+        .chain(to.rename_commands.keys())
+        .collect();
+    let renamed = commands
+        .into_iter()
+        .map(|old| OptionChange::RenameCommand(old.clone(), old.clone()).value_in(to));
+    let all = OPTIONS.iter().map(|row| row.value_in(to)).chain(renamed);
+    all.filter(|change| change.value_in(from) != *change)
 }
 
 /// The per-master lines as canonical text, itself a valid configuration. Holds passwords.

@@ -1,7 +1,7 @@
 //! Defines the admin port's roles and tokens. Each token is configured with a line `admin-access ROLE NAME HASH`.
 //!
 //! The file holds only the token's SHA-256, so reading it grants no access. An unsalted digest is sufficient for the 256
-//! random bits that `sentinel-node token` generates, but would not be for a human-chosen password.
+//! random bits that `sentinelctl token` generates, but would not be for a human-chosen password.
 
 use std::fmt;
 use std::str::FromStr;
@@ -106,7 +106,7 @@ impl AdminToken {
     }
 }
 
-const TOKEN_HINT: &str = "'sentinel-node token reader NAME' creates a token and prints its line";
+const TOKEN_HINT: &str = "'sentinelctl token reader NAME' creates a token and prints its line";
 
 fn from_hex(text: &str) -> Option<[u8; 32]> {
     let mut bytes = [0; 32];
@@ -156,7 +156,7 @@ mod tests {
     fn invalid_line_reports_a_remedy() {
         let hash = "a".repeat(64);
         for (text, reason) in [
-            ("reader grafana", "sentinel-node token"),
+            ("reader grafana", "sentinelctl token"),
             ("reader grafana 123", "SHA-256"),
             (&format!("reader grafana {}", "é".repeat(32)), "SHA-256"),
             (&format!("reader grafana +{}", "a".repeat(63)), "SHA-256"),

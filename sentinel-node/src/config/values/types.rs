@@ -282,12 +282,12 @@ pub struct Config {
     /// `admin-*` lines.
     pub admin: AdminConfig,
     /// `admin-open-metrics`: `/metrics` needs no token. `None` means yes only for a data directory converted from the first release.
-    pub open_metrics: Option<bool>,
+    pub open_metrics: bool,
     /// Monitored masters in file order.
     pub masters: Vec<MasterConfig>,
     /// Warnings to log at startup, such as for directives that have no effect.
     pub warnings: Vec<String>,
-    /// The warnings about numbers such as `5s`, which `sentinel-node apply` treats as errors.
+    /// The warnings about numbers such as `5s`, which `sentinelctl apply` treats as errors.
     pub misread_numbers: Vec<String>,
 }
 
@@ -328,7 +328,7 @@ impl Config {
                 deny_scripts_reconfig: true,
                 ..SentinelConfig::default()
             },
-            open_metrics: None,
+            open_metrics: false,
             admin: AdminConfig {
                 port: None,
                 bind: IpAddr::from([127, 0, 0, 1]),

@@ -239,6 +239,20 @@ async fn frames_out_of_order_are_refused() {
 }
 
 #[tokio::test]
+async fn a_peer_before_the_previous_release_is_refused_with_the_remedy() {
+    let (one, address) = node().await;
+    let mut raw = Raw::start(&address).await;
+    raw.claim_key(key(2), &key_pair(2), Role::Dialer).await;
+    let old = Statement {
+        version: sentinel_proto::peer::OLDEST_LOG_VERSION - 1,
+        ..statement(2, 7)
+    };
+    raw.send(PeerBody::Statement(Box::new(old))).await;
+    assert!(raw.goodbye().await.contains("upgrade through 0.6.0"));
+    assert!(one.events.borrow().connected.is_empty());
+}
+
+#[tokio::test]
 async fn garbage_and_silence_close_that_connection_only() {
     let (stacks, addresses) = start_cluster().await;
     for garbage in [

@@ -237,7 +237,7 @@ fn settings(n: u8, port: u16) -> PeerSettings {
 
 fn statement(n: u8, cluster_id: u64) -> Statement {
     Statement {
-        version: sentinel_proto::peer::PEER_VERSION,
+        version: sentinel_proto::peer::LOG_VERSION,
         myid: id(n),
         raft_id: NodeId(n.into()),
         cluster_id,

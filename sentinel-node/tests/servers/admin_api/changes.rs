@@ -96,8 +96,6 @@ async fn downtime_is_validated_and_scheduled() {
     let path = "POST /v1/downtime?server=127.0.0.1:6380&seconds=60&reason=disk";
     assert_eq!(http(address, path, "").await.0, 401);
     assert_eq!(http(address, path, READER).await.0, 403);
-    let (status, body) = http(address, path, ADMIN).await;
-    assert!(status == 409 && body.contains("earlier build"), "{status} {body}");
     with_changes(&server);
     for (query, expected) in [
         ("?server=127.0.0.1:6380", 400),

@@ -61,9 +61,7 @@ async fn assert_refused(address: SocketAddr, request: &str, headers: &str, statu
 #[tokio::test]
 async fn every_route_enforces_its_role_and_validates_input() {
     let mut server = start(|_| {});
-    let mut upgraded = state(2, 6379);
-    Arc::make_mut(&mut upgraded).log_version = sentinel_proto::peer::LOG_VERSION;
-    server.view.state.store(upgraded);
+    server.view.state.store(state(2, 6379));
     let document = json(serve(&server, None).await, "/v1/openapi.json").await;
     let address = serve_as_if_on(&server, Some("t0ken"), "0.0.0.0").await;
     let mut unanswered = Vec::new();

@@ -120,7 +120,6 @@ fn run_seed(seed: u64, arguments: &Arguments, options: &Options) -> bool {
                     Durability::Async => "",
                     Durability::Sync => " --sync",
                     Durability::Control => " --sync-control",
-                    Durability::WithoutStrays => " --sync-without-strays",
                 },
                 options.variation,
                 kind.name(),

@@ -71,7 +71,6 @@ fn arguments() -> Result<Arguments, String> {
             "--sync" => parsed.durability = simulator::data::Durability::Sync,
             "--safeguard" => parsed.has_safeguard = true,
             "--sync-control" => parsed.durability = simulator::data::Durability::Control,
-            "--sync-without-strays" => parsed.durability = simulator::data::Durability::WithoutStrays,
             "--stale" => parsed.stale = true,
             "--data-grace" => parsed.data_grace = Some(number(value()?)?),
             "--variation" => parsed.variation = number(value()?)?,

@@ -98,7 +98,7 @@ pub(crate) fn arrived(operation: &Operation, guard: &Guard, committed: &State) -
             .as_ref()
             .is_some_and(|mark| mark.replica.as_ref() == plan.phase.replica())
     };
-    let is_over = |closed: &&ClosedPlan| closed.plan.cause.is_forced() && !closed.outcome.switched();
+    let is_over = |closed: &&ClosedPlan| closed.plan.cause.is_requested() && !closed.outcome.switched();
     match closed.filter(|closed| is_over(closed) && is_last(&closed.plan)) {
         None => Ok(()),
         Some(closed) => Err(format!(

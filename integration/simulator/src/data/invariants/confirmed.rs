@@ -1,6 +1,6 @@
 //! Invariant: under `durability sync`, the committed master has every write that a replica has acknowledged to any master, since a
 //! client's write barrier could have confirmed it. An override (`ACCEPT-LOSS`) gives up the writes of earlier masters, but no
-//! later ones. Strays are replicas that were removed from the ledger without being fenced.
+//! later ones. Strays are replicas that were removed from the ledger without being parked.
 //!
 //! Source: docs/DURABILITY.md.
 

@@ -34,11 +34,7 @@ impl World {
                 continue;
             };
             let lasts = now.saturating_sub(process.paused_since);
-            if now < process.paused_until
-                && process.is_master()
-                && lasts > MAX_PAUSE_MS
-                && process.handing_over.is_none()
-            {
+            if now < process.paused_until && process.is_master() && lasts > MAX_PAUSE_MS {
                 self.invariants
                     .fail(Kind::Paused, format!("writes of R{server} wait for {lasts} ms"));
             }

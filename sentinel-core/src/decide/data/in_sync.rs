@@ -1,0 +1,62 @@
+//! Decides whether a replica received the master's stream until the master failed. Both times are on this sentinel's monotonic clock.
+
+use sentinel_proto::HostPort;
+
+use super::GroupView;
+use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot};
+use crate::time::MonoTime;
+
+/// Redis reports the age of a broken link in whole seconds.
+const LINK_DOWN_ERROR_MS: u64 = 1_000;
+
+/// Whether one process replicated from the master until that failed, or still does.
+pub(super) fn stayed_in_sync(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let is_recorded_in_sync =
+        !view.has_restarted(replica) && view.record(replica).is_some_and(|record| record.in_sync);
+    let is_intact = view
+        .snapshot(replica)
+        .is_some_and(|snapshot| !is_overwritten(view, snapshot));
+    is_intact
+        && match (
+            linked_until(view, replica, is_recorded_in_sync),
+            master_last_seen(view),
+        ) {
+            (Some(linked_until), Some(last_seen)) => linked_until.plus(LINK_DOWN_ERROR_MS) >= last_seen,
+            // This sentinel never saw the failed master, so only the log knows.
+            (Some(_), None) => is_recorded_in_sync,
+            (None, _) => false,
+        }
+}
+
+/// Whether a load has emptied the replica, or it has already copied the restarted master.
+fn is_overwritten(view: &GroupView<'_>, replica: &ServerSnapshot) -> bool {
+    let is_its_source = |master: &ServerSnapshot| master.id == replica.id && master.follows.is_none();
+    replica.is_unsynced && replica.is_empty || restarted_master(view).is_some_and(is_its_source)
+}
+
+/// When the replica last had a link to the master.
+fn linked_until(view: &GroupView<'_>, replica: &HostPort, is_recorded_in_sync: bool) -> Option<MonoTime> {
+    let report = view.instances.get(replica)?.report.as_ref()?;
+    let follows_master = report.follows.as_ref() == Some(&view.group.address);
+    match (report.link, report.link_down_ms) {
+        (ReplicationLink::Up, _) if follows_master => Some(view.now),
+        (_, Some(0)) if follows_master => Some(report.at),
+        // `last_io_at` is the time of the `INFO` that gave the age.
+        (_, Some(down_ms)) if follows_master => Some(MonoTime(report.last_io_at.0.saturating_sub(down_ms))),
+        // Its promotion ended the link.
+        _ => (report.role == ReportedRole::Master && is_recorded_in_sync).then_some(report.role_since),
+    }
+}
+
+/// When the recorded master process last reported.
+fn master_last_seen(view: &GroupView<'_>) -> Option<MonoTime> {
+    match restarted_master(view) {
+        Some(restarted) => restarted.memory.predecessor_seen,
+        None => Some(view.instances.get(&view.group.address)?.report.as_ref()?.at),
+    }
+}
+
+fn restarted_master<'a>(view: &GroupView<'a>) -> Option<&'a ServerSnapshot> {
+    let master = &view.group.address;
+    view.last_snapshot(master).filter(|_| view.has_restarted(master))
+}
