@@ -214,7 +214,11 @@ fn an_edit_that_had_to_wait_does_not_revert_a_later_password() {
         node.expect_ok(&["SENTINEL", "SET", "m0", "auth-pass", "newest"])?;
         node.stop()?;
         restart_with(node, "sentinel parallel-syncs m0 7")?;
-        await_lines(node, "parallel-syncs 7", 1)?;
+        wait_for("the edit to be committed", TIMEOUT, || {
+            let is_edit = |line: &str| line.contains("+set ") && line.contains("parallel-syncs 7");
+            ensure!(node.log().lines().any(is_edit), "no +set event");
+            Ok(())
+        })?;
         ensure!(
             node.logged(" auth-pass ***") == 2,
             "the restart changed the password"

@@ -34,7 +34,7 @@ fn no_op() -> Command {
 async fn ask_for_vote(node: &RaftHandle) -> Reply {
     let rpc = openraft::raft::VoteRequest::new(Vote::new(99, 7), None);
     let envelope = Envelope {
-        cluster_id: 5,
+        cluster_id: 5 ^ node.status().node.0,
         from: 7,
         body: Request::Vote(rpc.into()),
     };
@@ -160,7 +160,7 @@ async fn garbage_from_a_peer_is_refused() {
     let node = open(&root.path().join("raft-1")).await;
     node.join(5, 5).await.unwrap();
     let whole = codec::encode(&Envelope {
-        cluster_id: 5,
+        cluster_id: 5 ^ node.status().node.0,
         from: 7,
         body: Request::Propose {
             command: no_op(),
@@ -180,7 +180,7 @@ async fn garbage_from_a_peer_is_refused() {
     }
     assert_eq!(served.into_inner(), 2 * whole.len());
     let own = Envelope {
-        cluster_id: 5,
+        cluster_id: 5 ^ node.status().node.0,
         from: node.status().node.0,
         body: Request::ReadIndex { deadline_ms: 1 },
     };

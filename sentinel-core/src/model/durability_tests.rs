@@ -116,25 +116,14 @@ fn a_planned_failover_ignores_a_ping_but_no_write() {
     }
 }
 
-fn with_strays() -> Ledger {
-    Ledger {
-        strays: Some(Strays::new()),
-        ..enabled()
-    }
-}
-
 #[test]
 fn only_the_parked_master_process_vouches_for_an_unreachable_replica() {
     let servers = |master| parked(&[(1, master, "x", 300), (2, "b", "x", 200)]);
     assert_eq!(
-        enabled().released(&servers("a")),
+        enabled().released(&servers("a2")),
         Err(Blocker::Unreachable(at(3)))
     );
-    assert_eq!(
-        with_strays().released(&servers("a2")),
-        Err(Blocker::Unreachable(at(3)))
-    );
-    let ledger = with_strays().released(&servers("a")).unwrap();
+    let ledger = enabled().released(&servers("a")).unwrap();
     assert!(ledger.replicas.is_empty() && ledger.floor_offset() == 300);
     assert!(ledger.strays_of(&at(1)).map(|(stray, _)| stray).eq([&at(3)]));
 }
@@ -142,7 +131,7 @@ fn only_the_parked_master_process_vouches_for_an_unreachable_replica() {
 #[test]
 fn a_stray_is_enrolled_before_its_master_is_promoted() {
     let servers = parked(&[(1, "a2", "y", 0), (2, "b", "x", 200)]);
-    let released = with_strays().overridden(&servers[&at(1)], &servers, &at(1));
+    let released = enabled().overridden(&servers[&at(1)], &servers, &at(1));
     for (port, is_enrolled) in [(1, true), (2, false)] {
         let mut ledger = released.clone();
         ledger.choose(7, &at(port), &servers[&at(port)]);

@@ -190,17 +190,14 @@ async fn writes_go_through_the_log_and_refusals_come_back_by_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_are_attributed_once_all_members_support_it() {
+async fn changes_are_attributed_to_their_author() {
     let (handle, raft, _, _root) = node(&[]).await;
     wait_for_leader(&raft).await;
     assert_eq!(handle.change(by(), monitor(6379)).await, Ok(()));
-    assert_eq!(raft.state().audit.entries().count(), 0);
-    let raise_version = Command::RaiseLogVersion { version: LOG_VERSION };
-    assert!(as_actor(&raft, raise_version).await.is_some());
     assert_eq!(handle.change(by(), remove()).await, Ok(()));
     let state = raft.state();
     let last = state.audit.entries().next_back().expect("an entry");
-    assert_eq!((&last.by, state.audit.entries().count()), (&by(), 1));
+    assert_eq!((&last.by, state.audit.entries().count()), (&by(), 2));
     raft.shutdown().await;
 }
 

@@ -164,9 +164,9 @@ mod tests {
         let json = serde_json::json!({
             "name": "m", "status": "ok", "address": "h:1", "config_epoch": 3, "replicas": 1, "replicas_attached": 1,
             "sentinels": 3, "odown_quorum": 2, "agreeing": 0, "plan_phase": null, "settled": true,
-            "suspended_for": null, "not_acting": null, "hold": null, "opinions": [], "plan": null, "history": [],
+            "paused": false, "downtimes": [], "suspended_for": null, "not_acting": null, "hold": null, "opinions": [], "plan": null, "history": [],
             "options": {"odown_quorum": 2, "down_after_ms": 1, "crash_down_after_ms": 0, "failover_timeout_ms": 1,
-                "parallel_syncs": 1, "replica_witness": true, "auth_user": null, "auth_pass_set": false},
+                "parallel_syncs": 1, "replica_witness": true, "auth_user": null, "auth_pass_set": false, "all": {}},
             "lineage": {"replication_ids": [], "config_files": [], "servers": [], "held_ms": 0, "parked": null},
             "instances": instances,
         });

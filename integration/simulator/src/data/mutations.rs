@@ -193,9 +193,6 @@ impl World {
                 }
                 Some(command)
             }
-            (Some(DataMutant::StraysForgotten), Command::LedgerWithStrays(master, change, _), _) => {
-                Some(Command::LedgerWithStrays(master, change, Default::default()))
-            }
             (_, command, _) => Some(command),
         }
     }
@@ -211,6 +208,12 @@ impl World {
                     changes
                         .iter()
                         .for_each(|change| change.apply_to(&mut Arc::make_mut(group).options));
+                }
+            }
+            (Some(DataMutant::StraysForgotten), _) => {
+                let group = Arc::make_mut(state).groups.get_mut(&self.master);
+                if let Some(ledger) = group.and_then(|group| Arc::make_mut(group).ledger.as_mut()) {
+                    ledger.strays.iter_mut().for_each(|strays| strays.clear());
                 }
             }
             (Some(DataMutant::FailoversForgotten), Command::Conclude(_)) => {

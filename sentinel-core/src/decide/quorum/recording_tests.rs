@@ -100,18 +100,15 @@ fn offsets_are_recorded_after_writes_but_not_after_pings() {
     recorded(&mut world).unwrap();
     world.see(6379, showing("m", position("aaaa", 142, 5), None));
     pass(&mut world, 31_000);
-    assert_eq!(world.proposals(), Vec::<&Command>::new(), "three PINGs");
-    world.see(6379, showing("m", position("aaaa", 999, 6), None));
-    pass(&mut world, 2_000);
-    let (_, servers) = recorded(&mut world).unwrap();
-    let master = &servers[0].1;
-    assert_eq!(
-        (master.position.as_ref().map(|p| p.offset), master.keys),
-        (Some(999), 6)
-    );
+    let is_note = |effect: &GroupsEffect| matches!(effect, GroupsEffect::ProposeUntracked(_));
+    assert!(!world.effects.iter().any(is_note), "three PINGs");
+
+    let (mut world, note) = advanced();
+    assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
+    assert_eq!(recorded_position(&world.state), (999, 6));
 }
 
-/// Advances to half a minute after the first record, in a cluster that supports `RecordPositions`, and returns that entry.
+/// Advances to half a minute after the first record, and returns the `RecordPositions` entry.
 fn advanced() -> (World, Command) {
     let mut world = known();
     world.pass(1_000);
@@ -130,13 +127,6 @@ fn advanced() -> (World, Command) {
 fn recorded_position(state: &State) -> (u64, u64) {
     let record = state.groups[&name()].lineage.servers.get(&at(6379)).unwrap();
     (record.position.as_ref().unwrap().offset, record.keys)
-}
-
-#[test]
-fn offsets_use_the_compact_entry_if_all_members_support_it() {
-    let (mut world, note) = advanced();
-    assert_eq!(apply(&mut world.state, 90, &note).0, Outcome::Done);
-    assert_eq!(recorded_position(&world.state), (999, 6));
 }
 
 #[test]

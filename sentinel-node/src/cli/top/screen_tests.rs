@@ -10,7 +10,7 @@ fn why(master: &str, state: &str, obstacle: Option<&str>) -> Why {
         "master": master, "address": "10.0.0.1:6379", "state": state, "summary": format!("{master} is {state}."),
         "can_fail_over": obstacle.is_none(), "obstacle": obstacle,
         "forecast": {"target": "10.0.0.2:6379", "loss_bytes": 0, "notice_ms": 1000, "refused": []},
-        "agreeing": 0, "odown_quorum": 2, "opinions": [],
+        "agreeing": 0, "odown_quorum": 2, "opinions": [], "remarks": [], "safeguards": [],
     }))
     .unwrap()
 }
