@@ -340,11 +340,12 @@ mod needs_prometheus {
                 };
 
                 set_read_only(cluster, "no")?;
-                let node = cluster.node_mut(0)?;
-                node.process()?.kill9()?;
-                let file = std::fs::read_to_string(node.file())?;
-                std::fs::write(node.file(), format!("{file}\nsentinel durability {GROUP} sync\n"))?;
-                node.start()?;
+                for node in &mut cluster.nodes[..2] {
+                    node.process()?.kill9()?;
+                    let file = std::fs::read_to_string(node.file())?;
+                    std::fs::write(node.file(), format!("{file}\nsentinel durability {GROUP} sync\n"))?;
+                    node.start()?;
+                }
                 expect_durability(port, &["Pending"])?;
                 set_read_only(cluster, "yes")?;
                 expect_durability(port, &[])?;

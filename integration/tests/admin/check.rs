@@ -193,7 +193,6 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
 fn check_missing_permissions(cluster: &Cluster, port: u16) -> Result<()> {
     for (permission, code) in [
         ("config|rewrite", "no-right"),
-        ("failover", "no-right"),
         ("client|list", "no-right"),
         ("config|get", "not-looked-at"),
         ("time", "not-looked-at"),

@@ -117,7 +117,7 @@ fn the_file_tracks_the_cluster_and_edits_apply_at_the_next_start() {
             );
         }
 
-        // An edit on one node applies to all. Lines that the nodes wrote themselves must not be mistaken for edits.
+        // An edit on most nodes applies to all. Lines that the nodes wrote themselves must not be mistaken for edits.
         for node in &mut cluster.nodes {
             node.process()?.terminate()?;
         }
@@ -125,7 +125,9 @@ fn the_file_tracks_the_cluster_and_edits_apply_at_the_next_start() {
             "down-after-milliseconds redis-master-node 1500",
             "down-after-milliseconds redis-master-node 1200",
         );
-        cluster.node(0)?.edit(edit.0, edit.1)?;
+        cluster.nodes[..2]
+            .iter()
+            .try_for_each(|node| node.edit(edit.0, edit.1))?;
         for node in &mut cluster.nodes {
             node.launch()?;
         }
@@ -200,7 +202,9 @@ fn an_edit_of_a_running_node_is_not_lost_to_a_failover() {
         let ports: Vec<u16> = cluster.servers.iter().map(|server| server.port()).collect();
         wait_files_list(cluster, ports[0], &ports[1..])?;
         let line = |ms: u32| format!("sentinel down-after-milliseconds {GROUP} {ms}");
-        cluster.node(0)?.edit(&line(1000), &line(1300))?;
+        cluster.nodes[..2]
+            .iter()
+            .try_for_each(|node| node.edit(&line(1000), &line(1300)))?;
         cluster.server_at_mut(ports[0])?.process()?.kill9()?;
         let new = cluster.wait_new_master(ports[0], TIMEOUT)?;
         wait_for("the node says that its file was edited", TIMEOUT, || {

@@ -107,7 +107,7 @@ fn apply_remedy(cluster: &Cluster, words: &str) -> Result<()> {
         );
         Ok(remedy.to_owned())
     })?;
-    let (_, command) = remedy.rsplit_once(": sentinel-node ").context("no command")?;
+    let (_, command) = remedy.rsplit_once(": sentinelctl ").context("no command")?;
     let answer = integration::harness::cli::cli(cluster, 0, &Vec::from_iter(command.split(' ')), "")?;
     ensure!(answer.status == 0, "{command}: {answer:?}");
     Ok(())

@@ -239,9 +239,11 @@ fn every_way_of_turning_it_off_resets_the_servers_and_their_files() {
             (&line, "sentinel data-grace", ""),
         ] {
             group.server_cmd(0, "CONFIG REWRITE")?;
-            group.world.nodes[1].stop()?;
-            group.world.nodes[1].edit(from, to)?;
-            group.world.nodes[1].start()?;
+            for node in &mut group.world.nodes[1..] {
+                node.stop()?;
+                node.edit(from, to)?;
+                node.start()?;
+            }
             group.await_safeguard(state)?;
         }
         group.await_unfenced(&[0, 1, 2])

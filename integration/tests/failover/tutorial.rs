@@ -33,7 +33,7 @@ fn tutorial_with_three_sentinels() {
 fn tutorial(cluster: &mut Cluster) -> Result<()> {
     let old = cluster.master_port()?;
     expect_info(cluster, "ok", old)?;
-    change_down_after_in_one_file(cluster)?;
+    change_down_after_in_the_files(cluster)?;
     expect_info(cluster, "ok", old)?;
 
     let mut events = cluster.events()?;
@@ -76,9 +76,8 @@ fn expect_info(cluster: &Cluster, status: &str, port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Edits one file, restarts that node, and expects the change on all.
-fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
-    let ours = cluster.is_ours();
+/// Edits each file and restarts its node, and expects the change on all.
+fn change_down_after_in_the_files(cluster: &mut Cluster) -> Result<()> {
     for index in 0..cluster.nodes.len() {
         let node = cluster.node_mut(index)?;
         let status = node.process()?.terminate()?;
@@ -91,13 +90,9 @@ fn change_down_after_in_one_file(cluster: &mut Cluster) -> Result<()> {
             &format!("down-after-milliseconds {GROUP} 1500"),
         )?;
         node.start()?;
-        // Our cluster replicates the edit. Redis Sentinel needs it in every file.
-        if ours {
-            break;
-        }
     }
     for index in 0..cluster.nodes.len() {
-        let what = format!("node {index} has the down-after that was edited into node 0's file");
+        let what = format!("node {index} has the edited down-after");
         wait_for(&what, TIMEOUT, || {
             let master = cluster.node(index)?.master()?;
             let value = master.get("down-after-milliseconds").context("no such field")?;

@@ -304,8 +304,12 @@ mod needs_root {
                 .enumerate()
             {
                 case.apply(&Step::Differ(sentinel, mistake))?;
+                let warning = match mistake {
+                    Mistake::Quorum(_) => "is in force until most sentinels' files change",
+                    _ => "stays in use until",
+                };
                 wait("it warns", || {
-                    contains(case.site.deployment.nodes[sentinel].log(), "stays in use until")
+                    contains(case.site.deployment.nodes[sentinel].log(), warning)
                 })?;
                 case.await_ready()?;
             }

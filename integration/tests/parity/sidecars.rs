@@ -245,6 +245,12 @@ fn a_file_with_a_myid_is_rewritten_and_its_template_changes_nothing() -> Result<
         d.stop_sentinel(0)?;
         std::fs::write(&file, template.replace("10000", "12000"))?;
         d.start_sentinel(0)?;
+        d.stop_sentinel(2)?;
+        std::fs::write(
+            d.file("sentinel", 2, "conf"),
+            text(d, 2)?.replace("10000", "12000"),
+        )?;
+        d.start_sentinel(2)?;
         is_rewritten(d, &format!("parallel-syncs {GROUP} 8"))?;
         d.wait("another sentinel has the edit", || {
             let options = d.network.ask(1, "MASTER", &[])?.pairs()?;

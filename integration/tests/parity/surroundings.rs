@@ -295,7 +295,7 @@ fn an_edit_right_after_the_first_start_stays() -> Result<()> {
 #[test]
 fn a_sentinel_that_stopped_while_joining_does_not_undo_an_edit() -> Result<()> {
     deployed(setup("none")?, |d| {
-        for sentinel in ALL.into_iter().chain(ALL) {
+        for (turn, sentinel) in ALL.into_iter().chain(ALL).enumerate() {
             let file = d.file("sentinel", sentinel, "conf");
             std::fs::write(&file, std::fs::read_to_string(&file)?.replace(" 10000", " 12345"))?;
             d.stop_sentinel(sentinel)?;
@@ -304,7 +304,10 @@ fn a_sentinel_that_stopped_while_joining_does_not_undo_an_edit() -> Result<()> {
             std::fs::remove_file(&merged)?;
             d.start_sentinel(sentinel)?;
             d.wait("it has merged them", || Ok(merged.metadata().map(drop)?))?;
-            keeps_the_edit(d)?;
+            // The edit applies once most files have it.
+            if turn > 0 {
+                keeps_the_edit(d)?;
+            }
         }
         Ok(())
     })

@@ -135,8 +135,8 @@ async fn safe_changes(
     let sentinels = state.monitoring_members(&group.name).count();
     changes.retain(|change| match change {
         OptionChange::Durability(_) | OptionChange::FenceMaster(_) => !options.has_conflict(),
-        OptionChange::OdownQuorum(quorum) => {
-            *quorum <= group.options.odown_quorum || *quorum as usize <= sentinels
+        OptionChange::OdownQuorum(wanted) => {
+            *wanted <= group.options.odown_quorum || *wanted as usize <= sentinels
         }
         _ => true,
     });

@@ -8,7 +8,6 @@ use sentinel_core::commit::{
 };
 use sentinel_core::time::WallTime;
 use sentinel_proto::SentinelId;
-use sentinel_proto::peer::LOG_VERSION;
 use tokio::sync::{Notify, mpsc};
 
 use super::*;

@@ -44,7 +44,7 @@ fn protected_and_unrelated_servers_are_reported_with_a_remedy() {
             write(cluster, replica, "own", 100)?;
             let remedy = expect_remark(cluster, replica, "data-held")?;
             ensure!(cli(cluster, 0, &["why"], "")?.text.contains(&remedy));
-            let (_, command) = remedy.rsplit_once("'sentinel-node ").context("no command")?;
+            let (_, command) = remedy.rsplit_once("'sentinelctl ").context("no command")?;
             let command = Vec::from_iter(command.trim_end_matches('\'').split(' '));
             ensure!(cli(cluster, 0, &command, "")?.status == 0, "{command:?}");
             wait_keys(cluster, replica, 100)?;

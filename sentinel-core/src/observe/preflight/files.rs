@@ -36,11 +36,7 @@ pub fn differing_line(group: &Group, sentinel: &impl ToString, line: &OptionChan
             "file-differs",
             sentinel,
             what,
-            match line {
-                OptionChange::AuthUser(_) | OptionChange::AuthPass(_) => "the cluster's value is in force until most sentinels' files change, and the servers accept the new login",
-                OptionChange::OdownQuorum(_) => "the cluster's value is in force until most sentinels' files change, and there are that many sentinels",
-                _ => "the cluster's value is in force until most sentinels' files change",
-            },
+            longer_wait(line).unwrap_or("the cluster's value is in force until most sentinels' files change"),
             format!(
                 "correct the file, or apply it with SENTINEL SET {} {}",
                 group.name,
@@ -48,4 +44,17 @@ pub fn differing_line(group: &Group, sentinel: &impl ToString, line: &OptionChan
             ),
         )
     })
+}
+
+/// For an option whose edit also waits for something else, the text that says so.
+fn longer_wait(line: &OptionChange) -> Option<&'static str> {
+    match line {
+        OptionChange::AuthUser(_) | OptionChange::AuthPass(_) => Some(
+            "the cluster's value is in force until most sentinels' files change, and the servers accept the new login",
+        ),
+        OptionChange::OdownQuorum(_) => Some(
+            "the cluster's value is in force until most sentinels' files change, and there are that many sentinels",
+        ),
+        _ => None,
+    }
 }

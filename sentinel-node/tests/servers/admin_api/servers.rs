@@ -16,10 +16,7 @@ async fn boot_role_returns_the_role_for_a_starting_server() {
         (&"master".into(), &"replicaof no one".into())
     );
     let own = json(address, &role(6380, "&data=true&waited=5")).await;
-    assert_eq!(
-        own["line"], "replicaof 127.0.0.1 6380",
-        "nobody knows what it holds"
-    );
+    assert_eq!(own["line"], "replicaof 127.0.0.1 0", "nobody knows what it holds");
     let empty = json(address, &role(6380, "&data=false")).await;
     assert_eq!(
         (&empty["of"], &empty["master"]),
@@ -56,8 +53,15 @@ async fn drain_fails_over_a_master_but_not_a_replica() {
     assert_eq!(http(address, &path(6379), "").await.0, 401);
     let reader = "Authorization: Bearer look\r\n";
     assert_eq!(http(address, &path(6379), reader).await.0, 403);
+    assert!(
+        http(address, &path(6380), ADMIN)
+            .await
+            .1
+            .contains("\"may_stop\":true")
+    );
+    let mark = server.writes.try_recv().unwrap();
+    assert!(mark.contains("Drain"), "{mark}");
     for (request, expected, text) in [
-        (path(6380), 200, "\"may_stop\":true"),
         (format!("{}&dry_run=true", path(6379)), 200, "hands-over"),
         (format!("{}&dryrun=true", path(6379)), 400, "nothing was changed"),
         (path(7000), 409, "no master has a server at 127.0.0.1:7000"),
@@ -71,11 +75,13 @@ async fn drain_fails_over_a_master_but_not_a_replica() {
     }
     assert_eq!(http(address, &path(6379), ADMIN).await.0, 200);
     // The trailing `false` is the failover's `accept_loss` flag.
-    for write in [
+    for expected in [
         "would fail over m to 127.0.0.1:6380",
+        "Drain",
         "failover m to 127.0.0.1:6380 false",
     ] {
-        assert_eq!(server.writes.try_recv().unwrap(), write);
+        let write = server.writes.try_recv().unwrap();
+        assert!(write.contains(expected), "{write}");
     }
 }
 
