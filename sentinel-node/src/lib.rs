@@ -28,6 +28,7 @@ pub mod clock;
 pub mod config;
 mod deadlines;
 pub mod dns;
+mod file_changes;
 pub mod log;
 pub mod membership;
 pub mod net;

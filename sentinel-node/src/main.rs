@@ -65,7 +65,12 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match background::daemonize(&mut config, &more) {
+    let arguments = title::Arguments {
+        file,
+        options: &extra,
+        has_input: stdin,
+    };
+    match background::daemonize(&mut config, arguments) {
         Ok(background::Process::Sentinel) => {}
         Ok(background::Process::Parent) => return ExitCode::SUCCESS,
         Err(error) => {
@@ -73,10 +78,7 @@ fn daemon(file: Option<&str>, extra: String, stdin: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     }
-    // Setting the title restarts the program, which could not read stdin again.
-    if !stdin {
-        title::reexec_with_title(&config);
-    }
+    title::reexec_with_title(&config, arguments);
     if let Err(error) = log::init(&config, clock) {
         eprintln!("cannot start the log: {error}");
         return ExitCode::FAILURE;
@@ -112,7 +114,12 @@ fn read_stdin(wanted: bool) -> Result<String, String> {
     if !wanted {
         return Ok(String::new());
     }
-    config::decode(&config::read_limited(std::io::stdin(), config::MAX_FILE_BYTES)?)
+    let text = config::decode(&config::read_limited(std::io::stdin(), config::MAX_FILE_BYTES)?);
+    // Scripts inherit standard input, and could read a file of passwords again.
+    if let Ok(null) = std::fs::File::open("/dev/null") {
+        let _ = rustix::stdio::dup2_stdin(null);
+    }
+    text
 }
 
 fn refuse(config: &Config, clock: SystemClock, reason: &str) -> ExitCode {

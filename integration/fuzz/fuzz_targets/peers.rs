@@ -1,4 +1,4 @@
-//! Fuzzes the protocol between sentinels: frame reassembly, frame decoding, and the Raft messages inside frames.
+//! Fuzzes the protocol between sentinels: frame reassembly, frame decoding, including those of the handshake, and the Raft messages inside frames.
 #![no_main]
 
 use bytes::BytesMut;
@@ -9,7 +9,7 @@ use sentinel_fuzz::{decode_all, offer_seeds, split_seed, within};
 use sentinel_node::peers::{FrameDecoder, FrameError};
 use sentinel_proto::peer::{
     ClusterStatement, FormerMembership, JoinAnswer, JoinRefusal, KnownCluster, LAST_PIECE_BIT, LeaveReason,
-    MasterStatement, Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
+    Login, MasterStatement, Opinion, PEER_VERSION, PIECE_BIT, PeerBody, PeerFrame, PeerHello, Statement,
 };
 use sentinel_proto::{EvidenceClass, HostPort, MasterName, NodeId, PublicKey, SentinelId};
 
@@ -30,6 +30,7 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 boot: 9,
             }),
         ),
+        ("login", PeerBody::Login(Login { user: Some("u".into()), password: Some([4; 32]), masters: vec![[5; 32], [6; 32]] })),
         ("proof", PeerBody::Proof(vec![3; 64])),
         (
             "statement",

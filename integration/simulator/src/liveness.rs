@@ -11,6 +11,7 @@ use sentinel_proto::types::NodeId;
 
 use super::invariants::ActingLeader;
 use super::node::Node;
+use super::schedule::Chaos;
 use super::schedule::{Kind, MASTERS, PeerListing};
 use super::world::{CHECK_MS, Event, World};
 
@@ -66,7 +67,24 @@ impl World {
         actors
     }
 
+    /// Sentinels with different secrets share no cluster. Taking a silent voter's address is the one excuse.
+    fn check_strangers(&mut self) {
+        let moves = |(_, event): &(u64, Chaos)| matches!(event, Chaos::Move { .. });
+        if !self.schedule.mixed_secrets || self.schedule.events.iter().any(moves) {
+            return;
+        }
+        let mut domains = BTreeMap::new();
+        let stranger = self.up().find(|node| {
+            let (cluster_id, domain) = (node.storage.disk.cluster_id, node.file.domain);
+            cluster_id != 0 && *domains.entry(cluster_id).or_insert(domain) != domain
+        });
+        if let Some(number) = stranger.map(|node| node.number) {
+            self.fail(format!("trust: n{number} is in a cluster whose secret it lacks"));
+        }
+    }
+
     pub(crate) fn check(&mut self) {
+        self.check_strangers();
         let actors = self.acting_leaders();
         let now = self.now;
         let (nodes, net, refused) = (&self.nodes, &self.net, self.schedule.hellos_refused);

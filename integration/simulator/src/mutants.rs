@@ -43,7 +43,7 @@ pub enum AnyMutant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorldMutantId(pub(crate) WorldMutant);
 
-const CORE: [(&str, Mutant); 16] = [
+const CORE: [(&str, Mutant); 17] = [
     ("leave-any", Mutant::LeaveAny),
     ("lines-once", Mutant::LinesOnce),
     ("no-order", Mutant::NoOrder),
@@ -60,6 +60,7 @@ const CORE: [(&str, Mutant); 16] = [
     ("yields-in-vain", Mutant::YieldsInVain),
     ("never-stuck", Mutant::NeverStuck),
     ("own-reports-only", Mutant::OwnReportsOnly),
+    ("trust-hellos", Mutant::TrustHellos),
 ];
 
 const WORLD: [(&str, WorldMutant); 8] = [

@@ -289,6 +289,7 @@ impl Node {
             key: disk.key,
             myid: disk.myid.clone(),
             monitors: Arc::new(names(&cx.directory.names, self.file.monitors)),
+            with_password: Default::default(),
             // No file of a history changes its quorum at run time.
             quorum_one_masters: names(&cx.directory.names, self.file.monitors),
             peers: self

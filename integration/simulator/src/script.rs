@@ -140,6 +140,7 @@ fn sentinel(schedule: &mut Schedule, mut options: &[&str]) -> Result<(), String>
             "peers" => (file.peers, schedule.files) = (list(value)?, PeerListing::Partial),
             "master" => file.master = [(number(value)?, 0); MASTERS],
             "epoch" => file.master = [(file.master[0].0, number(value)?); MASTERS],
+            "password" => (file.domain, schedule.mixed_secrets) = (u8::from(*value == "other"), true),
             "replicas" => file.replicas = *value == "known",
             _ => return Err(format!("unknown option {name:?}")),
         }

@@ -608,6 +608,7 @@ impl World {
                 boot_id,
                 address,
                 has_credentials,
+                needs_credentials: self.schedule.secret,
                 statement,
             }))
         } else {

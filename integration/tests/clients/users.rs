@@ -136,7 +136,7 @@ fn invalid_users_prevent_startup() {
         (
             "user a on >p foo",
             None,
-            "at line 3\n>>> 'user a on >p foo'\nError in user declaration 'foo': Syntax error",
+            "at line 3\n>>> 'user ******'\nError in user declaration 'a': Syntax error",
         ),
         (
             "user a on\naclfile users.acl",

@@ -89,6 +89,14 @@ impl Run {
     }
 }
 
+/// Our report ends the quoted line where a secret may begin.
+fn is_same_but_for_secrets(theirs: &str, ours: &str) -> bool {
+    match ours.split_once(" ******'\n") {
+        Some((head, tail)) => theirs.starts_with(head) && theirs.ends_with(&format!("'\n{tail}")),
+        None => theirs == ours,
+    }
+}
+
 fn compare() -> Result<()> {
     let stock = integration::harness::scenario::require("redis-sentinel");
     let Program::Ours(ours) = Program::built_here()? else {
@@ -106,7 +114,7 @@ fn compare() -> Result<()> {
             Run::new(&ours, text.as_bytes(), options)?.refusal(),
         );
         match (theirs, mine) {
-            (Ok(theirs), Ok(mine)) if theirs == mine => {}
+            (Ok(theirs), Ok(mine)) if is_same_but_for_secrets(&theirs, &mine) => {}
             (theirs, mine) => failures.push(format!(
                 "{text:?} {options:?}\n--- redis-sentinel\n{theirs:?}\n--- sentinel-node\n{mine:?}"
             )),

@@ -238,7 +238,8 @@ fn comparable(text: &str) -> BTreeSet<String> {
         "sentinel config-epoch m",
         "sentinel leader-epoch m",
     ];
-    const OURS: [&str; 2] = ["sentinel rewrite-config", "admin-port"];
+    // Only Redis Sentinel writes the unchanged default user, which would override a later `requirepass`.
+    const OURS: [&str; 3] = ["sentinel rewrite-config", "admin-port", "user default on nopass"];
     let lines = text
         .lines()
         .filter(|line| !OURS.iter().any(|ours| line.starts_with(ours)));

@@ -82,6 +82,14 @@ pub struct Logins {
     pub edited: Option<bool>,
 }
 
+impl Logins {
+    /// Whether the server is known to accept the cluster's credentials, and to reject the others.
+    #[must_use]
+    pub fn is_lockout(self) -> bool {
+        (self.committed, self.edited) == (Some(true), Some(false))
+    }
+}
+
 /// Whether the edited credentials may lock the sentinels out of a server that they can use now. A server that could not be asked
 /// at all is assumed to be like the others, if one of those accepts the edit.
 fn locks_out(servers: &[Logins]) -> bool {

@@ -29,7 +29,15 @@ pub(super) fn apply_attributed(
         return Err(Rejection::WrongPhase);
     }
     let summary = summarize(state, command);
-    let changes = apply_command(state, index, command)?;
+    let mut changes = apply_command(state, index, command)?;
+    // Only a client of the sentinel port has an address and no role.
+    let is_client = by.author.role.is_empty() && !by.author.address.is_empty();
+    if let (Command::Monitor { .. }, [Change::Monitored(group)], true) =
+        (command, &mut changes[..], is_client)
+    {
+        Arc::make_mut(group).options.is_from_client = true;
+        state.groups.insert(group.name.clone(), Arc::clone(group));
+    }
     if let Some(Summary {
         master,
         text,

@@ -81,7 +81,7 @@ fn changes_are_audited_with_their_author_and_without_passwords() {
         (
             2,
             "ben",
-            "SENTINEL SET m auth-pass ****** data-grace 5 rename-command CONFIG cfg",
+            "SENTINEL SET m auth-pass ****** data-grace 5 rename-command CONFIG ******",
         ),
         (6, "anna", "SENTINEL REMOVE m (it was at 10.0.0.1:6379)"),
     ];

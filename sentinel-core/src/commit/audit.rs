@@ -101,6 +101,19 @@ impl Audit {
 }
 
 impl Entry {
+    /// The summary without the names of renamed commands, which release 0.6.0 has stored in it.
+    #[must_use]
+    pub fn shown_summary(&self) -> String {
+        let renamed = self
+            .options
+            .iter()
+            .map(|option| &option.after)
+            .filter(|change| change.row().is_none());
+        renamed.fold(self.summary.clone(), |text, change| {
+            text.replace(&change.value(), &change.shown_value())
+        })
+    }
+
     /// Enforces the size limits on text and options.
     fn trim(&mut self) {
         let author = &mut self.by.author;

@@ -282,6 +282,13 @@ pub(super) fn clear_marks(state: &mut State, changes: &[Change]) {
     }
 }
 
+/// Whether a member's record has this line.
+#[must_use]
+pub fn has_line(state: &State, myid: &SentinelId, master: &MasterName, line: &OptionChange) -> bool {
+    let lines = state.files.get(myid).and_then(|record| record.get(master));
+    lines.is_some_and(|lines| line_in(lines, line).value == *line)
+}
+
 /// The lines to which a member's file has changed, and which are not in force.
 pub fn pending<'a>(
     state: &'a State,

@@ -58,6 +58,9 @@ pub struct GroupOptions {
     pub fences_master: bool,
     /// `trust-aof`: under `durability sync`, the master's AOF can prove that it has every confirmed write.
     pub trusts_aof: bool,
+    /// Not an option: a client's `SENTINEL MONITOR` added the master. It may then have only its name in common with a master in a
+    /// sentinel's file, so it does not get that file's login. Stored apart from the group.
+    pub is_from_client: bool,
 }
 impl GroupOptions {
     /// Sentinel's defaults with the given quorum argument.
@@ -83,6 +86,7 @@ impl GroupOptions {
             is_sync: false,
             fences_master: false,
             trusts_aof: false,
+            is_from_client: false,
         }
     }
 
@@ -185,7 +189,7 @@ pub struct OptionRow {
 }
 
 /// Displayed instead of a password.
-const MASK: &str = "******";
+pub const MASK: &str = "******";
 
 /// The name of the quorum option. In the file it is an argument of `sentinel monitor`, and has no line of its own.
 pub const QUORUM: &str = "quorum";
@@ -448,11 +452,21 @@ impl OptionChange {
         match self.row() {
             Some(row) if matches!(row.kind, ValueKind::Secret(_)) => format!("{} ******", row.name),
             Some(row) => format!("{} {}", row.name, self.value()),
-            None => format!("rename-command {}", self.value()),
+            None => format!("rename-command {}", self.shown_value()),
         }
     }
 
-    /// The option as arguments of `SENTINEL SET` in `redis-cli`, with `placeholder` instead of a password.
+    /// The value for logs and pages. A password is masked, and so is the name of a renamed command, which serves as one.
+    #[must_use]
+    pub fn shown_value(&self) -> String {
+        match self {
+            Self::RenameCommand(old, new) if !old.eq_ignore_ascii_case(new) => format!("{old} {MASK}"),
+            _ if self.is_secret() => MASK.to_owned(),
+            _ => self.value(),
+        }
+    }
+
+    /// The option as arguments of `SENTINEL SET` in `redis-cli`, with `placeholder` instead of a secret.
     #[must_use]
     pub fn arguments(&self, placeholder: &str) -> String {
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"\"'\\".contains(&byte);
@@ -461,7 +475,10 @@ impl OptionChange {
             false => sentinel_proto::conf::quoted(text),
         };
         match (self, self.row()) {
-            (Self::RenameCommand(old, new), _) => format!("rename-command {} {}", word(old), word(new)),
+            (Self::RenameCommand(old, new), _) if old.eq_ignore_ascii_case(new) => {
+                format!("rename-command {0} {0}", word(old))
+            }
+            (Self::RenameCommand(old, _), _) => format!("rename-command {} {placeholder}", word(old)),
             (_, Some(row)) if self.is_secret() => format!("{} {placeholder}", row.name),
             (_, Some(row)) => format!("{} {}", row.name, word(&self.value())),
             (_, None) => self.event_text(),

@@ -58,5 +58,5 @@ fn events_show_no_password() {
     assert_eq!(shown(C::AuthUser(None)), "auth-user ");
     assert_eq!(shown(C::DataPark(true)), "data-park yes");
     let renamed = C::RenameCommand("INFO".to_owned(), "x".to_owned());
-    assert_eq!(shown(renamed), "rename-command INFO x");
+    assert_eq!(shown(renamed), "rename-command INFO ******");
 }

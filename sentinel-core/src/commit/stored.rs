@@ -56,6 +56,7 @@ impl From<Stored> for GroupOptions {
             master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
             fences_master: rename_commands.remove(FENCE_MASTER).is_some(),
             trusts_aof: rename_commands.remove(TRUST_AOF).is_some(),
+            is_from_client: false,
             rename_commands,
             is_sync,
             auto_failover: auto.is_none_or(|value| value != "no"),

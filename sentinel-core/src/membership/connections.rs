@@ -83,7 +83,7 @@ fn targets(known: &Knowledge, request: &JoinRequest, now: MonoTime) -> BTreeSet<
         .peers
         .statements()
         .filter_map(|statement| statement.cluster.as_ref()?.raft_leader.as_ref());
-    // Trusted peers are dialled back, because only the dialling side proves that it has the password.
+    // Trusted peers are dialled back, which shows at which address each one answers.
     let trusted = known.trusted(now).map(|(_, peer)| &peer.address);
     let all = heard
         .chain(members.map(|(_, member)| &member.address))

@@ -63,6 +63,7 @@ pub use pace::{TickDelay, status_delay_ms};
 pub use reasons::Reason;
 pub use removal::{Removal, RemoveRefusal};
 pub use snapshot::{ClusterSnapshot, MasterSnapshot, MemberSnapshot, Role};
+pub use trust::secret_masters;
 pub use types::{
     BootstrapCause, Config, ConfigChange, Dialled, Effect, Input, Local, PeerConnected, Published, RaftFacts,
     RebuildCause, Request, Topic,

@@ -56,6 +56,8 @@ pub enum Mutant {
     MergeKeepsEpoch,
     /// A merge does not protect the other master.
     MergeUnprotected,
+    /// A hello earns trust although there is a secret.
+    TrustHellos,
 }
 
 /// The active mutation.

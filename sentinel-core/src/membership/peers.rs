@@ -21,8 +21,10 @@ pub(super) struct Peer {
     /// A random number that identifies its process.
     boot_id: u64,
     pub(super) address: HostPort,
-    /// It presented the password or a client certificate.
+    /// See [`PeerConnected::has_credentials`].
     pub(super) has_credentials: bool,
+    /// See [`PeerConnected::needs_credentials`].
+    pub(super) needs_credentials: bool,
     /// Since when it has been connected with its current Raft ID and cluster.
     pub(super) since: MonoTime,
     pub(super) statement: Arc<Statement>,
@@ -88,6 +90,7 @@ impl Peers {
                     boot_id: connection.boot_id,
                     address: connection.address,
                     has_credentials: connection.has_credentials,
+                    needs_credentials: connection.needs_credentials,
                     since: now,
                     statement: connection.statement,
                     support: None,

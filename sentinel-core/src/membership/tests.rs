@@ -59,6 +59,7 @@ impl Node {
             key: key(5),
             myid: id(5),
             monitors: BTreeSet::from([name()]).into(),
+            with_password: BTreeSet::new(),
             quorum_one_masters: has_quorum_one.then(name).into_iter().collect(),
             peers: Vec::new(),
             alone: false,
@@ -143,6 +144,7 @@ impl Node {
             boot_id: 1,
             address: at(26_380 + u16::from(n)),
             has_credentials,
+            needs_credentials: has_credentials,
             statement: Arc::new(statement),
         };
         self.step(Input::PeerConnected(Box::new(met)));

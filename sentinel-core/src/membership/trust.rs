@@ -6,19 +6,38 @@ use sentinel_proto::peer::Statement;
 use sentinel_proto::types::{HostPort, MasterName, PublicKey};
 
 use super::knowledge::Knowledge;
+use super::mutants::Mutant;
 use super::peers::Peer;
 use super::types::Dialled;
-use crate::commit::Group;
+use crate::commit::{Group, State};
 use crate::time::MonoTime;
 
+/// From this log version on, every member can prove a secret.
+const PROOFS_SINCE: u32 = 14;
+
+/// The masters whose `auth-pass` in force is a secret of the cluster, with that password. `own` are those in this node's file.
+///
+/// Whoever reaches an open port can add a master with a password of their own, so one that no file names does not count.
+pub fn secret_masters<'a>(
+    state: &'a State,
+    own: &'a BTreeSet<MasterName>,
+) -> impl Iterator<Item = (&'a MasterName, &'a str)> {
+    let is_in_a_file = |group: &Group| {
+        !group.options.is_from_client
+            || own.contains(&group.name)
+            || state.files.values().any(|file| file.contains_key(&group.name))
+    };
+    state.groups.values().filter_map(move |group| {
+        let password = group.options.auth_pass.as_deref()?;
+        is_in_a_file(group).then_some((&group.name, password))
+    })
+}
+
 impl Knowledge {
-    /// A peer is trusted if it has the password, is known by its key, or a known peer vouches for it.
+    /// A peer is trusted for its own sake, or because such a peer vouches for it.
     pub(super) fn is_trusted(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         !self.raft.state.membership.banned_keys.contains(&key)
-            && (peer.has_credentials
-                || peer.was_heard
-                || self.is_known(key, peer, now)
-                || self.is_vouched_for(key, peer, now))
+            && (self.is_known(key, peer, now) || self.is_vouched_for(key, peer, now))
     }
 
     pub(super) fn trusted(&self, now: MonoTime) -> impl Iterator<Item = (PublicKey, &Peer)> {
@@ -43,19 +62,67 @@ impl Knowledge {
         heard.iter().for_each(|key| self.peers.mark_heard(key));
     }
 
+    /// Whether the key was in a hello about a master that both monitor. If any master has a password, it must be such a one.
     fn is_heard(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
-        let (hash, mut masters) = (key.fingerprint(), peer.statement.masters.iter());
-        masters.any(|(name, about)| {
-            about.monitored && self.hellos.has_heard(hash, name, now) && self.monitors(name)
-        })
+        let hash = key.fingerprint();
+        let mut heard = peer
+            .statement
+            .masters
+            .iter()
+            .filter(|(name, about)| {
+                about.monitored && self.hellos.has_heard(hash, name, now) && self.monitors(name)
+            })
+            .peekable();
+        heard.peek().is_some() && {
+            let closed: BTreeSet<&MasterName> = self.masters_with_password().collect();
+            closed.is_empty() || heard.any(|(name, _)| closed.contains(name))
+        }
     }
 
-    /// The key is a member's, or was in a hello about a master that both monitor, or a member referred us to it.
+    fn masters_with_password(&self) -> impl Iterator<Item = &MasterName> {
+        let in_force = secret_masters(&self.raft.state, &self.local.monitors).map(|(name, _)| name);
+        self.local.with_password.iter().chain(in_force)
+    }
+
+    /// The peer has proved the secret, has a member's key, or was named by a trusted node. A hello suffices only without a secret.
     fn is_known(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
-        self.raft.state.members.values().any(|member| member.key == key)
-            || self.is_heard(key, peer, now)
+        peer.has_credentials
+            || self.raft.state.members.values().any(|member| member.key == key)
             || self.peers.was_referred_to(key.fingerprint(), now)
-            || self.is_listed_where_hellos_are_refused(key, peer)
+            || (peer.was_heard
+                || self.is_heard(key, peer, now)
+                || self.is_listed_where_hellos_are_refused(key, peer))
+                && (!self.needs_proof(peer) || self.is_part_of_a_rollout(key, peer))
+    }
+
+    /// Whether there is a secret. Release 0.6.0 cannot prove every kind, so it is excused until the log version is raised.
+    fn needs_proof(&self, peer: &Peer) -> bool {
+        let is_upgrading = self.raft.has_log
+            && !self.raft.state.supports(PROOFS_SINCE)
+            && peer.statement.version < PROOFS_SINCE;
+        (peer.needs_credentials || self.masters_with_password().next().is_some())
+            && !is_upgrading
+            && !self.mutants.has(Mutant::TrustHellos)
+    }
+
+    /// A rollout on empty directories may change the secret, and then neither side has a key or a password that the other knows.
+    fn is_part_of_a_rollout(&self, key: PublicKey, peer: &Peer) -> bool {
+        if !self.raft.has_log {
+            let is_proven_member =
+                |(_, other): (_, &Peer)| other.has_credentials && other.statement.cluster_id != 0;
+            let cluster = peer.statement.cluster.as_ref();
+            return cluster.is_some_and(|cluster| cluster.enable_in_log)
+                && !self.peers.iter().any(is_proven_member);
+        }
+        let voters = self.raft.config.voters();
+        voters
+            .iter()
+            .filter_map(|node| self.raft.state.members.get(node))
+            .any(|voter| {
+                voter.key != self.local.key
+                    && !self.peers.contains(&voter.key)
+                    && self.peers.dialled(&voter.address) == Some(&Dialled::Key(key))
+            })
     }
 
     /// Without hellos, a key is known if it answers at an address in our file. Connecting to us never earns this trust.
@@ -74,7 +141,9 @@ impl Knowledge {
     fn is_vouched_for(&self, key: PublicKey, peer: &Peer, now: MonoTime) -> bool {
         let (hash, subject) = (key.fingerprint(), &peer.statement);
         let covers = |masters: &BTreeSet<MasterName>| {
-            masters.is_empty() || masters.iter().any(|name| subject.masters.contains_key(name))
+            // An empty set marks a member, and any other the sender of a hello.
+            masters.is_empty()
+                || masters.iter().any(|name| subject.masters.contains_key(name)) && !self.needs_proof(peer)
         };
         self.peers.iter().any(|(by, voucher)| {
             let cluster_id = voucher.statement.cluster_id;

@@ -23,6 +23,8 @@ pub struct Local {
     pub myid: SentinelId,
     /// The masters in the file.
     pub monitors: Arc<BTreeSet<MasterName>>,
+    /// The masters with an `auth-pass` in the file.
+    pub with_password: BTreeSet<MasterName>,
     /// The masters with quorum 1 in the file.
     pub quorum_one_masters: BTreeSet<MasterName>,
     /// The `sentinel peer` lines, which may include this node.
@@ -157,8 +159,10 @@ pub struct PeerConnected {
     pub boot_id: u64,
     /// The peer's announced address, or else the one that it connected from.
     pub address: HostPort,
-    /// The peer presented the password or a client certificate.
+    /// The peer has proved this node's secret: the sentinel password or a certificate, or without those an `auth-pass`.
     pub has_credentials: bool,
+    /// This node has a sentinel password, or asks for certificates.
+    pub needs_credentials: bool,
     /// The peer's statement.
     pub statement: Arc<Statement>,
 }

@@ -7,7 +7,7 @@ use sentinel_core::clients::acl::{Policy, Users, load};
 use crate::config::atomic_replace::{self, Step};
 use crate::config::os_text;
 
-/// A new file is private, because it holds password hashes. An existing file keeps its mode.
+/// A new file is private, because it holds password hashes. An existing file keeps its owner's and its group's access.
 const MODE: u32 = 0o600;
 
 /// Loads all users from the file.
@@ -32,7 +32,8 @@ pub(super) fn read(path: &Path, policy: &Policy) -> Result<Users, String> {
 pub(super) fn write(path: &Path, lines: &[Vec<u8>]) -> Result<(), String> {
     let mut text = lines.join(&b'\n');
     text.push(b'\n');
-    atomic_replace::replace(path, &text, MODE, || Ok(())).map_err(|(step, error)| {
+    let has_hashes = text.windows(2).any(|pair| pair == b" #");
+    atomic_replace::replace(path, &text, (MODE, has_hashes), || Ok(())).map_err(|(step, error)| {
         let doing = match step {
             Step::Open => "Opening temp",
             Step::Write => "Writing",

@@ -13,15 +13,6 @@ pub(super) fn may_peer(user: &User) -> bool {
     find_by_full_name("sentinel|peer").is_some_and(|spec| user.check(spec, &["sentinel", "peer"]).is_ok())
 }
 
-/// The user and the password in the arguments of `SENTINEL PEER`.
-pub(crate) fn credentials(auth: &[Bytes]) -> (&[u8], &[u8]) {
-    match auth {
-        [name, password] => (name, password),
-        [password] => (b"default", password),
-        _ => (b"default", b""),
-    }
-}
-
 /// The users that ACL commands have changed or deleted, and whether each ever had `+sentinel|peer`.
 ///
 /// A sentinel accepts its own `sentinel-pass` and `requirepass` even without such a user, until an ACL command revokes them.

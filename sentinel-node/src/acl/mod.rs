@@ -19,15 +19,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
-use sentinel_core::clients::acl::{Denial, LogEntry, User, Users};
+use sentinel_core::clients::acl::{Denial, Digest, LogEntry, User, Users};
 use sentinel_proto::reply::ErrorReply;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::client_table::Clients;
 use crate::clock::SharedClock;
-use crate::config::{Config, policy, sha256};
+use crate::config::{Config, Secret, policy, sha256};
 
-pub(crate) use logins::credentials;
 use logins::{ChangedUsers, may_peer};
 use task::{Message, Task};
 
@@ -155,13 +154,37 @@ impl Acl {
         self.shared.generation.load(Ordering::Acquire)
     }
 
-    /// The users as `user` lines for `sentinel.conf`, or `None` if they are stored in an ACL file.
+    /// The `user` lines for `sentinel.conf`, or `None` if the users are stored in an ACL file.
+    ///
+    /// A line for `default` overrides `requirepass`, so there is one only if the operator or an `ACL` command has made it differ.
     #[must_use]
-    pub fn config_lines(&self) -> Option<Vec<String>> {
-        match self.shared.file {
-            Some(_) => None,
-            None => Some(self.users().config_lines()),
+    pub fn config_lines(&self, config: &Config, requirepass: Option<&str>) -> Option<Vec<String>> {
+        const DEFAULT: &str = "user default ";
+        if self.shared.file.is_some() {
+            return None;
         }
+        let (users, mut plain) = (self.users(), Users::default());
+        plain.set_default_password(requirepass.map(str::as_bytes), &policy(config.acl.all_channels));
+        let user = users.default_user();
+        let has_requirepass =
+            requirepass.is_some_and(|password| user.is_proven_by(password.as_bytes(), sha256));
+        // The data directory keeps such a change.
+        let would_leak = has_requirepass
+            && config.supplied_elsewhere.contains(&Secret::Requirepass)
+            && !config.acl.declares_default;
+        let is_omitted = would_leak || user.line() == plain.default_user().line();
+        let lines = users
+            .config_lines()
+            .into_iter()
+            .filter_map(|line| match line.strip_prefix(DEFAULT) {
+                Some(_) if is_omitted => None,
+                // Without this rule, the next start would take the line for a copy of an earlier `requirepass`.
+                Some(rules) if requirepass.is_some() && !has_requirepass => {
+                    Some(format!("{DEFAULT}resetpass {rules}"))
+                }
+                _ => Some(line),
+            });
+        Some(lines.collect())
     }
 
     /// Returns the user if it accepts the password.
@@ -172,21 +195,21 @@ impl Acl {
         user.accepts(password, sha256).then(|| Arc::clone(user))
     }
 
-    /// Whether the credentials in `SENTINEL PEER` (a password, or a user and password) belong to a user that may run that
-    /// command. Permission for the queries that Redis Sentinels send each other is not enough: monitoring tools have it, and a
-    /// peer may propose any log entry. A `nopass` user never qualifies.
-    #[must_use]
-    pub fn authenticates_peer(&self, auth: &[Bytes]) -> bool {
-        let (name, password) = credentials(auth);
+    /// The hashes of a user's passwords, if it may run `SENTINEL PEER`. Permission for the queries that Redis Sentinels send each
+    /// other is not enough: monitoring tools have it, and a peer may propose any log entry. A `nopass` user has none.
+    pub(crate) fn peer_passwords(&self, name: &[u8]) -> Vec<Digest> {
         let users = self.users();
-        let is_proven = |user: &Arc<User>| user.is_proven_by(password, sha256) && may_peer(user);
-        matches!(auth.len(), 1 | 2) && users.get(name).is_some_and(is_proven)
+        let user = users.get(name).filter(|user| may_peer(user));
+        user.map(|user| user.usable_hashes().to_vec()).unwrap_or_default()
     }
 
     /// Whether an ACL command has revoked these credentials.
-    pub(crate) fn has_revoked(&self, auth: &[Bytes]) -> bool {
+    pub(crate) fn has_revoked(&self, name: &[u8], password: &str) -> bool {
         let users = self.users();
-        self.shared.changed.load().revokes(&users, credentials(auth))
+        self.shared
+            .changed
+            .load()
+            .revokes(&users, (name, password.as_bytes()))
     }
 
     /// Records another sentinel's login. The result resolves when its connection must be closed.
@@ -221,6 +244,15 @@ impl Acl {
             reply,
         })
         .await
+    }
+
+    /// Replaces one of the default user's passwords.
+    pub(crate) async fn replace_password(&self, old: &str, new: &str) {
+        let (old, new) = (Bytes::from(old.to_owned()), Bytes::from(new.to_owned()));
+        // Fails only while the process ends.
+        let _ = self
+            .ask(|reply| Message::ReplacePassword { old, new, reply })
+            .await;
     }
 
     /// ACL LOAD.

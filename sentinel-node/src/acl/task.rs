@@ -37,6 +37,12 @@ pub(super) enum Message {
     Save {
         reply: Reply<()>,
     },
+    ReplacePassword {
+        old: Bytes,
+        new: Bytes,
+        reply: Reply<()>,
+    },
+
     LogIn {
         user: Bytes,
         /// Dropped to close the connection of the sentinel that logged in.
@@ -117,6 +123,12 @@ impl Task {
             }
             Message::Save { reply } => {
                 let _ = reply.send(self.save().await);
+            }
+            Message::ReplacePassword { old, new, reply } => {
+                let mut users = self.users();
+                users.replace_default_password(&old, &new, &self.policy);
+                self.publish(0, users).await;
+                let _ = reply.send(Ok(()));
             }
             Message::LogIn { user, open, reply } => {
                 self.logins.add(user, open);

@@ -16,38 +16,60 @@ use crate::config::{MasterConfig, NoIncludes, Role, parse};
 use super::failover::bad_query;
 use super::failure::Failure;
 use super::model::{Applied, Declared};
-use super::routes::{Admin, DryRun, to_failure};
+use super::routes::{Admin, to_failure};
 
 /// Stands in for the file name in parse errors.
 const SOURCE_NAME: &str = "the request";
+
+/// Unknown parameters are rejected, so that a misspelt `dry_run` changes nothing.
+#[derive(serde::Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ApplyQuery {
+    /// Only report what would happen.
+    #[serde(default)]
+    dry_run: bool,
+    /// Set a login even if a server rejects it.
+    #[serde(default)]
+    force: bool,
+}
 
 #[utoipa::path(
     post, path = "/v1/apply", operation_id = "apply",
     summary = "Apply the sentinel.conf lines in the body",
     description = "Needs a token with the role admin.",
-    params(DryRun),
+    params(ApplyQuery),
     request_body(content = Option<String>, content_type = "text/plain"),
     responses((status = 200, body = Applied))
 )]
 pub(super) async fn apply(
     State(admin): State<Admin>,
-    query: Result<Query<DryRun>, QueryRejection>,
+    query: Result<Query<ApplyQuery>, QueryRejection>,
     Extension(by): Extension<Attribution>,
     headers: HeaderMap,
     text: Result<bytes::Bytes, BytesRejection>,
 ) -> Response {
     let parsed = admin.access.may_change(&headers, Role::Admin).and_then(|()| {
-        let Query(DryRun { dry_run }) = query.map_err(|rejected| bad_query(&rejected))?;
+        let Query(query) = query.map_err(|rejected| bad_query(&rejected))?;
         let text = text.map_err(|rejected| bad_request(rejected.body_text()))?;
         let text = crate::config::decode(&text).map_err(bad_request)?;
-        Ok((parse_masters(&admin, &text)?, dry_run))
+        Ok((parse_masters(&admin, &text)?, query))
     });
-    let (declared, dry_run) = match parsed {
+    let (declared, ApplyQuery { dry_run, force }) = match parsed {
         Ok(parsed) => parsed,
         Err(failure) => return failure.into_response(),
     };
     let state = admin.context.view.state.load_full();
     let found = differences(&declared, &state);
+    let checks = found.iter().filter_map(|difference| match &difference.wanted {
+        MasterChange::Set(changes) => Some(super::logins::check(&admin, &difference.master, changes, force)),
+        MasterChange::Monitor(..) => None,
+    });
+    for check in checks.collect::<Vec<_>>() {
+        if let Err(failure) = check.await {
+            return failure.into_response();
+        }
+    }
     if !dry_run {
         for (at, difference) in found.iter().enumerate() {
             let (operations, master) = (&admin.context.operations, difference.master.clone());

@@ -79,7 +79,7 @@ impl From<&Entry> for Audited {
             request: author.request.clone(),
             sentinel: entry.by.sentinel.to_string(),
             master: entry.master.as_ref().map(ToString::to_string),
-            what: entry.summary.clone(),
+            what: entry.shown_summary(),
             options: entry.options.iter().map(AlteredOption::from).collect(),
         }
     }
@@ -90,8 +90,8 @@ impl From<&OptionDiff> for AlteredOption {
         // For `rename-command`, the original command is shown as part of the option's name.
         let (option, value): (String, fn(&OptionChange) -> String) = match &altered.after {
             OptionChange::RenameCommand(old, _) => (format!("rename-command {old}"), |change| match change {
-                OptionChange::RenameCommand(_, new) => new.clone(),
-                other => other.value(),
+                OptionChange::RenameCommand(old, new) if old.eq_ignore_ascii_case(new) => new.clone(),
+                _ => sentinel_core::commit::options::MASK.to_owned(),
             }),
             other => {
                 let name = other.row().map_or("", |row| row.name);

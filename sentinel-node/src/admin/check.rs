@@ -24,7 +24,7 @@ use super::routes::Admin;
 /// Connects to the servers for a check. Only one check runs at a time, so requests cannot exhaust the servers' connections.
 #[derive(Debug)]
 pub struct Surveyor {
-    outgoing: Outgoing,
+    pub(super) outgoing: Outgoing,
     is_busy: AtomicBool,
 }
 

@@ -227,7 +227,8 @@ pub(super) async fn pause(
     post, path = "/v1/masters/{name}/options", operation_id = "orders_set",
     summary = "Set the options in the query or a URL-encoded body, atomically",
     description = "Needs a token with the role operator.",
-    params(("name" = String, Path), ("quorum" = Option<u64>, Query, description = "Any option of SENTINEL SET can be a parameter")),
+    params(("name" = String, Path), ("quorum" = Option<u64>, Query, description = "Any option of SENTINEL SET can be a parameter"),
+        ("force" = Option<bool>, Query, description = "Set a login even if a server rejects it")),
     responses((status = 200, body = Health))
 )]
 pub(super) async fn set(
@@ -244,6 +245,11 @@ pub(super) async fn set(
     if pairs.is_empty() || body.contains(&b'=') {
         pairs.extend(form_urlencoded::parse(&body).into_owned());
     }
+    // Any other value stays among the options, and is refused there.
+    let force = pairs.extract_if(.., |(name, value)| {
+        name == "force" && matches!(value.as_str(), "true" | "false")
+    });
+    let force = force.last().is_some_and(|(_, value)| value == "true");
     if pairs.is_empty() {
         let remedy = "give at least one, such as auto-failover=no";
         return Err(Failure::new(
@@ -256,6 +262,7 @@ pub(super) async fn set(
         let remedy = "the configuration reference lists the options; nothing was changed";
         Failure::new(StatusCode::BAD_REQUEST, error.to_string(), remedy)
     })?;
+    super::logins::check(&admin, &master, &changes, force).await?;
     let command = Command::SetOptions { master, changes };
     Ok(change_response(
         admin.context.operations.change(by, command).await,

@@ -16,6 +16,7 @@ mod failover;
 mod failure;
 mod health;
 mod listen;
+mod logins;
 mod members;
 mod metrics;
 pub mod model;

@@ -28,6 +28,9 @@ pub(super) struct RollbackQuery {
     /// Only report what would happen.
     #[serde(default)]
     dry_run: bool,
+    /// Restore a login even if a server rejects it.
+    #[serde(default)]
+    force: bool,
 }
 
 #[utoipa::path(
@@ -49,9 +52,9 @@ pub(super) async fn rollback(
         let state = admin.context.view.state.load();
         let restored =
             options_before(&state, &name, params.before).map_err(|why| rollback_failure(&name, &why))?;
-        Ok((name, restored, params.dry_run))
+        Ok((name, restored, params))
     });
-    let (name, restored, dry_run) = match parsed {
+    let (name, restored, RollbackQuery { dry_run, force, .. }) = match parsed {
         Ok(parsed) => parsed,
         Err(failure) => return failure.into_response(),
     };
@@ -64,6 +67,9 @@ pub(super) async fn rollback(
     if !changed.is_empty() {
         let difference = Difference::of_options(&name, changed);
         if let (MasterChange::Set(changes), false) = (&difference.wanted, dry_run) {
+            if let Err(failure) = super::logins::check(&admin, &name, changes, force).await {
+                return failure.into_response();
+            }
             let set = admin.context.operations.change(
                 by,
                 Command::SetOptions {

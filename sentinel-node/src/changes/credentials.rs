@@ -17,12 +17,22 @@ const ACL_USER: &[u8] = b"user ";
 /// Capacity of the save queue. Further saves are refused with a warning.
 const QUEUE_CAPACITY: usize = 64;
 
-/// The credentials now in use, and the channel for the result of storing them.
-type Save = (Credentials, oneshot::Sender<Result<(), String>>);
+enum Message {
+    /// The credentials now in use, and the channel for the result of storing them.
+    Save(Credentials, oneshot::Sender<Result<(), String>>),
+    /// A password file has changed what the files give.
+    FileChanged(Box<dyn FnOnce(&mut Configured) + Send>),
+}
+
+/// What the files give.
+struct Configured {
+    acl: AclSettings,
+    parameters: Parameters,
+}
 
 /// Stores this sentinel's credentials in its data directory. The default stores nothing.
 #[derive(Debug, Clone, Default)]
-pub struct CredentialStore(Option<mpsc::Sender<Save>>);
+pub struct CredentialStore(Option<mpsc::Sender<Message>>);
 
 impl CredentialStore {
     /// Applies the stored changes to what the file says.
@@ -32,6 +42,10 @@ impl CredentialStore {
         parameters: &mut Parameters,
     ) -> anyhow::Result<Self> {
         let file = credentials(&acl.users, parameters);
+        let configured = Configured {
+            acl: acl.clone(),
+            parameters: parameters.clone(),
+        };
         let source = facts.clone();
         let stored = match spawn_blocking(move || source.get(STORAGE_KEY)).await? {
             Ok(None) => Ok(Vec::new()),
@@ -64,17 +78,38 @@ impl CredentialStore {
         let (sender, saves) = mpsc::channel(QUEUE_CAPACITY);
         if had_changes {
             // A discarded change must not return when its line is edited again.
-            let _ = sender.try_send((restored.credentials, oneshot::channel().0));
+            let _ = sender.try_send(Message::Save(restored.credentials, oneshot::channel().0));
         }
-        tokio::spawn(write(facts, file, saves));
+        tokio::spawn(write(facts, configured, saves));
         Ok(Self(Some(sender)))
+    }
+
+    /// Notes a changed `requirepass-file`, so that its password does not count as set at run time.
+    pub(crate) fn replace_password(&self, old: &str, new: &str) {
+        let (old, new) = (old.to_owned(), new.to_owned());
+        self.note(move |Configured { acl, .. }| {
+            acl.users
+                .replace_default_password(old.as_bytes(), new.as_bytes(), &policy(acl.all_channels))
+        });
+    }
+
+    /// The same for `sentinel-pass-file`.
+    pub(crate) fn set_sentinel_pass(&self, password: &str) {
+        let password = password.to_owned();
+        self.note(|configured| configured.parameters.sentinel_pass = Some(password));
+    }
+
+    fn note(&self, change: impl FnOnce(&mut Configured) + Send + 'static) {
+        if let Some(sender) = &self.0 {
+            let _ = sender.try_send(Message::FileChanged(Box::new(change)));
+        }
     }
 
     /// Returns when the credentials are on disk, or after logging a warning.
     pub(crate) async fn save(&self, users: &Users, parameters: &Parameters) {
         let Some(sender) = &self.0 else { return };
         let (done, answer) = oneshot::channel();
-        let _ = sender.try_send((credentials(users, parameters), done));
+        let _ = sender.try_send(Message::Save(credentials(users, parameters), done));
         let why = match timeout(crate::deadlines::CONTACT, answer).await {
             Ok(Ok(Ok(()))) => return,
             Ok(Ok(Err(why))) => why,
@@ -120,9 +155,17 @@ fn apply(
     Ok(())
 }
 
-/// Stores how each save differs from `file`, the credentials that were configured at startup.
-async fn write(facts: LocalFacts, file: Credentials, mut saves: mpsc::Receiver<Save>) {
-    while let Some((runtime, done)) = saves.recv().await {
+/// Stores how each save differs from what the files give.
+async fn write(facts: LocalFacts, mut configured: Configured, mut messages: mpsc::Receiver<Message>) {
+    while let Some(message) = messages.recv().await {
+        let (runtime, done) = match message {
+            Message::Save(runtime, done) => (runtime, done),
+            Message::FileChanged(change) => {
+                change(&mut configured);
+                continue;
+            }
+        };
+        let file = credentials(&configured.acl.users, &configured.parameters);
         let (facts, changes) = (facts.clone(), runtime_changes(&file, &runtime));
         let put = move || -> anyhow::Result<()> {
             let bytes = serde_json::to_vec(&changes)?;

@@ -9,12 +9,13 @@ use sentinel_core::clients::credentials::is_accepted;
 use sentinel_core::commit::files::{self, FileLines, RecordFile};
 use sentinel_core::commit::{Attribution, Command, Group, OptionChange, State};
 use sentinel_core::observe::preflight::files::differing_line;
-use sentinel_proto::SentinelId;
+use sentinel_proto::{MasterName, SentinelId};
 
 use crate::changes::logins::{is_login, login, try_logins};
 use crate::changes::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
-use crate::config::MasterConfig;
+use crate::config::{Config, MasterConfig};
 use crate::net::outgoing::Outgoing;
+use crate::views::view::NodeView;
 
 /// A replacement must record its file while its predecessor is still a voter, which lasts at least a second.
 const JOINING_INTERVAL: Duration = Duration::from_millis(250);
@@ -29,39 +30,134 @@ pub fn lines_of(masters: &[MasterConfig]) -> FileLines {
         .collect()
 }
 
-/// Runs until the process ends. `file` has the lines that were read, and `operator` those to record, if they are known.
+/// The options in this sentinel's file.
+pub struct OwnFile {
+    /// The lines that were read.
+    read: FileLines,
+    /// The lines that the operator wrote.
+    operator: FileLines,
+    /// Those cannot be told from lines that a sentinel wrote, so they are recorded only once one is edited.
+    is_inherited: bool,
+    /// The masters that have an `auth-pass-file`.
+    with_password_file: Vec<MasterName>,
+}
+
+impl OwnFile {
+    pub(super) fn new(config: &Config, operator: Option<FileLines>, is_inherited: bool) -> Self {
+        let read = lines_of(&config.masters);
+        Self {
+            with_password_file: read
+                .keys()
+                .filter(|name| config.has_password_file(name))
+                .cloned()
+                .collect(),
+            is_inherited: is_inherited || operator.is_none(),
+            operator: operator.unwrap_or_else(|| read.clone()),
+            read,
+        }
+    }
+
+    /// Treats each password file that has changed as an edit. Returns whether there was one, and the log now has it.
+    async fn record_passwords(
+        &mut self,
+        raft: &RaftHandle,
+        (myid, outgoing): (&SentinelId, &Outgoing),
+        by: &impl Fn() -> Attribution,
+    ) -> bool {
+        let is_password = |line: &OptionChange| matches!(line, OptionChange::AuthPass(_));
+        let changed = self.with_password_file.iter().filter_map(|master| {
+            let new = OptionChange::AuthPass(outgoing.file_login(master)?.1);
+            let old = self
+                .read
+                .get(master)?
+                .iter()
+                .find(|line| is_password(line) && **line != new)?;
+            Some(((master.clone(), vec![old.clone()]), (master.clone(), new)))
+        });
+        let (replaced, passwords): (FileLines, Vec<_>) = changed.unzip();
+        if passwords.is_empty() {
+            return false;
+        }
+        let with_passwords = |lines: &FileLines| {
+            let mut lines = lines.clone();
+            for (master, password) in &passwords {
+                let lines = lines.entry(master.clone()).or_default();
+                lines.retain(|line| !is_password(line));
+                lines.push(password.clone());
+            }
+            lines
+        };
+        let (state, operator) = (raft.state(), with_passwords(&self.operator));
+        let commands = if state.is_unjoined() {
+            let is_from_file = |master| {
+                state
+                    .groups
+                    .get(master)
+                    .is_some_and(|group| !group.options.is_from_client)
+            };
+            let passwords = passwords
+                .iter()
+                .filter(|(master, _)| is_from_file(master))
+                .cloned();
+            passwords
+                .map(|(master, password)| Command::SetOptions {
+                    master,
+                    changes: vec![password],
+                })
+                .collect()
+        } else {
+            let records = RecordFile::of_edit(&state, myid, &operator, &replaced, !self.is_inherited);
+            records
+                .into_iter()
+                .map(|record| Command::RecordFile(Box::new(record)))
+                .collect()
+        };
+        let is_done = propose_all(commands, raft, by).await;
+        if is_done {
+            (self.read, self.operator, self.is_inherited) = (with_passwords(&self.read), operator, false);
+        }
+        is_done
+    }
+}
+
+/// Runs until the process ends.
 pub async fn run(
-    file: Arc<FileLines>,
-    mut operator: Option<FileLines>,
+    mut file: OwnFile,
+    view: &NodeView,
     raft: &RaftHandle,
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Attribution,
 ) {
     // The lines are compared once in each cluster that this sentinel joins.
-    let (mut recorded_in, mut reported_in) = (0, 0);
+    let (mut recorded_in, mut reported_in, mut was_refused) = (0, 0, false);
     loop {
         let (state, status) = (raft.state(), raft.status());
         let cluster_id = state.membership.cluster_id;
         let is_member = cluster_id != 0 && state.members.contains_key(&status.node) && status.has_majority;
         if is_member && std::mem::replace(&mut reported_in, cluster_id) != cluster_id {
-            warn_of_differences(&file, &state);
+            warn_of_differences(&file.read, &state);
         }
         // Another member's entry drops the record of a sentinel that was not a member at that time.
         let is_recorded = recorded_in == cluster_id && state.files.contains_key(via.0);
-        if let Some(lines) = operator.as_ref().filter(|_| is_member && !is_recorded) {
-            let entry = RecordFile::if_needed(&state, status.node, &status.voters, lines);
+        let has_lines = !file.is_inherited && !was_refused;
+        if has_lines && is_member && !is_recorded {
+            let entry = RecordFile::if_needed(&state, status.node, &status.voters, &file.operator);
             let command = entry.map(|entry| Command::RecordFile(Box::new(entry)));
             if propose_all(Vec::from_iter(command), raft, &by).await {
                 recorded_in = cluster_id;
                 // A refusal has been logged, and would only be repeated.
-                operator.take_if(|_| !raft.state().files.contains_key(via.0));
+                was_refused = !raft.state().files.contains_key(via.0);
             }
+        }
+        let can_record = is_member || state.is_unjoined();
+        // A file that is rewritten shows no lines.
+        if can_record && file.record_passwords(raft, via, &by).await && !view.file_lines.load().is_empty() {
+            view.file_lines.store(Arc::new(file.read.clone()));
         }
         if raft.is_leader() {
             apply_due(raft, via, &by).await;
         }
-        let is_joining = operator.is_some() && !is_member;
-        tokio::time::sleep(if is_joining {
+        tokio::time::sleep(if has_lines && !is_member {
             JOINING_INTERVAL
         } else {
             RECHECK_INTERVAL

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use raft_store::RaftHandle;
 use sentinel_core::clients::credentials::{Logins, is_accepted};
 use sentinel_core::commit::{Attribution, Command, Group, GroupOptions, OptionChange, State};
-use sentinel_proto::SentinelId;
+use sentinel_proto::{HostPort, SentinelId};
 
 use super::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
 use crate::config::MasterConfig;
@@ -35,6 +35,24 @@ pub(super) async fn try_logins(
         Logins { committed, edited }
     });
     join_all(answers).await
+}
+
+/// A server that accepts the committed login, and would reject the one that `changes` give.
+pub(crate) async fn rejecting_server(
+    group: &Group,
+    changes: &[OptionChange],
+    via: (&SentinelId, &Outgoing),
+) -> Option<HostPort> {
+    let mut options = group.options.clone();
+    changes.iter().for_each(|change| change.apply_to(&mut options));
+    if login(&options) == login(&group.options) {
+        return None;
+    }
+    let answers = try_logins(group, &login(&options), via).await;
+    let mut servers = group.servers().zip(answers);
+    servers
+        .find(|(_, logins)| logins.is_lockout())
+        .map(|(server, _)| server.clone())
 }
 
 /// Proposes this file's `auth-user` and `auth-pass` for each master whose servers accept them, but not the committed ones.
@@ -73,6 +91,9 @@ async fn corrected_login(
     else {
         return (!state.membership.enabled.contains(name)).then_some(None);
     };
+    if group.options.is_from_client {
+        return None;
+    }
     let entries = state
         .audit
         .entries()

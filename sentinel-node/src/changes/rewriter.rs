@@ -35,11 +35,11 @@ pub struct Requests(pub(crate) mpsc::Receiver<Request>);
 /// Whether the file is rewritten. Blocks on the disk.
 ///
 /// Under `auto`, the file must be writable, and the setup must look like Redis Sentinel's: the file has `sentinel myid`, or the
-/// program was started as a drop-in replacement.
+/// program was started as a drop-in replacement. A mounted file may be shared by several containers, so it needs `myid`.
 pub(crate) fn should_rewrite(config: &Config) -> bool {
     let sentinel = &config.sentinel;
     sentinel.rewrite_config.unwrap_or_else(|| {
-        (sentinel.myid.is_some() || sentinel.is_drop_in)
+        (sentinel.myid.is_some() || sentinel.is_drop_in && !crate::config::is_mount_point(&config.path))
             && crate::config::check_writable(&config.path).is_ok()
     })
 }

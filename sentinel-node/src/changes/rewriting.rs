@@ -176,8 +176,9 @@ impl RewriteSource {
 
     fn text(&self, present: &str) -> Result<Rewritten, String> {
         let (config, view) = (&self.config, &self.view);
-        let parameters = (self.parameters)().entries(crate::log::level());
-        let users = self.acl.config_lines();
+        let parameters = (self.parameters)();
+        let users = self.acl.config_lines(config, parameters.requirepass.as_deref());
+        let parameters = parameters.entries(crate::log::level());
         let own = LocalSettings {
             node: view.node(),
             myid: &view.myid,

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_store::{Authority, LocalFacts, RaftHandle, RaftRole};
-use sentinel_core::commit::files::{FileLines, RecordFile};
-use sentinel_core::commit::{Attribution, Command, GroupOptions, State};
+use sentinel_core::commit::files::{FileLines, RecordFile, has_line};
+use sentinel_core::commit::{Attribution, Command, GroupOptions, OptionChange, State};
 use sentinel_proto::{HostPort, MasterName, SentinelId};
 
-use crate::changes::file_records::lines_of;
+use crate::changes::file_records::{OwnFile, lines_of};
 use crate::changes::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
 use crate::changes::withheld::{WithheldAddress, withhold};
 use crate::clock::SharedClock;
@@ -43,8 +43,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 pub struct Seeded {
     /// The edited addresses that could disable failover if applied now.
     pub withheld: Vec<WithheldAddress>,
-    /// The lines that the operator wrote, unless they cannot be told from those that a sentinel wrote.
-    pub operator: Option<FileLines>,
+    /// The file's options.
+    pub file: OwnFile,
 }
 
 /// Applies the file, attributed to `by`, and retries while there is no majority. `facts` is the data directory's key-value store.
@@ -100,6 +100,7 @@ pub async fn run(
         seeding
             .commands
             .extend(confirmed_moves(&seeding.disputed, &state, (myid, outgoing)).await);
+        forget_reloaded(&mut seeding.replaced, config, &state, myid);
         // The edit is recorded before the file is rewritten, which would otherwise discard it.
         let edited = written.as_ref().filter(|_| !seeding.replaced.is_empty());
         let records = edited
@@ -124,8 +125,31 @@ pub async fn run(
     view.edited_addresses.store(Arc::default());
     Seeded {
         withheld,
-        operator: written.filter(|_| !is_inherited),
+        file: OwnFile::new(config, written, is_inherited),
     }
+}
+
+/// A password file that changed while the sentinel ran has been recorded already. As an edit, it would undo a later `SENTINEL SET`.
+fn forget_reloaded(
+    replaced: &mut FileLines,
+    config: &crate::config::Config,
+    state: &State,
+    myid: &SentinelId,
+) {
+    for master in config
+        .masters
+        .iter()
+        .filter(|master| config.has_password_file(&master.name))
+    {
+        let password = OptionChange::AuthPass(master.options.auth_pass.clone());
+        if let Some(lines) = replaced
+            .get_mut(&master.name)
+            .filter(|_| has_line(state, myid, &master.name, &password))
+        {
+            lines.retain(|line| !matches!(line, OptionChange::AuthPass(_)));
+        }
+    }
+    replaced.retain(|_, lines| !lines.is_empty());
 }
 
 /// An edited address is `disputed` if the master has failed over since the line was written. It is applied only if a master

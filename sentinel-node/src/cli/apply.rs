@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use crate::admin::model::Applied;
 
-use super::http::Client;
+use super::http::{Client, force_parameter};
 use super::output::{failed, json, print};
 use super::progress::with_progress;
 
@@ -17,6 +17,9 @@ pub(super) struct ApplyArgs {
     /// Only show the differences; exit with 2 if there are any
     #[arg(long)]
     dry_run: bool,
+    /// Set a login even if a server rejects it
+    #[arg(long)]
+    force: bool,
 }
 
 const NO_CHANGES: &str = "The configuration already matches the file.";
@@ -27,7 +30,11 @@ pub(super) fn apply(client: &Client, args: &ApplyArgs) -> ExitCode {
         Ok(text) => text,
         Err(error) => return failed(&format!("cannot apply {}: {error}", args.file.display())),
     };
-    let path = format!("/v1/apply?dry_run={}", args.dry_run);
+    let path = format!(
+        "/v1/apply?dry_run={}{}",
+        args.dry_run,
+        force_parameter(args.force)
+    );
     match with_progress("committing", || client.post_text::<Applied>(&path, &text)) {
         Ok(applied) => report(&applied, client.json, NO_CHANGES),
         Err(text) => failed(&text),

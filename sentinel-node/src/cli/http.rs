@@ -41,6 +41,9 @@ pub(super) struct Client {
     /// Admin token. Prefer the environment variable: other users can see arguments
     #[arg(long, global = true, env = "SENTINEL_ADMIN_TOKEN", hide_env_values = true)]
     pub(super) token: Option<String>,
+    /// File whose first line is the admin token. It takes precedence over --token
+    #[arg(long, global = true, value_name = "FILE", env = "SENTINEL_ADMIN_TOKEN_FILE")]
+    token_file: Option<PathBuf>,
     /// Print JSON instead of text
     #[arg(long, global = true)]
     pub(super) json: bool,
@@ -50,6 +53,11 @@ pub(super) struct Client {
     /// Connect to the admin port with TLS, trusting this CA file
     #[arg(long, global = true, value_name = "FILE")]
     pub(super) cacert: Option<PathBuf>,
+}
+
+/// The end of a query that skips the check of a login.
+pub(super) fn force_parameter(force: bool) -> &'static str {
+    if force { "&force=true" } else { "" }
 }
 
 impl Client {
@@ -101,7 +109,12 @@ impl Client {
             .uri(format!("{}{path}", target.prefix))
             .header(HOST, &target.authority)
             .header(CONTENT_TYPE, "text/plain");
-        if let Some(token) = &self.token {
+        let from_file = self
+            .token_file
+            .as_deref()
+            .map(crate::config::read_password)
+            .transpose()?;
+        if let Some(token) = from_file.as_ref().or(self.token.as_ref()) {
             if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
                 return Err("the token contains spaces or non-ASCII characters: copy it again".to_owned());
             }

@@ -11,8 +11,8 @@ use crate::admin::model::Health;
 use crate::admin::why::Why;
 
 use super::failover::poll_for;
-use super::http::{Client, url_encode};
-use super::output::{print_message, warn};
+use super::http::{Client, force_parameter, url_encode};
+use super::output::{failed, print_message, warn};
 
 /// How long `set` waits for `durability sync` to become healthy before it warns.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,8 +23,14 @@ pub(super) struct SetArgs {
     #[arg(value_parser = |name: &str| MasterName::new(name))]
     master: MasterName,
     /// Options with their values, such as down-after-milliseconds=5000
-    #[arg(required = true, value_parser = pair)]
+    #[arg(required_unless_present = "password_stdin", value_parser = pair)]
     options: Vec<(String, String)>,
+    /// Also set auth-pass, to the first line of standard input
+    #[arg(long)]
+    password_stdin: bool,
+    /// Set a login even if a server rejects it
+    #[arg(long)]
+    force: bool,
 }
 
 /// Whether sentinels act by themselves.
@@ -54,12 +60,20 @@ fn pair(text: &str) -> Result<(String, String), String> {
 /// Sets the options, and warns if the master cannot fail over afterwards.
 pub(super) fn set(client: &Client, args: &SetArgs) -> ExitCode {
     // Options go in the body: one may be a password, and URLs appear in errors and in the logs of proxies.
-    let options = args.options.iter();
+    let password = match args
+        .password_stdin
+        .then(|| crate::config::first_line(std::io::stdin()))
+        .transpose()
+    {
+        Ok(password) => password.map(|password| ("auth-pass".to_owned(), password)),
+        Err(why) => return failed(&format!("cannot read a password from standard input: {why}")),
+    };
+    let options = args.options.iter().chain(&password);
     let pairs: Vec<String> = options
         .map(|(option, value)| format!("{}={}", url_encode(option), url_encode(value)))
         .collect();
     let path = format!("/v1/masters/{}/options", url_encode(args.master.as_str()));
-    let done = client.post_text::<Health>(&path, &pairs.join("&"));
+    let done = client.post_text::<Health>(&path, &(pairs.join("&") + force_parameter(args.force)));
     print_message(
         client,
         done.map(|_| {

@@ -11,6 +11,15 @@ pub(super) fn print(text: &str) -> bool {
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).is_ok()
 }
 
+/// Call this before printing a secret. If the output goes to a file, users outside the file's group lose their access.
+pub(super) fn protect() -> Result<(), String> {
+    crate::config::atomic_replace::close_to_others(std::io::stdout()).map_err(|error| {
+        format!(
+            "all users can read the output file, and its mode cannot be changed: {error}. Use another file"
+        )
+    })
+}
+
 /// The output of `--json`.
 pub(super) fn json(value: &impl serde::Serialize) -> String {
     serde_json::to_string_pretty(value).unwrap_or_default() + "\n"

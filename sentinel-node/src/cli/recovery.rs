@@ -37,6 +37,10 @@ pub(super) fn export(client: &Client, args: &ExportArgs) -> ExitCode {
             export.text
         }),
     };
+    let text = text.and_then(|text| match crate::config::secret_lines(&text).is_empty() {
+        true => Ok(text),
+        false => super::output::protect().map(|()| text),
+    });
     match text.map(|text| {
         if client.json {
             json(&serde_json::json!({"text": text}))

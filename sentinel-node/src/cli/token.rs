@@ -17,6 +17,9 @@ pub(super) struct TokenArgs {
 
 /// Prints a new token, and the line that makes sentinels accept it.
 pub(super) fn token(client: &Client, args: &TokenArgs) -> ExitCode {
+    if let Err(why) = super::output::protect() {
+        return super::output::failed(&why);
+    }
     let (token, line) = make(args.role, &args.name);
     if client.json {
         return super::output::print_json(Ok(serde_json::json!({"token": token, "line": line})));

@@ -24,6 +24,6 @@ fn fields(entry: &Entry) -> Frame {
         ("address", author.address.clone()),
         ("request", author.request.clone()),
         ("sentinel", entry.by.sentinel.to_string()),
-        ("command", entry.summary.clone()),
+        ("command", entry.shown_summary()),
     ])
 }

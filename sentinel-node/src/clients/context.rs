@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
 
 use arc_swap::ArcSwap;
+use sentinel_core::clients::acl::User;
 use sentinel_core::commit::{Attribution, Author};
 use sentinel_core::time::MonoTime;
 use sentinel_proto::HostPort;
-use sentinel_proto::command::Renames;
+use sentinel_proto::command::{Renames, find_by_full_name};
 use sentinel_proto::reply::info::ListenerInfo;
 use tokio_util::sync::CancellationToken;
 
@@ -18,7 +19,7 @@ use crate::changes::control::Control;
 use crate::changes::credentials::CredentialStore;
 use crate::changes::rewriter::Rewriter;
 use crate::clock::SharedClock;
-use crate::config::{BindAddress, BufferLimits, Config, StaleReads};
+use crate::config::{AuthClients, BindAddress, BufferLimits, Config, StaleReads};
 use crate::operations::Operations;
 use crate::peers::PeerAcceptor;
 use crate::pubsub::Hub;
@@ -36,6 +37,8 @@ pub struct Settings {
     pub acl: AclSettings,
     /// `protected-mode`.
     pub protected_mode: bool,
+    /// Every TCP client must present a certificate.
+    pub needs_certificates: bool,
     /// `maxclients`.
     pub maxclients: u32,
     /// `timeout`, in seconds; 0 = never.
@@ -79,6 +82,7 @@ impl Settings {
         Self {
             acl: AclSettings::from_config(config),
             protected_mode: config.protected_mode,
+            needs_certificates: config.port == 0 && config.tls.auth_clients == AuthClients::Required,
             maxclients: config.maxclients,
             timeout_s: config.timeout_s,
             tcp_keepalive_s: config.tcp_keepalive_s,
@@ -97,6 +101,16 @@ impl Settings {
             rewriter: Rewriter::default(),
             credentials: CredentialStore::default(),
         }
+    }
+
+    /// Whether the files leave a user without a password who may run this command, or grant itself that right.
+    pub(super) fn is_open_for(&self, command: &str) -> bool {
+        let may_run = |user: &User, name: &str| {
+            let words: Vec<&str> = name.split('|').collect();
+            find_by_full_name(name).is_some_and(|spec| user.check(spec, &words).is_ok())
+        };
+        let mut open = self.acl.users.all().into_iter().filter(|user| user.is_open());
+        !self.needs_certificates && open.any(|user| may_run(user, command) || may_run(user, "acl|setuser"))
     }
 }
 
@@ -211,6 +225,39 @@ impl Context {
     pub(super) async fn save_credentials(&self) {
         let (users, parameters) = (Arc::clone(&self.acl.users()), self.parameters.load_full());
         self.settings.credentials.save(&users, &parameters).await;
+    }
+
+    /// Applies a changed `requirepass-file`. The default user loses the previous password, and keeps any others.
+    pub(crate) async fn set_requirepass(&self, password: &str) {
+        let old = self.change_parameters(|parameters| parameters.requirepass = Some(password.to_owned()));
+        // With an ACL file, `requirepass` is only the password between sentinels.
+        if let Some(old) = old
+            .requirepass
+            .as_ref()
+            .filter(|_| self.settings.acl.file.is_none())
+        {
+            self.acl.replace_password(old, password).await;
+            self.settings.credentials.replace_password(old, password);
+            self.save_credentials().await;
+        }
+    }
+
+    /// Applies a changed `sentinel-pass-file`.
+    pub(crate) async fn set_sentinel_pass(&self, password: &str) {
+        self.change_parameters(|parameters| parameters.sentinel_pass = Some(password.to_owned()));
+        self.settings.credentials.set_sentinel_pass(password);
+        self.save_credentials().await;
+    }
+
+    /// Changes the parameters, also for new connections to peers. Returns the previous ones.
+    pub(super) fn change_parameters(&self, change: impl Fn(&mut Parameters)) -> Arc<Parameters> {
+        let old = self.parameters.rcu(|old| {
+            let mut new = Parameters::clone(old);
+            change(&mut new);
+            new
+        });
+        self.peers.reconfigure(&self.parameters.load());
+        old
     }
 
     /// Creates the context. Must be called on a tokio runtime, because it spawns the client table and ACL tasks.

@@ -24,7 +24,7 @@ use super::deferred::{self, Deferred};
 use super::dispatch::Action;
 use super::downtime;
 use super::members;
-use crate::config::{Change, Parameters, changes};
+use crate::config::{Change, changes};
 use crate::views::instances::{Reader, may_serve_address};
 
 pub(super) fn perform(context: &Context, client: u64, request: SentinelRequest) -> Action {
@@ -217,6 +217,12 @@ fn write(context: &Context, request: SentinelRequest) -> Result<Action, ErrorRep
             let (name, kind) = (existing(context, &master)?, kind?);
             Deferred::Write(Write::Failover(name, kind))
         }
+        // The sentinels would send the servers' password to this address.
+        SentinelRequest::AddReplica(..) if context.settings.is_open_for("sentinel|add-replica") => {
+            return Err(ErrorReply::err(
+                "ADD-REPLICA is refused because this port has no password: use 'sentinelctl add-replica', or set requirepass in the file",
+            ));
+        }
         SentinelRequest::AddReplica(master, server) => {
             Deferred::AddReplica(existing(context, &master)?, server)
         }
@@ -395,18 +401,13 @@ fn config_set(
     if let Some(error) = malformed {
         return Err(error);
     }
-    context.parameters.rcu(|old| {
-        let mut new = Parameters::clone(old);
-        changes.iter().for_each(|change| new.apply(change));
-        new
-    });
+    context.change_parameters(|parameters| changes.iter().for_each(|change| parameters.apply(change)));
     for change in &changes {
         if let Change::Level(level) = change {
             crate::log::set_level(*level);
         }
     }
     let parameters = context.parameters.load();
-    context.peers.reconfigure(&parameters);
     let names = &context.view.resolver;
     names.set_policy(parameters.resolve_hostnames, parameters.announce_hostnames);
     Ok(())

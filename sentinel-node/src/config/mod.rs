@@ -26,12 +26,12 @@ pub(crate) use reading::load::{decode_or_recover, is_executable, load_for_check,
 pub(crate) use reading::mistakes::likely_cause;
 pub use reading::parse::parse;
 pub use reading::text::{MAX_FILE_BYTES, decode, read_limited};
-pub(crate) use reading::text::{read_file, read_text};
+pub(crate) use reading::text::{first_line, read_file, read_password, read_text};
 pub(crate) use rewriting::atomic_replace;
 pub use rewriting::compose::{Rewritten, is_regenerated, is_rewritten, rewritten, was_edited};
 pub use rewriting::export::export;
 pub use rewriting::replace::check_writable;
-pub(crate) use rewriting::replace::replace;
+pub(crate) use rewriting::replace::{is_mount_point, replace};
 pub use rewriting::wanted::LocalSettings;
 pub(crate) use seeding::{authorship, declared};
 pub use seeding::{seed, settings};
@@ -45,6 +45,8 @@ pub use values::log::{LogFormat, LogStyle, LogTimestamps, SyslogConfig};
 pub use values::parameters::Parameters;
 pub(crate) use values::parameters::{Change, changes};
 pub use values::scripts::{ScriptKind, ScriptPaths};
+pub use values::secret::Secret;
+pub(crate) use values::secret::secret_lines;
 pub use values::tls::{AuthClients, KeyPair, TlsConfig};
 pub use values::types::{
     AdminConfig, BindAddress, Config, LogLevel, MasterConfig, ProcTitle, SentinelConfig, StaleReads,

@@ -67,7 +67,7 @@ fn users_are_declared() {
         (
             "port 1\nuser a on >p foo",
             2,
-            "Error in user declaration 'foo': Syntax error",
+            "Error in user declaration 'a': Syntax error",
         ),
         (
             "user a +get",
@@ -77,7 +77,7 @@ fn users_are_declared() {
         (
             "user a on (+ping",
             1,
-            "Error in user declaration '(+ping': Unmatched parenthesis in acl selector starting at '(+ping'.",
+            "Error in user declaration 'a': Unmatched parenthesis in acl selector",
         ),
         (
             "user a on\nuser a off",

@@ -141,6 +141,7 @@ impl PeerPorts for Listener {
             boot_id: peer.boot,
             address: peer.address,
             has_credentials: peer.has_secret,
+            needs_credentials: peer.needs_credentials,
             statement: peer.statement,
         })));
         if let Some(as_seen) = peer.dialed_as {

@@ -26,7 +26,7 @@ pub struct Outgoing {
     source: Option<IpAddr>,
     tls: Option<Arc<ArcSwap<ClientConfig>>>,
     resolver: Resolver,
-    file_logins: Arc<BTreeMap<MasterName, Login>>,
+    file_logins: Arc<ArcSwap<BTreeMap<MasterName, Login>>>,
 }
 
 /// `auth-user` and `auth-pass`.
@@ -77,15 +77,33 @@ impl Outgoing {
     #[must_use]
     pub fn with_file_logins(self, logins: BTreeMap<MasterName, Login>) -> Self {
         Self {
-            file_logins: Arc::new(logins),
+            file_logins: Arc::new(ArcSwap::from_pointee(logins)),
             ..self
         }
     }
 
     /// The login that this sentinel's file has for a master's servers.
     #[must_use]
-    pub fn file_login(&self, master: &MasterName) -> Option<&Login> {
-        self.file_logins.get(master)
+    pub fn file_login(&self, master: &MasterName) -> Option<Login> {
+        self.file_logins.load().get(master).cloned()
+    }
+
+    /// The passwords of those logins.
+    pub(crate) fn file_passwords(&self) -> Vec<String> {
+        let logins = self.file_logins.load();
+        logins
+            .values()
+            .filter_map(|(_, password)| password.clone())
+            .collect()
+    }
+
+    /// Replaces the password of each master's file login, in all clones.
+    pub(crate) fn set_file_passwords(&self, passwords: &BTreeMap<MasterName, String>) {
+        let mut logins = BTreeMap::clone(&self.file_logins.load());
+        for (master, password) in passwords {
+            logins.entry(master.clone()).or_default().1 = Some(password.clone());
+        }
+        self.file_logins.store(Arc::new(logins));
     }
 
     /// The host name resolver.

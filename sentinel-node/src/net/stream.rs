@@ -21,6 +21,8 @@ pub enum Stream {
     Tls(Box<TlsStream<TcpStream>>),
     /// A Unix socket, accepted on this path.
     Unix(UnixStream, Arc<str>),
+    /// The TLS session between two sentinels, inside the connection that one of them has upgraded.
+    Tunnel(Box<TlsStream<Stream>>),
 }
 
 impl Stream {
@@ -28,6 +30,7 @@ impl Stream {
         match self {
             Self::Tcp(stream) => Some(stream),
             Self::Tls(stream) => Some(stream.get_ref().0),
+            Self::Tunnel(stream) => stream.get_ref().0.tcp(),
             Self::Unix(..) => None,
         }
     }
@@ -35,7 +38,7 @@ impl Stream {
     /// Whether written bytes may stay buffered until a flush.
     #[must_use]
     pub fn needs_flush(&self) -> bool {
-        matches!(self, Self::Tls(_))
+        matches!(self, Self::Tls(_) | Self::Tunnel(_))
     }
 
     /// Whether the connection uses TLS.
@@ -49,7 +52,7 @@ impl Stream {
     pub fn has_verified_certificate(&self) -> bool {
         match self {
             Self::Tls(stream) => stream.get_ref().1.peer_certificates().is_some(),
-            Self::Tcp(_) | Self::Unix(..) => false,
+            Self::Tcp(_) | Self::Unix(..) | Self::Tunnel(_) => false,
         }
     }
 
@@ -116,6 +119,13 @@ impl AsyncRead for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_read(cx, buf),
             Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
             Self::Unix(stream, _) => Pin::new(stream).poll_read(cx, buf),
+            // Frames carry their length, so a peer that ends without `close_notify` has truncated nothing unnoticed.
+            Self::Tunnel(stream) => match Pin::new(stream).poll_read(cx, buf) {
+                Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    Poll::Ready(Ok(()))
+                }
+                other => other,
+            },
         }
     }
 }
@@ -127,6 +137,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_write(cx, buf),
             Self::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
             Self::Unix(stream, _) => Pin::new(stream).poll_write(cx, buf),
+            Self::Tunnel(stream) => Pin::new(stream).poll_write(cx, buf),
         }
     }
 
@@ -135,6 +146,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_flush(cx),
             Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
             Self::Unix(stream, _) => Pin::new(stream).poll_flush(cx),
+            Self::Tunnel(stream) => Pin::new(stream).poll_flush(cx),
         }
     }
 
@@ -143,6 +155,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
             Self::Unix(stream, _) => Pin::new(stream).poll_shutdown(cx),
+            Self::Tunnel(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }
 }

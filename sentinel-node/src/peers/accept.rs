@@ -3,19 +3,23 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use sentinel_core::clients::acl::Digest;
 use sentinel_proto::peer::{PEER_VERSION, UPGRADE_REMEDY};
+use subtle::ConstantTimeEq as _;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use super::dial::cluster_id_text;
-use super::handshake::{Ended, copied_key_warning};
+use super::handshake::{Credentials, Ended, copied_key_warning};
 use super::link::{self, Via};
 use super::registry::Note;
 use super::service::{Peers, Shared};
 use super::settings::LiveSettings;
-use crate::acl::credentials;
-use crate::config::Parameters;
+use crate::config::{Parameters, sha256};
 use crate::net::stream::Stream;
+
+/// The cluster ID with which `SENTINEL PEER` asks for TLS. Release 0.6.0 checks only its form, and answers `+OK`.
+pub(super) const ASKS_FOR_TLS: &str = "ffffffffffffffff";
+pub(super) const TLS_REPLY: &str = "+TLS";
 
 /// Takes over a client connection that asked to become a peer connection. Called on the runtime of the clients.
 pub trait PeerAcceptor: Send + Sync + 'static {
@@ -43,7 +47,7 @@ impl PeerAcceptor for Peers {
         self.shared.live.store(Arc::new(LiveSettings {
             announce_host: parameters.announce_ip.clone(),
             announce_port: parameters.announce_port.unwrap_or(settings.port),
-            secret: settings.secret.with_sentinel(user, pass),
+            secret: super::PeerSecret::new(user, pass, parameters.requirepass.clone()),
         }));
         self.shared.request_refresh();
     }
@@ -61,40 +65,49 @@ async fn serve(
     let Some(remote) = stream.peer_addr() else { return };
     let ip = remote.ip();
     let limit = shared.settings.timing.connect_timeout;
-    let mut login = None;
-    let mut admitted = admit(&shared, &stream, version, &cluster_id, &auth);
-    if let (Ok(_), Some(acl)) = (&admitted, shared.acl.get()) {
-        login = Some(acl.log_in(Bytes::copy_from_slice(credentials(&auth).0)).await);
-        // The user may have been deleted meanwhile.
-        admitted = admit(&shared, &stream, version, &cluster_id, &auth);
-    }
-    let secret = match admitted {
-        Ok(secret) => secret,
-        Err(refusal) => {
-            let _ = timeout(limit, send(&mut stream, &format!("-{refusal}"))).await;
-            shared.handshake_limit.log_refusal(ip, refusal);
-            return;
-        }
+    let has_tls = cluster_id == ASKS_FOR_TLS && auth.is_empty() && unread.is_empty();
+    let admitted = match has_tls {
+        true => Ok(Credentials::default()),
+        false => admit_in_clear(&shared, &auth).await,
     };
+    let mut credentials =
+        match admitted.and_then(|credentials| check_request(version, &cluster_id).map(|()| credentials)) {
+            Ok(credentials) => credentials,
+            Err(refusal) => {
+                let _ = timeout(limit, send(&mut stream, &format!("-{refusal}"))).await;
+                shared.handshake_limit.log_refusal(ip, refusal);
+                return;
+            }
+        };
+    credentials.has_secret |= shared.settings.tls_authenticates && stream.has_verified_certificate();
     let Some(slot) = shared.handshake_limit.acquire(ip).await else {
         return;
     };
-    let sent = tokio::select! {
-        sent = timeout(limit, send(&mut stream, "+OK")) => sent,
+    let upgrade = async {
+        stream.set_nodelay();
+        send(&mut stream, if has_tls { TLS_REPLY } else { "+OK" }).await?;
+        if !has_tls {
+            return Ok((stream, None));
+        }
+        let secured = shared.settings.key.tunnels.accept(stream).await;
+        secured.map(|(stream, session)| (stream, Some(session)))
+    };
+    let upgraded = tokio::select! {
+        // A step of the handshake is one message in each direction, and this takes two.
+        upgraded = timeout(2 * limit, upgrade) => upgraded,
         () = slot.revoked() => return,
     };
-    if !matches!(sent, Ok(Ok(()))) {
+    let Ok(Ok((stream, session))) = upgraded else {
         return;
-    }
-    let via = Via::Accepted(remote);
+    };
+    credentials.session = session;
     match link::run(
         Arc::clone(&shared),
         stream,
         unread,
-        via,
-        secret,
+        Via::Accepted(remote),
+        credentials,
         Some(slot),
-        login,
     )
     .await
     {
@@ -112,39 +125,35 @@ async fn send(stream: &mut Stream, reply: &str) -> std::io::Result<()> {
     stream.flush().await
 }
 
-/// Returns whether the peer presented the cluster's secret or an equivalent certificate. With `Ok(false)` it may still prove
-/// its key, and the membership rules decide whether to trust it. An error is the reply to send.
-fn admit(
-    shared: &Shared,
-    stream: &Stream,
-    version: u32,
-    cluster_id: &str,
-    auth: &[Bytes],
-) -> Result<bool, String> {
-    let secret = &shared.live.load().secret;
-    let acl = shared.acl.get();
-    let is_user = acl.is_some_and(|acl| acl.authenticates_peer(auth));
-    // If clients need a password, so do sentinels.
-    let is_open = secret.is_none() && acl.is_none_or(|acl| acl.users().default_user().is_open());
-    let knows_secret =
-        !secret.is_none() && secret.accepts(auth) && acl.is_none_or(|acl| !acl.has_revoked(auth));
-    if !(is_user || is_open || knows_secret) {
-        return Err(if auth.is_empty() {
-            "NOAUTH Authentication required.".to_owned()
-        } else {
-            "WRONGPASS invalid username-password pair or user is disabled.".to_owned()
-        });
-    }
+/// Checks the password that release 0.6.0 sends in its request. An error is the reply to send.
+async fn admit_in_clear(shared: &Shared, auth: &[Bytes]) -> Result<Credentials, String> {
+    let (user, password) = match auth {
+        [] => (None, None),
+        [password] => (None, Some(password)),
+        [user, password] => (Some(&user[..]), Some(password)),
+        _ => return Err("ERR wrong number of arguments for 'sentinel|peer' command".to_owned()),
+    };
+    let shows = password
+        .map(|given| sha256(given))
+        .map(|given| move |password: &Digest| bool::from(given.ct_eq(password)));
+    let admitted = shared.admit(user, shows).await?;
+    Ok(Credentials {
+        session: None,
+        has_secret: admitted.password.is_some(),
+        revoked: admitted.revoked,
+    })
+}
+
+fn check_request(version: u32, cluster_id: &str) -> Result<(), String> {
     if version != PEER_VERSION {
         return Err(format!(
             "ERR sentinels of this build speak version {PEER_VERSION} with each other, not {version}: {UPGRADE_REMEDY}"
         ));
     }
-    if cluster_id != cluster_id_text(0)
+    if cluster_id != "-"
         && (cluster_id.len() != 16 || !cluster_id.bytes().all(|byte| byte.is_ascii_hexdigit()))
     {
         return Err("ERR the cluster ID is neither '-' nor 16 hexadecimal digits".to_owned());
     }
-    let has_certificate = shared.settings.tls_authenticates && stream.has_verified_certificate();
-    Ok(is_user || knows_secret || has_certificate)
+    Ok(())
 }

@@ -11,7 +11,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
-use super::handshake::{Ended, copied_key_warning};
+use super::accept::{ASKS_FOR_TLS, TLS_REPLY};
+use super::handshake::{Credentials, Ended, copied_key_warning};
 use super::link::{self, Via};
 use super::ports::DialResult;
 use super::registry::Note;
@@ -65,31 +66,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     let mut wait = timing.retry_first;
     while !stopped.load(Ordering::Relaxed) {
         let started = shared.clock.mono();
-        let cluster_id = shared
-            .own_statement
-            .borrow()
-            .as_ref()
-            .map_or(0, |own| own.statement.cluster_id);
-        let request = upgrade_request(cluster_id, &shared.live.load().secret);
-        let ended = match connect(
-            &shared.settings.outgoing,
-            &address,
-            &request,
-            timing.connect_timeout,
-        )
-        .await
-        {
-            Ok((stream, unread)) => {
-                let secret = shared.settings.tls_authenticates && stream.is_tls();
-                let via = Via::Dialed(address.clone());
-                link::run(Arc::clone(&shared), stream, unread, via, secret, None, None).await
-            }
-            Err(Ended::Refused(why)) if why.contains("WRONGPASS") => Ended::Refused(format!(
-                "as user '{}', {why}",
-                shared.live.load().secret.user().escape_debug()
-            )),
-            Err(ended) => ended,
-        };
+        let ended = attempt(&shared, &address).await.unwrap_or_else(|ended| ended);
         let result = match ended {
             Ended::Myself => Some(DialResult::Myself),
             Ended::Duplicate(key) => {
@@ -129,6 +106,45 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
     }
 }
 
+/// Connects, and runs the connection until it ends.
+async fn attempt(shared: &Arc<Shared>, address: &HostPort) -> Result<Ended, Ended> {
+    let (settings, limit) = (&shared.settings, shared.settings.timing.connect_timeout);
+    let (mut stream, reply, unread) = connect(&settings.outgoing, address, limit).await?;
+    let mut credentials = Credentials {
+        has_secret: settings.tls_authenticates && stream.is_tls(),
+        ..Credentials::default()
+    };
+    match reply.as_str() {
+        TLS_REPLY if unread.is_empty() => {
+            let secured = timeout(limit, settings.key.tunnels.connect(stream)).await;
+            let (tunnel, session) = secured
+                .map_err(|_| Ended::Failed("no TLS handshake in time".to_owned()))?
+                .map_err(handshake_failed)?;
+            (stream, credentials.session) = (tunnel, Some(session));
+        }
+        // Release 0.6.0 without a password.
+        "+OK" => {}
+        other => {
+            return Err(Ended::Refused(format!(
+                "the handshake was refused: {}",
+                explain(other)
+            )));
+        }
+    }
+    let via = Via::Dialed(address.clone());
+    Ok(
+        match link::run(Arc::clone(shared), stream, unread, via, credentials, None).await {
+            Ended::Refused(why) if why.contains("NOAUTH") || why.contains("WRONGPASS") => {
+                Ended::Refused(format!(
+                    "as user '{}', {why} (set the same requirepass, or sentinel-user and sentinel-pass, on all sentinels)",
+                    shared.live.load().secret.user().escape_debug()
+                ))
+            }
+            ended => ended,
+        },
+    )
+}
+
 /// Returns false during shutdown.
 async fn notify(shared: &Shared, note: Note) -> bool {
     shared.notes.send(note).await.is_ok()
@@ -147,13 +163,12 @@ async fn wait_while_duplicate(shared: &Shared, key: &PublicKey, stopped: &Atomic
     }
 }
 
-/// Connects and upgrades; returns the stream and what came after the reply.
+/// Connects and sends `SENTINEL PEER`. Returns the stream, the reply, and what came after it.
 async fn connect(
     outgoing: &Outgoing,
     address: &HostPort,
-    request: &[u8],
     limit: Duration,
-) -> Result<(Stream, BytesMut), Ended> {
+) -> Result<(Stream, String, BytesMut), Ended> {
     let failed = |e: std::io::Error| Ended::Failed(e.to_string());
     let timed_out = |step: &str| Ended::Failed(format!("{step} took longer than {} ms", limit.as_millis()));
     let stream = timeout(
@@ -169,7 +184,7 @@ async fn connect(
         .map_err(|_| tls_timed_out(limit))?
         .map_err(handshake_failed)?;
     timeout(limit, async {
-        stream.write_all(request).await?;
+        stream.write_all(&upgrade_request()).await?;
         stream.flush().await
     })
     .await
@@ -178,13 +193,7 @@ async fn connect(
     let (line, unread) = timeout(limit, read_line(&mut stream))
         .await
         .map_err(|_| timed_out("the reply"))??;
-    match line.as_str() {
-        "+OK" => Ok((stream, unread)),
-        other => Err(Ended::Refused(format!(
-            "the handshake was refused: {}",
-            explain(other)
-        ))),
-    }
+    Ok((stream, line, unread))
 }
 
 /// A timeout suggests a plain-text port, which waits for the rest of what it takes for a request.
@@ -203,31 +212,12 @@ fn handshake_failed(error: std::io::Error) -> Ended {
     }
 }
 
-/// `SENTINEL PEER <version> <cluster ID or -> [<user>] [<pass>]` as a RESP array.
-pub(super) fn upgrade_request(cluster_id: u64, secret: &super::PeerSecret) -> Vec<u8> {
-    let mut words = vec![
-        "SENTINEL".to_owned(),
-        "PEER".to_owned(),
-        PEER_VERSION.to_string(),
-        cluster_id_text(cluster_id),
-    ];
-    words.extend(secret.outgoing());
-    let mut out = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word.as_bytes());
-        out.extend_from_slice(b"\r\n");
-    }
-    out
-}
-
-/// Formats the request's cluster ID, which is only informational.
-pub(super) fn cluster_id_text(cluster_id: u64) -> String {
-    if cluster_id == 0 {
-        "-".to_owned()
-    } else {
-        format!("{cluster_id:016x}")
-    }
+/// `SENTINEL PEER <version> <cluster ID>` as a RESP array. It never has a password.
+fn upgrade_request() -> Vec<u8> {
+    let version = PEER_VERSION.to_string();
+    redis::cmd("SENTINEL")
+        .arg(&["PEER", &version, ASKS_FOR_TLS])
+        .get_packed_command()
 }
 
 async fn read_line(stream: &mut Stream) -> Result<(String, BytesMut), Ended> {
@@ -261,8 +251,10 @@ fn explain(reply: &str) -> String {
     let lower = reply.to_ascii_lowercase();
     if lower.contains("unknown") {
         format!("{reply} (it is a Redis Sentinel that is not migrated yet, or no sentinel at all)")
-    } else if lower.starts_with("noauth") || lower.starts_with("wrongpass") {
-        format!("{reply} (set the same requirepass, or sentinel-user and sentinel-pass, on all sentinels)")
+    } else if lower.starts_with("noauth") {
+        format!(
+            "{reply} (it is a Redis Sentinel that is not migrated yet, or release 0.6.0, which connects to this sentinel by itself)"
+        )
     } else {
         reply.to_owned()
     }

@@ -11,6 +11,10 @@ pub(super) const PIECE_BYTES: usize = 64 * 1024;
 /// The size limit for a hello or proof, which bounds the memory that an unverified peer can use.
 pub(super) const MAX_HELLO_BYTES: usize = 4 * 1024;
 
+/// The limit for a login, which may prove two passwords for each master.
+pub(super) const MAX_LOGIN_BYTES: usize = MAX_HELLO_BYTES
+    + 2 * sentinel_core::commit::limits::MAX_GROUPS * size_of::<sentinel_proto::peer::PasswordProof>();
+
 /// The frame limit for peers that are not on the allowlist. It fits a statement that describes ten thousand masters.
 pub(super) const MAX_STATEMENT_BYTES: usize = 1024 * 1024;
 

@@ -1,19 +1,17 @@
-//! Performs the peer handshake. Each side sends a hello, a proof of its key, and a statement that describes its identity,
-//! cluster and masters. No other frame is accepted before these.
+//! Performs the peer handshake. Each side sends a login, a hello, and a statement that describes its identity, cluster and
+//! masters. No other frame is accepted before these.
 //!
 //! ```text
-//!   dialer                         acceptor
-//!   Hello (key, nonce)     --->
-//!                          <---    Hello (key, nonce)
-//!   Proof (both hellos)    --->
-//!                          <---    Proof (both hellos)
-//!   Statement              --->
-//!                          <---    Statement
+//!   dialer                 acceptor
+//!   Login          --->
+//!                  <---    Login
+//!   Hello          <-->    Hello
+//!   Statement      <-->    Statement
 //! ```
 //!
-//! * Both sides send without waiting for each other, except that a proof needs the other's hello.
+//! * Release 0.6.0 has neither TLS nor `Login`. After the hellos, each side proves its key by signing both.
 //! * A key is not trusted until it is proved, even to conclude that the peer is this node or a copy of it.
-//! * Each step has a deadline, and the hello and the proof have a small size limit.
+//! * Each step has a deadline and a size limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,13 +20,42 @@ use bytes::BytesMut;
 use sentinel_proto::peer::{OLDEST_LOG_VERSION, PeerBody, PeerFrame, PeerHello, Statement, UPGRADE_REMEDY};
 use sentinel_proto::{HostPort, PublicKey};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::frame::{Encoded, FrameReader, MAX_HELLO_BYTES, MAX_STATEMENT_BYTES, encode, next_piece};
+use super::frame::{
+    Encoded, FrameReader, MAX_HELLO_BYTES, MAX_LOGIN_BYTES, MAX_STATEMENT_BYTES, encode, next_piece,
+};
 use super::keys::{Role, transcript, verify};
 use super::link::{ONE_WAY, Via};
+use super::login::{self, Offer};
 use super::service::{OwnStatement, Shared};
+use super::tunnel::Session;
+
+/// Ends the nonce of every sentinel that has TLS. The nonce is signed, so a listener between two of them cannot pass off each as
+/// release 0.6.0, and read what they send.
+const HAS_TLS: [u8; 8] = *b"HAS TLS\0";
+
+pub(super) fn nonce() -> [u8; 32] {
+    let mut nonce: [u8; 32] = rand::random();
+    nonce
+        .iter_mut()
+        .rev()
+        .zip(HAS_TLS.iter().rev())
+        .for_each(|(byte, mark)| *byte = *mark);
+    nonce
+}
+
+/// What is known about a peer's credentials. The handshake completes it.
+#[derive(Default)]
+pub(super) struct Credentials {
+    /// `None` on a link with release 0.6.0.
+    pub(super) session: Option<Session>,
+    /// The peer has proved this node's secret.
+    pub(super) has_secret: bool,
+    /// Resolves if the peer's ACL login is revoked.
+    pub(super) revoked: Option<oneshot::Receiver<()>>,
+}
 
 /// How a connection ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +96,7 @@ impl Handshake {
 pub(super) async fn shake_hands<R, W>(
     shared: &Shared,
     via: &Via,
+    credentials: &mut Credentials,
     reader: &mut FrameReader<R>,
     write: &mut W,
 ) -> Result<Handshake, Ended>
@@ -82,8 +110,12 @@ where
         write,
         step_timeout,
     };
+    if let Some(session) = credentials.session {
+        connection.reader.set_limit(MAX_LOGIN_BYTES);
+        log_in(shared, via, (&session, credentials), &mut connection).await?;
+    }
     connection.reader.set_limit(MAX_HELLO_BYTES);
-    let hello = prove(shared, via, &mut connection).await?;
+    let hello = greet(shared, via, credentials.session, &mut connection).await?;
     if hello.key == shared.settings.key.public() {
         return Err(on_own_key(shared, via, &hello, &mut connection).await);
     }
@@ -122,10 +154,43 @@ where
     })
 }
 
-/// Exchanges hellos and proofs, and returns the peer's verified hello.
-async fn prove<R, W>(
+/// Exchanges the proofs of passwords.
+async fn log_in<R, W>(
     shared: &Shared,
     via: &Via,
+    (session, credentials): (&Session, &mut Credentials),
+    connection: &mut Connection<'_, R, W>,
+) -> Result<(), Ended>
+where
+    R: AsyncRead + Unpin,
+    W: AsyncWrite + Unpin,
+{
+    let offer = via.dialed().map(|_| Offer::new(shared, session));
+    if let Some(offer) = &offer {
+        connection.send_body(PeerBody::Login(offer.login.clone())).await?;
+    }
+    let PeerBody::Login(theirs) = connection.receive("login").await? else {
+        return Err(connection.refuse("its first frame was not a login").await);
+    };
+    if let Some(offer) = offer {
+        credentials.has_secret |= offer.is_matched(shared, session, &theirs);
+        return Ok(());
+    }
+    match login::answer(shared, session, &theirs).await {
+        Ok((answer, has_secret, admitted)) => {
+            credentials.has_secret |= has_secret;
+            credentials.revoked = admitted.revoked;
+            connection.send_body(PeerBody::Login(answer)).await
+        }
+        Err(refusal) => Err(connection.refuse(&refusal).await),
+    }
+}
+
+/// Exchanges hellos, and returns the peer's once its key is proved.
+async fn greet<R, W>(
+    shared: &Shared,
+    via: &Via,
+    session: Option<Session>,
     connection: &mut Connection<'_, R, W>,
 ) -> Result<PeerHello, Ended>
 where
@@ -138,6 +203,15 @@ where
     let PeerBody::Hello(hello) = connection.receive("hello").await? else {
         return Err(connection.refuse("its first frame was not a hello").await);
     };
+    match session {
+        Some(session) if session.key == hello.key => return Ok(hello),
+        Some(_) => {
+            return Err(connection
+                .refuse("its hello has another key than its TLS session")
+                .await);
+        }
+        None => {}
+    }
     let signed = |signer: Role| {
         let (dialer, acceptor) = match role {
             Role::Dialer => (&ours, &hello),
@@ -156,6 +230,13 @@ where
             hello.key.fingerprint()
         );
         return Err(connection.refuse(&reason).await);
+    }
+    if hello.nonce.ends_with(&HAS_TLS) {
+        return Err(connection
+            .refuse(
+                "both sentinels have TLS, but this link has none: check for a proxy that alters the traffic",
+            )
+            .await);
     }
     Ok(hello)
 }

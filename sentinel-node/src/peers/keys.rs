@@ -1,4 +1,4 @@
-//! Holds the node's key pair, and builds the transcript that peers sign during their handshake.
+//! Holds the node's key pair, and builds the transcript that is signed in a handshake with release 0.6.0.
 //!
 //! Each side signs both hellos, with both nonces, the version and its own role: a recorded proof is worth nothing on another
 //! connection, and one side's proof cannot be sent back as the other's.
@@ -10,6 +10,8 @@ use raft_store::codec::{self, CodecError};
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey};
 use sentinel_proto::PublicKey;
 use sentinel_proto::peer::{PEER_VERSION, PeerHello};
+
+use super::tunnel::Tunnels;
 
 /// First bytes of everything that is signed here, so that a signature means nothing elsewhere.
 const DOMAIN: &[u8] = b"sentinel on raft: proof of a peer";
@@ -24,6 +26,7 @@ pub struct KeyError;
 pub struct KeyPair {
     pair: Arc<Ed25519KeyPair>,
     public: PublicKey,
+    pub(super) tunnels: Tunnels,
 }
 
 impl fmt::Debug for KeyPair {
@@ -43,6 +46,7 @@ impl KeyPair {
         Ok(Self {
             pair: Arc::new(pair),
             public: PublicKey(public),
+            tunnels: Tunnels::new(seed, PublicKey(public)).map_err(|_| KeyError)?,
         })
     }
 
@@ -71,8 +75,8 @@ pub fn verify(key: &PublicKey, message: &[u8], signature: &[u8]) -> bool {
 /// Which end of a connection signs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    Dialer,
-    Acceptor,
+    Dialer = 1,
+    Acceptor = 2,
 }
 
 impl Role {
@@ -92,10 +96,7 @@ pub(super) fn transcript(
 ) -> Result<Vec<u8>, CodecError> {
     let mut signed = DOMAIN.to_vec();
     signed.extend_from_slice(&PEER_VERSION.to_be_bytes());
-    signed.push(match signer {
-        Role::Dialer => 1,
-        Role::Acceptor => 2,
-    });
+    signed.push(signer as u8);
     for hello in [dialer, acceptor] {
         let bytes = codec::encode(hello)?;
         signed.extend_from_slice(&u64::try_from(bytes.len()).unwrap_or(u64::MAX).to_be_bytes());

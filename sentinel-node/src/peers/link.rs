@@ -32,7 +32,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::{MissedTickBehavior, timeout};
 
 use super::frame::{Encoded, FrameError, FrameReader, MAX_STATEMENT_BYTES, PIECE_BYTES, encode, next_piece};
-use super::handshake::{Ended, Handshake, id_conflict, send, shake_hands};
+use super::handshake::{Credentials, Ended, Handshake, id_conflict, send, shake_hands};
 use super::handshake_limit::Slot;
 use super::keys::Role;
 use super::rate_limit::RateLimit;
@@ -120,7 +120,7 @@ pub(super) struct Link {
     /// Identifies this run of the peer's process.
     pub(super) boot: u64,
     pub(super) via: Via,
-    /// The peer presented the cluster's secret, or a certificate.
+    /// The peer has proved this node's secret.
     pub(super) has_secret: bool,
     pub(super) local: Option<SocketAddr>,
     commands: mpsc::Sender<Command>,
@@ -208,16 +208,14 @@ impl Link {
     }
 }
 
-/// Runs a connection from the first `Hello` to its end. `has_secret` says whether the peer presented a password or certificate.
-/// `slot` counts it among the incoming handshakes until that ends. `login` resolves if the peer's ACL login is revoked.
+/// Runs a connection from its first frame to its end. `slot` counts it among the incoming handshakes until that ends.
 pub(super) async fn run(
     shared: Arc<Shared>,
     stream: Stream,
     unread: BytesMut,
     via: Via,
-    has_secret: bool,
+    mut credentials: Credentials,
     slot: Option<Slot>,
-    login: Option<oneshot::Receiver<()>>,
 ) -> Ended {
     // Without `TCP_NODELAY`, heartbeats would wait for acknowledgements of earlier ones.
     stream.set_nodelay();
@@ -233,7 +231,7 @@ pub(super) async fn run(
         };
         tokio::select! {
             biased;
-            handshake = shake_hands(&shared, &via, &mut reader, &mut write) => handshake,
+            handshake = shake_hands(&shared, &via, &mut credentials, &mut reader, &mut write) => handshake,
             () = revoked => Err(Ended::Failed("too many handshakes at once".to_owned())),
         }
     };
@@ -242,7 +240,7 @@ pub(super) async fn run(
         Err(ended) => return ended,
     };
     drop(slot);
-    let (link, inbox) = Link::new(&shared, &handshake, via, has_secret, local);
+    let (link, inbox) = Link::new(&shared, &handshake, via, credentials.has_secret, local);
     match register(&shared, &link, &handshake).await {
         Verdict::Admit => {}
         Verdict::Duplicate => return Ended::Duplicate(link.key),
@@ -258,7 +256,16 @@ pub(super) async fn run(
         }
     }
     let connection = link.id;
-    let reason = Core::serve(Arc::clone(&shared), link, handshake, reader, write, inbox, login).await;
+    let reason = Core::serve(
+        Arc::clone(&shared),
+        link,
+        handshake,
+        reader,
+        write,
+        inbox,
+        credentials.revoked,
+    )
+    .await;
     let note = Note::Gone {
         connection,
         reason: reason.clone(),
@@ -542,7 +549,7 @@ impl Core {
                 }
             }
             PeerBody::Goodbye(reason) => return Err(format!("it says: {reason}")),
-            PeerBody::Proof(_) => return Err("a proof after the handshake".to_owned()),
+            PeerBody::Proof(_) | PeerBody::Login(_) => return Err("a proof after the handshake".to_owned()),
             other => return self.on_membership_message(now, other).await,
         }
         Ok(())

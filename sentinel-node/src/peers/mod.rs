@@ -11,9 +11,9 @@
 //! A *statement* is a sentinel's description of its identity, cluster and masters. An *opinion* says whether it sees a master
 //! as down.
 //!
-//! * A connection starts as RESP on the client port (`SENTINEL PEER <version> <cluster ID> [<user>] [<password>]`). After `+OK`
-//!   it carries frames, starting with the hello, the proof of the key and the statement (`handshake`).
-//! * Each peer is reported together with whether it presented the cluster's secret. Its source address never identifies it.
+//! * A connection starts as RESP on the client port, with `SENTINEL PEER`. After `+TLS` it is encrypted (`tunnel`), and carries
+//!   frames: first the `login`, the hello and the statement (`handshake`). With release 0.6.0, the reply is `+OK` and nothing is encrypted.
+//! * Each peer is reported together with whether it has proved this node's secret. Its source address never identifies it.
 //! * Raft requests and opinions are accepted only from keys on the [`Allowlist`], under the Raft ID listed there, and only while
 //!   the peer claims to be in the same cluster.
 //! * Connections are symmetric. Requests prefer the outgoing one and fall back to an incoming one, so a restarted node is
@@ -32,6 +32,7 @@ mod handshake;
 mod handshake_limit;
 mod keys;
 mod link;
+mod login;
 mod own_address;
 mod ports;
 mod rate_limit;
@@ -40,6 +41,7 @@ mod registry;
 mod service;
 mod settings;
 mod transport;
+mod tunnel;
 mod warnings;
 
 pub use accept::PeerAcceptor;

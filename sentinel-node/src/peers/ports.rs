@@ -23,9 +23,10 @@ pub struct PeerConnected {
     pub dialed_as: Option<HostPort>,
     /// Our end of the connection.
     pub local_ip: Option<IpAddr>,
-    /// The peer presented the cluster's password, or a certificate under `tls-replication yes`, on any of its open connections.
-    /// Only the dialing side sends a password, so a dialed peer can authenticate only through TLS.
+    /// The peer has proved this node's secret on one of its open connections.
     pub has_secret: bool,
+    /// That secret is a sentinel password or a certificate.
+    pub needs_credentials: bool,
     /// The peer's statement.
     pub statement: Arc<Statement>,
 }

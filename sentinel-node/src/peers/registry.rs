@@ -319,6 +319,7 @@ impl Registry {
             dialed_as: hello.dialed.clone().filter(|_| !is_dialed),
             local_ip: link.local.map(|local| local.ip().to_canonical()),
             has_secret: self.of_key(&link.key).any(|c| c.link.has_secret),
+            needs_credentials: self.shared.needs_credentials(),
             statement: Arc::clone(statement),
         });
     }

@@ -75,7 +75,7 @@ impl Shared {
         let live = self.live.load();
         PeerHello {
             key: self.settings.key.public(),
-            nonce: rand::random(),
+            nonce: super::handshake::nonce(),
             announce_host: live.announce_host.clone(),
             announce_port: live.announce_port,
             dialed: dialed.cloned(),
@@ -130,8 +130,8 @@ impl Peers {
         if settings.secret.is_none() && !settings.tls_authenticates {
             tracing::info!(
                 target: "sentinel::peers",
-                "No password is set for sentinels: any process that can publish on the monitored servers \
-                 can join. Set requirepass, or sentinel-user and sentinel-pass, in every sentinel.conf"
+                "No password is set for sentinels: whoever reaches this port has full control. Set requirepass, or \
+                 sentinel-user and sentinel-pass, in every sentinel.conf"
             );
         }
         let (notes, inbox) = mpsc::channel(QUEUE_CAPACITY);

@@ -1,8 +1,9 @@
 //! Defines the peer layer's settings, timeouts and credentials.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bytes::Bytes;
+use sentinel_proto::MasterName;
 
 use super::keys::KeyPair;
 use crate::net::outgoing::Outgoing;
@@ -22,6 +23,8 @@ pub struct PeerSettings {
     pub port: u16,
     /// The credentials with which sentinels authenticate to each other.
     pub secret: PeerSecret,
+    /// The masters in the configuration file.
+    pub file_masters: BTreeSet<MasterName>,
     /// Source address and TLS of connections to peers.
     pub outgoing: Outgoing,
     /// A verified certificate stands for the secret: `tls-replication yes`, and clients are asked for theirs.
@@ -111,12 +114,6 @@ impl PeerSecret {
         }
     }
 
-    /// A copy with another `sentinel-user` and `sentinel-pass`.
-    #[must_use]
-    pub fn with_sentinel(&self, user: Option<String>, pass: Option<String>) -> Self {
-        Self::new(user, pass, self.requirepass.clone())
-    }
-
     /// Whether no password is configured.
     #[must_use]
     pub fn is_none(&self) -> bool {
@@ -132,56 +129,35 @@ impl PeerSecret {
             .unwrap_or("default")
     }
 
-    /// The arguments to send to a peer.
-    #[must_use]
-    pub fn outgoing(&self) -> Vec<String> {
-        match (&self.sentinel, &self.requirepass) {
-            (Some((Some(user), pass)), _) => vec![user.clone(), pass.clone()],
-            (Some((None, pass)), _) | (None, Some(pass)) => vec![pass.clone()],
-            (None, None) => Vec::new(),
-        }
+    /// The user, if one is named, and the password with which this sentinel logs in.
+    pub(super) fn outgoing(&self) -> Option<(Option<&str>, &str)> {
+        let sentinel = self
+            .sentinel
+            .as_ref()
+            .map(|(user, password)| (user.as_deref(), password.as_str()));
+        sentinel.or(self.requirepass.as_deref().map(|password| (None, password)))
     }
 
-    /// Whether a peer's credentials match one of this node's secrets. Without a secret, all credentials are accepted, as in
-    /// Redis Sentinel, which also sends AUTH to sentinels that have no password.
-    #[must_use]
-    pub fn accepts(&self, auth: &[Bytes]) -> bool {
-        if self.is_none() {
-            return true;
-        }
-        let (user, pass) = match auth {
-            [pass] => (None, pass),
-            [user, pass] => (Some(user), pass),
-            _ => return false,
-        };
-        let by_sentinel = self.sentinel.as_ref().is_some_and(|(name, secret)| {
-            same_bytes(
-                user.map_or(b"".as_slice(), |u| u),
-                name.as_deref().unwrap_or("").as_bytes(),
-            ) & same_bytes(pass, secret.as_bytes())
-        });
-        let by_requirepass = self.requirepass.as_ref().is_some_and(|secret| {
-            user.is_none_or(|u| u.as_ref() == b"default") & same_bytes(pass, secret.as_bytes())
-        });
-        by_sentinel | by_requirepass
+    /// This node's own passwords that a peer may use as this user.
+    pub(super) fn passwords_of(&self, user: Option<&[u8]>) -> impl Iterator<Item = &str> {
+        let sentinel = self
+            .sentinel
+            .as_ref()
+            .filter(|(name, _)| name.as_deref().map(str::as_bytes) == user);
+        let requirepass = self
+            .requirepass
+            .as_deref()
+            .filter(|_| user.is_none_or(|user| user == b"default"));
+        sentinel
+            .map(|(_, password)| password.as_str())
+            .into_iter()
+            .chain(requirepass)
     }
-}
-
-/// Compares without stopping at the first difference, so that time tells nothing about a secret but its length.
-fn same_bytes(a: &[u8], b: &[u8]) -> bool {
-    subtle::ConstantTimeEq::ct_eq(a, b).into()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn auth(words: &[&str]) -> Vec<Bytes> {
-        words
-            .iter()
-            .map(|w| Bytes::copy_from_slice(w.as_bytes()))
-            .collect()
-    }
 
     fn secret(user: Option<&str>, pass: Option<&str>, requirepass: Option<&str>) -> PeerSecret {
         let own = |v: Option<&str>| v.map(str::to_owned);
@@ -189,36 +165,29 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_sends_is_accepted_by_a_node_with_the_same_settings() {
+    fn a_node_accepts_the_login_of_one_with_the_same_settings() {
         for s in [
-            secret(None, None, None),
             secret(None, Some("p"), None),
             secret(Some("u"), Some("p"), None),
             secret(None, None, Some("r")),
             secret(Some("u"), Some("p"), Some("r")),
         ] {
-            let sent: Vec<String> = s.outgoing();
-            let sent: Vec<&str> = sent.iter().map(String::as_str).collect();
-            assert!(s.accepts(&auth(&sent)), "{sent:?}");
+            let (user, password) = s.outgoing().unwrap();
+            assert!(s.passwords_of(user.map(str::as_bytes)).any(|own| own == password));
         }
     }
 
     #[test]
-    fn wrong_missing_and_extra_words_are_refused() {
+    fn each_password_belongs_to_its_user() {
         let s = secret(Some("u"), Some("p"), Some("r"));
-        for words in [
-            &[][..],
-            &["x"],
-            &["u", "x"],
-            &["x", "p"],
-            &["p"],
-            &["u", "p", "r"],
-            &["x", "r"],
+        for (user, passwords) in [
+            (None, &["r"][..]),
+            (Some("default"), &["r"]),
+            (Some("u"), &["p"]),
+            (Some("x"), &[]),
         ] {
-            assert!(!s.accepts(&auth(words)), "{words:?}");
+            assert_eq!(Vec::from_iter(s.passwords_of(user.map(str::as_bytes))), passwords);
         }
-        assert!(s.accepts(&auth(&["r"])));
-        assert!(s.accepts(&auth(&["default", "r"])));
     }
 
     #[test]

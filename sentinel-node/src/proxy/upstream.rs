@@ -46,12 +46,7 @@ impl Password {
 }
 
 fn read_password(path: &Path) -> Result<String> {
-    let failed = |why: &str| anyhow!("cannot read a password from {}: {why}", path.display());
-    let text = crate::config::read_text(path, 4 << 10).map_err(|why| failed(&why))?;
-    let password = text.lines().next().filter(|line| !line.is_empty());
-    password
-        .map(str::to_owned)
-        .ok_or_else(|| failed("its first line is empty"))
+    crate::config::read_password(path).map_err(|why| anyhow!(why))
 }
 
 #[derive(Clone)]

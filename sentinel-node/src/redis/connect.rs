@@ -159,9 +159,9 @@ async fn handshake(
         &mut connection,
     )
     .await;
-    if let Some((user, password)) = settings.fallback.as_deref()
-        && matches!(first, Ok(Some(_)) | Err((LinkFailure::Auth, _)))
-        && log_in(settings, (user, password), purpose, &mut connection).await == Ok(None)
+    if matches!(first, Ok(Some(_)) | Err((LinkFailure::Auth, _)))
+        && let Some((user, password)) = settings.fallback()
+        && log_in(settings, (&user, &password), purpose, &mut connection).await == Ok(None)
     {
         return Ok((connection, LoggedIn::WithFallback));
     }
@@ -189,7 +189,7 @@ async fn log_in(
         if user.is_some() && has_no_users(answer.as_error().unwrap_or_default()) {
             answer = connection.ask(&[auth, password]).await?;
         }
-        refused = reply::frame_error(&answer).map(without_arguments);
+        refused = reply::frame_error(&answer);
         match &refused {
             None if answer != Frame::OK => {
                 return Err((LinkFailure::Protocol, "AUTH was not answered with OK".to_owned()));
@@ -218,12 +218,6 @@ async fn log_in(
     }
 }
 
-/// Redis repeats the arguments of an unknown command, and those of a renamed `AUTH` are the password.
-fn without_arguments(mut error: String) -> String {
-    error.truncate(error.find(", with args").unwrap_or(error.len()));
-    error
-}
-
 /// Redis before version 6 has no ACL users.
 fn has_no_users(error: &str) -> bool {
     error.contains("wrong number of arguments for 'auth' command")
@@ -239,10 +233,4 @@ fn not_connected(error: &io::Error) -> Failure {
         _ => LinkFailure::Unreachable,
     };
     (failure, error.to_string())
-}
-
-#[test]
-fn the_error_of_a_renamed_auth_omits_the_password() {
-    let error = "ERR unknown command 'AUTH', with args beginning with: 'secret' ";
-    assert_eq!(without_arguments(error.to_owned()), "ERR unknown command 'AUTH'");
 }

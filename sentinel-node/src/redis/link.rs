@@ -29,8 +29,8 @@ pub struct LinkSettings {
     pub user: Option<String>,
     /// `auth-pass`.
     pub password: Option<String>,
-    /// The login in this sentinel's file, if it is another one. It is tried where the server rejects the first.
-    pub fallback: Option<Box<Login>>,
+    /// The master whose login in this sentinel's file is tried where the server rejects the first.
+    pub fallback: Option<Box<sentinel_proto::MasterName>>,
     /// Upper-case command to the name used on this group's servers.
     pub renamed: BTreeMap<String, String>,
     /// First eight characters of `myid`, for connection names.
@@ -55,13 +55,15 @@ impl LinkSettings {
     #[must_use]
     pub fn of(group: &Group, address: HostPort, myid: &SentinelId, outgoing: &Outgoing) -> Self {
         let settings = Self::new(address, &group.options, myid, outgoing);
-        let differs = |(user, password): &&Login| (user, password) != (&settings.user, &settings.password);
-        let fallback = outgoing
-            .file_login(&group.name)
-            .filter(differs)
-            .cloned()
-            .map(Box::new);
+        let has_login = !group.options.is_from_client && outgoing.file_login(&group.name).is_some();
+        let fallback = has_login.then(|| Box::new(group.name.clone()));
         Self { fallback, ..settings }
+    }
+
+    /// The file's login, if it is another one. A password file may have changed it since these settings were made.
+    pub(super) fn fallback(&self) -> Option<Login> {
+        let login = self.outgoing.file_login(self.fallback.as_ref()?)?;
+        ((&login.0, &login.1) != (&self.user, &self.password)).then_some(login)
     }
 
     /// The settings that these options give, without a fallback.

@@ -6,12 +6,36 @@ use sentinel_core::observe::monitor::{PingAnswer, RoleAnswer};
 use sentinel_proto::resp::Frame;
 use sentinel_proto::role::RoleReport;
 
+/// The commands that a sentinel or a proxy sends, by their usual names.
+const COMMANDS: [&str; 20] = [
+    "ACL",
+    "AUTH",
+    "CLIENT",
+    "CONFIG",
+    "DISCARD",
+    "EXEC",
+    "FAILOVER",
+    "HELLO",
+    "INFO",
+    "MULTI",
+    "PING",
+    "PUBLISH",
+    "REPLICAOF",
+    "ROLE",
+    "SCRIPT",
+    "SLAVEOF",
+    "SPUBLISH",
+    "SUBSCRIBE",
+    "TIME",
+    "WAIT",
+];
+
 /// Text of an error reply, code first: `WRONGPASS invalid ...`.
 pub(super) fn error_text(value: &Value) -> Option<String> {
     match value {
         Value::ServerError(error) => {
             let details = error.details().unwrap_or_default();
-            Some(format!("{} {details}", error.code()).trim_end().to_owned())
+            Some(without_secrets(&format!("{} {details}", error.code())))
         }
         _ => None,
     }
@@ -43,8 +67,21 @@ fn frame(value: &Value) -> Frame {
 /// Text of an error, code first.
 pub(super) fn frame_error(frame: &Frame) -> Option<String> {
     match frame {
-        Frame::Error(text) => Some(String::from_utf8_lossy(text).trim_end().to_owned()),
+        Frame::Error(text) => Some(without_secrets(&String::from_utf8_lossy(text))),
         _ => None,
+    }
+}
+
+/// Redis repeats an unknown command with its arguments. Those of `AUTH` are the password, and a renamed command's name is a secret.
+fn without_secrets(error: &str) -> String {
+    const UNKNOWN: &str = "unknown command";
+    let Some((before, after)) = error.split_once(UNKNOWN) else {
+        return error.trim_end().to_owned();
+    };
+    let name = after.split(['\'', '`']).nth(1);
+    match name.filter(|name| COMMANDS.iter().any(|command| command.eq_ignore_ascii_case(name))) {
+        Some(name) => format!("{before}{UNKNOWN} '{name}'"),
+        None => format!("{before}{UNKNOWN}"),
     }
 }
 
@@ -77,4 +114,15 @@ pub(super) fn role_of(frame: &Frame) -> RoleAnswer {
 
 pub(super) fn first_error_text(replies: &[Value]) -> Option<String> {
     replies.iter().find_map(error_text)
+}
+
+#[test]
+fn an_unknown_command_is_reported_without_secrets() {
+    let error = |name: &str| {
+        without_secrets(&format!(
+            "ERR unknown command '{name}', with args beginning with: 'hush' "
+        ))
+    };
+    assert_eq!(error("AUTH"), "ERR unknown command 'AUTH'");
+    assert_eq!(error("hush"), "ERR unknown command");
 }

@@ -8,7 +8,7 @@
 
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use crate::config::Config;
 use crate::service::supervise::supervisor;
@@ -28,11 +28,11 @@ pub enum Process {
     Parent,
 }
 
-/// Starts a background child if the configuration asks for one. `stdin`, the input already read, is forwarded to it.
+/// Starts a background child if the configuration asks for one.
 ///
 /// # Errors
 /// The child could not be spawned, or failed during startup.
-pub fn daemonize(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
+pub fn daemonize(config: &mut Config, arguments: title::Arguments<'_>) -> std::io::Result<Process> {
     // A supervising service manager would take the parent's exit for the end of the service.
     if !config.daemonize || supervisor(config.supervised).is_some() {
         return Ok(Process::Sentinel);
@@ -45,25 +45,11 @@ pub fn daemonize(config: &mut Config, stdin: &str) -> std::io::Result<Process> {
             .get_or_insert_with(|| PathBuf::from(DEFAULT_PIDFILE));
         return Ok(Process::Sentinel);
     }
-    let mut child = Command::new(title::program()?);
-    title::set_title(config, &mut child);
-    // Use a pipe only if there is input to forward, because scripts inherit the child's standard input.
-    let input = if stdin.is_empty() {
-        Stdio::null()
-    } else {
-        Stdio::piped()
-    };
-    let mut child = child
-        .args(std::env::args_os().skip(1))
+    let mut child = title::own_command(config, arguments, Stdio::null())?
         .env(CHILD_ENV, "1")
-        .stdin(input)
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .spawn()?;
-    if let Some(mut pipe) = child.stdin.take() {
-        // The child may have closed the pipe without reading it.
-        let _ = pipe.write_all(stdin.as_bytes());
-    }
     let outcome = child
         .stderr
         .take()

@@ -9,6 +9,7 @@
 
 mod actors;
 mod listeners;
+mod password_files;
 mod ports;
 mod run;
 

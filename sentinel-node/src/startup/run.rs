@@ -130,6 +130,7 @@ async fn serve(config: Config, settings: Settings, runtimes: (&Handle, &Handle))
     let (context, requests) = context(settings, rewrites, view_and_hub, control, &peers, shared, clients);
     let queries = (actors.why_port(&context.view), peers.reachability_port());
     listeners.serve(&context, &config, counters::install(), queries, outgoing.clone());
+    super::password_files::watch(&config, &context, &outgoing).context("cannot watch for SIGHUP")?;
     notify_ready();
     let rewriter = context.settings.rewriter.clone();
     let source = rewrite_source(config, &raft, context, facts);
@@ -341,15 +342,6 @@ fn outgoing(config: &Config, tls: Option<&Tls>, stop: &CancellationToken) -> any
     Ok(Outgoing::new(config.bind_source, tls.and_then(Tls::client)).with_file_logins(logins.collect()))
 }
 
-fn peer_secret(config: &Config) -> PeerSecret {
-    let sentinel = &config.sentinel;
-    PeerSecret::new(
-        sentinel.sentinel_user.clone(),
-        sentinel.sentinel_pass.clone(),
-        config.requirepass.clone(),
-    )
-}
-
 fn peer_settings(
     config: &Config,
     settings: &Settings,
@@ -357,7 +349,7 @@ fn peer_settings(
     outgoing: Outgoing,
 ) -> anyhow::Result<PeerSettings> {
     let (sentinel, login) = (&config.sentinel, settings.parameters.clone());
-    let secret = peer_secret(config).with_sentinel(login.sentinel_user, login.sentinel_pass);
+    let secret = PeerSecret::new(login.sentinel_user, login.sentinel_pass, login.requirepass);
     Ok(PeerSettings {
         key: KeyPair::from_seed(dir.secret_key())?,
         // Random, because a copy of the data directory would have the same start counter.
@@ -366,6 +358,7 @@ fn peer_settings(
         announce_port: sentinel.announce_port.unwrap_or(config.announced_port()),
         port: config.announced_port(),
         secret,
+        file_masters: config.masters.iter().map(|master| master.name.clone()).collect(),
         outgoing,
         tls_authenticates: config.tls.replication && config.tls.auth_clients != AuthClients::No,
         timing: PeerTiming::default(),
@@ -387,10 +380,15 @@ async fn local_facts(config: &Config, dir: &DataDir, base: &State) -> anyhow::Re
         .masters
         .iter()
         .filter(|master| master.options.odown_quorum == 1);
+    let with_password = config
+        .masters
+        .iter()
+        .filter(|master| master.options.auth_pass.is_some());
     Ok(Local {
         key: KeyPair::from_seed(dir.secret_key())?.public(),
         myid: dir.myid().clone(),
         monitors: Arc::new(config.masters.iter().map(|master| master.name.clone()).collect()),
+        with_password: with_password.map(|master| master.name.clone()).collect(),
         quorum_one_masters: quorum_of_one.map(|master| master.name.clone()).collect(),
         peers: config.sentinel.peers.clone(),
         alone: config.sentinel.alone,
@@ -471,9 +469,10 @@ async fn import_config(
         at: clock.wall(),
     };
     let via = (&myid, &outgoing);
-    let file = Arc::new(file_records::lines_of(&source.config.masters));
+    let view = Arc::clone(&source.view);
     if requests.is_none() {
-        source.view.file_lines.store(Arc::clone(&file));
+        view.file_lines
+            .store(Arc::new(file_records::lines_of(&source.config.masters)));
     }
     let seeded = seeding::run(
         &source.config,
@@ -495,7 +494,7 @@ async fn import_config(
         rewriting,
         logins,
         seeding::apply_withheld(seeded.withheld, facts, &raft, via, by),
-        file_records::run(file, seeded.operator, &raft, via, by)
+        file_records::run(seeded.file, &view, &raft, via, by)
     );
 }
 

@@ -28,7 +28,7 @@ pub const PEER_VERSION: u32 = 2;
 
 /// The feature level of this build, sent in each [`Statement`]. Builds with the same [`PEER_VERSION`] may differ in it.
 /// A new kind of entry or frame needs a new version, and is used only once its readers support it.
-pub const LOG_VERSION: u32 = 13;
+pub const LOG_VERSION: u32 = 14;
 
 /// The [`LOG_VERSION`] of the previous release. Older peers are refused, and an older log is raised to it before any proposal.
 pub const OLDEST_LOG_VERSION: u32 = 13;
@@ -46,10 +46,10 @@ pub const PIECE_BIT: u32 = 1 << 31;
 /// Set in a piece's length to mark the last piece.
 pub const LAST_PIECE_BIT: u32 = 1 << 30;
 
-/// The first frame in each direction, with the sender's claimed identity and a nonce.
+/// The sender's claimed identity, and a nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerHello {
-    /// The sender's public key. [`PeerBody::Proof`] proves that it has the private key.
+    /// The sender's public key. TLS or [`PeerBody::Proof`] shows that it has the private key.
     pub key: PublicKey,
     /// Random for each connection, so that a proof cannot be replayed.
     pub nonce: [u8; 32],
@@ -103,13 +103,14 @@ pub type Digest = BTreeMap<NodeId, u64>;
 
 /// Payload of a frame.
 ///
-/// Each side sends `Hello`, `Proof` and `Statement`, in that order, before anything else is accepted. `Raft` and `Opinions` are
+/// Each side sends `Login`, `Hello` and `Statement`, in that order, before anything else is accepted. Release 0.6.0 sends `Hello`,
+/// `Proof` and `Statement`. `Raft` and `Opinions` are
 /// accepted only from members of the same cluster, and are attributed to the member whose key was proved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerBody {
-    /// First frame in both directions.
+    /// Says who the sender is, and where.
     Hello(PeerHello),
-    /// Second frame in both directions: the signature (Ed25519, 64 bytes) of both hellos.
+    /// The signature (Ed25519, 64 bytes) of both hellos, on a link with release 0.6.0.
     Proof(#[serde(with = "serde_bytes")] Vec<u8>),
     /// The sender's description of itself, its cluster and its masters. Third frame in both directions, and sent again on change.
     Statement(Box<Statement>),
@@ -152,6 +153,22 @@ pub enum PeerBody {
     /// Merges diverged state after a cluster has split in two. A sentinel that has left one side sends its state to the other
     /// side's Raft leader.
     Merge(MergeMessage),
+    /// Precedes `Hello` on an encrypted link. The dialler sends its own first.
+    Login(Login),
+}
+
+/// An HMAC-SHA256 that shows a password without revealing it. It is valid for one role on one TLS session.
+pub type PasswordProof = [u8; 32];
+
+/// Proves the secrets that the sender has. The acceptor answers only for those that the dialler has proved.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Login {
+    /// `sentinel-user`.
+    pub user: Option<String>,
+    /// For `sentinel-pass` or `requirepass`.
+    pub password: Option<PasswordProof>,
+    /// For each `auth-pass`.
+    pub masters: Vec<PasswordProof>,
 }
 
 /// A sentinel hands over the state of the cluster that it has left, before it joins the one that remains.

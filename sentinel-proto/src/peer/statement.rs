@@ -170,7 +170,7 @@ pub enum JoinAnswer {
 pub enum JoinRefusal {
     /// The node has no password or client certificate, and its key was not seen in a hello.
     #[error(
-        "it is not trusted: set the same requirepass (or sentinel-user and sentinel-pass) on all sentinels, or let it publish on __sentinel__:hello of the watched servers"
+        "it is not trusted: set the same requirepass (or sentinel-user and sentinel-pass) on all sentinels. Without one, it needs the auth-pass of a master that they monitor, or to publish on __sentinel__:hello if none has one"
     )]
     Untrusted,
     /// A member with the same `myid` is alive under another key.

@@ -80,6 +80,19 @@ mod needs_root {
                 };
                 case.apply(&Step::RestartSentinels(vec![replaced]))?;
                 has(case, 1, |role| role == "learner")?;
+                // The promotion begins only after that, so the disk must not hang sooner.
+                wait_for_every(
+                    Duration::from_millis(10),
+                    "the learner's entry is committed",
+                    TIMEOUT,
+                    || {
+                        let status = case.site.deployment.nodes[raft_leader]
+                            .command(&["SENTINEL", "RAFT", "STATUS"])?
+                            .pairs()?;
+                        ensure!(status["committed"] == status["last-log"], "{status:?}");
+                        Ok(())
+                    },
+                )?;
                 case.site.disks.set_hung(second, true)?;
                 has(case, 4, |role| role != "learner")?;
                 case.site.deployment.nodes[second].discard();

@@ -125,6 +125,16 @@ impl User {
         self.enabled && !self.nopass && self.has_password(hash(password))
     }
 
+    /// The hashes of the passwords with which the user can log in.
+    #[must_use]
+    pub fn usable_hashes(&self) -> &[Digest] {
+        if self.enabled && !self.nopass {
+            &self.passwords
+        } else {
+            &[]
+        }
+    }
+
     /// Compares every byte of every hash, to avoid a timing side channel.
     fn has_password(&self, given: Digest) -> bool {
         let differs = |known: &Digest| known.iter().zip(given).fold(0u8, |acc, (a, b)| acc | (a ^ b));

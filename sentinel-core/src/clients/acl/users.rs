@@ -109,6 +109,16 @@ impl Users {
         self.default = Arc::new(user);
     }
 
+    /// Gives `default` the password `new` instead of `old`. Does nothing if it does not have `old`.
+    pub fn replace_default_password(&mut self, old: &[u8], new: &[u8], policy: &Policy) {
+        let mut user = User::clone(&self.default);
+        if user.apply(&[b"<", old].concat(), policy).is_ok()
+            && user.apply(&[b">", new].concat(), policy).is_ok()
+        {
+            self.default = Arc::new(user);
+        }
+    }
+
     /// ACL SETUSER: changes or creates a user. The rules are applied atomically.
     ///
     /// # Errors

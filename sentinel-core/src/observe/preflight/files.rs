@@ -40,7 +40,7 @@ pub fn differing_line(group: &Group, sentinel: &impl ToString, line: &OptionChan
             format!(
                 "correct the file, or apply it with SENTINEL SET {} {}",
                 group.name,
-                line.arguments("<password>")
+                line.arguments(if line.is_secret() { "<password>" } else { "<name>" })
             ),
         )
     })

@@ -6,12 +6,13 @@ use sentinel_proto::conf::tokenize;
 
 use super::journal;
 use super::mistakes;
-use super::parse::parse;
-use super::text::{MAX_FILE_BYTES, decode, read_limited};
+use super::parse::{joined, parse_file};
+use super::text::{MAX_FILE_BYTES, decode, read_limited, read_password};
 use crate::config::values::learned::UNRESOLVED;
 use crate::config::values::lines::{ConfigError, Includes};
+use crate::config::values::secret::redacted;
 use crate::config::values::tls::TlsConfig;
-use crate::config::values::types::Config;
+use crate::config::values::types::{Config, Included};
 
 /// The Redis version whose interface this program reproduces. Error reports and `INFO` show it, because clients compare it.
 pub const REDIS_VERSION: &str = "7.0.15";
@@ -22,6 +23,22 @@ pub(in crate::config) struct FileIncludes {
     dir: PathBuf,
     /// Bytes included so far. A file counts as at least 1 KiB, which also bounds the number of files.
     bytes: usize,
+    /// What has been read. These files are not read again.
+    included: Included,
+}
+
+impl FileIncludes {
+    /// Gives the files as they were when `config` was loaded. With `rereads`, that applies only to password files.
+    pub(in crate::config) fn of(config: &Config, rereads: bool) -> Self {
+        let mut included = config.included.clone();
+        if rereads {
+            included.texts.clear();
+        }
+        Self {
+            included,
+            ..Self::default()
+        }
+    }
 }
 
 /// Checks with `access(2)`, as Redis Sentinel does. A relative path is resolved against `dir`, where scripts run.
@@ -31,23 +48,27 @@ pub(crate) fn is_executable(dir: &Path, path: &str) -> bool {
 
 impl Includes for FileIncludes {
     fn read(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
-        let paths = if pattern.contains(GLOB) {
-            expand(&self.dir, Path::new(pattern))
-        } else {
-            vec![self.dir.join(pattern)]
+        let key = self.dir.join(pattern);
+        let found = match self.included.texts.get(&key) {
+            Some(found) => found.clone(),
+            None => self.read_from_disk(pattern)?,
         };
-        paths
-            .into_iter()
-            .map(|path| {
-                let name = path.display().to_string();
-                let text = decode(&read_bytes(&path)?).map_err(|why| cannot_open(&path, &why))?;
-                self.bytes += text.len().max(1024);
-                if self.bytes > MAX_FILE_BYTES {
-                    return Err("the included files exceed the limit of 16 MiB; include fewer".to_owned());
-                }
-                Ok((name, text))
-            })
-            .collect()
+        self.bytes += found.iter().map(|(_, text)| text.len().max(1024)).sum::<usize>();
+        check_size(self.bytes)?;
+        self.included.texts.insert(key, found.clone());
+        Ok(found)
+    }
+
+    fn password(&mut self, path: &str) -> Result<(PathBuf, String), String> {
+        let path = std::path::absolute(self.dir.join(path)).map_err(|error| os_text(&error))?;
+        let password = self
+            .included
+            .passwords
+            .get(&path)
+            .cloned()
+            .map_or_else(|| read_password(&path), Ok)?;
+        self.included.passwords.insert(path.clone(), password.clone());
+        Ok((path, password))
     }
 
     fn is_executable(&self, dir: &Path, path: &str) -> bool {
@@ -56,6 +77,30 @@ impl Includes for FileIncludes {
 
     fn enter(&mut self, dir: &str) {
         self.dir.push(dir);
+    }
+}
+
+impl FileIncludes {
+    fn read_from_disk(&self, pattern: &str) -> Result<Vec<(String, String)>, String> {
+        let paths = if pattern.contains(GLOB) {
+            expand(&self.dir, Path::new(pattern))
+        } else {
+            vec![self.dir.join(pattern)]
+        };
+        let mut bytes = self.bytes;
+        let read = |path: PathBuf| {
+            let text = decode(&read_bytes(&path)?).map_err(|why| cannot_open(&path, &why))?;
+            bytes += text.len().max(1024);
+            check_size(bytes).map(|()| (path.display().to_string(), text))
+        };
+        paths.into_iter().map(read).collect()
+    }
+}
+
+fn check_size(bytes: usize) -> Result<(), String> {
+    match bytes > MAX_FILE_BYTES {
+        true => Err("the included files exceed the limit of 16 MiB; include fewer".to_owned()),
+        false => Ok(()),
     }
 }
 
@@ -192,13 +237,10 @@ fn load_with(
 ) -> Result<Config, String> {
     let absolute = std::path::absolute(path).map_err(|error| os_text(&error))?;
     let (main, repaired) = read_main(&absolute)?;
-    let mut text = main.clone();
-    if !text.ends_with('\n') && !extra.starts_with('\n') {
-        text.push('\n');
-    }
-    text.push_str(extra);
-    let name = path.display().to_string();
-    let mut config = parse(&name, &text, &mut FileIncludes::default()).map_err(|error| report(&error))?;
+    let (name, text) = (path.display().to_string(), joined(&main, extra));
+    let mut includes = FileIncludes::default();
+    let mut config = parse_file(&name, (&main, extra), &mut includes).map_err(|error| report(&error))?;
+    config.included = includes.included;
     config.path = absolute;
     config.main_text = main;
     extra.clone_into(&mut config.extra);
@@ -277,7 +319,7 @@ pub fn report(error: &ConfigError) -> String {
     format!(
         "{unresolved}\n*** FATAL CONFIG FILE ERROR (Redis {REDIS_VERSION}) ***\nReading the configuration file, at line {}\n>>> '{}'\n{}\n({}){}",
         error.line,
-        mistakes::excerpt(&error.raw),
+        mistakes::excerpt(&redacted(&error.raw)),
         mistakes::excerpt(&error.reason),
         error.file,
         mistakes::likely_cause(&error.raw)

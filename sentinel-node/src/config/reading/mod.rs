@@ -7,5 +7,6 @@ pub(super) mod load;
 pub(super) mod mistakes;
 pub(super) mod parse;
 pub(super) mod plain;
+mod secrets;
 pub(super) mod sentinel;
 pub(super) mod text;

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::mistakes;
 use super::plain;
+use super::secrets::{self, MainFile};
 use super::sentinel;
 use crate::config::values::acl;
 use crate::config::values::kind::BAD_DIRECTIVE;
 use crate::config::values::known;
-use crate::config::values::lines::{ConfigError, Includes, read_lines};
+use crate::config::values::lines::{ConfigError, Includes, Line, read_lines};
 use crate::config::values::tls;
 use crate::config::values::types::Config;
 
@@ -21,16 +22,38 @@ pub(super) const MAX_WARNINGS: usize = 100;
 /// Returns the first line that Redis Sentinel would refuse, with the same message. As in Redis Sentinel, server directives
 /// are checked before any `sentinel` line.
 pub fn parse(file: &str, text: &str, includes: &mut dyn Includes) -> Result<Config, ConfigError> {
+    let lines = read_lines(file, text, includes)?;
+    apply(Config::new(), lines, includes)
+}
+
+/// As [`parse`], for a sentinel's own file and the lines from its `arguments`. Only these may name password files.
+pub(in crate::config) fn parse_file(
+    file: &str,
+    (text, arguments): (&str, &str),
+    includes: &mut dyn Includes,
+) -> Result<Config, ConfigError> {
     let mut config = Config::new();
-    let mut queued = Vec::new();
-    let mut users = Vec::new();
-    let mut warned = BTreeSet::new();
     if !text.trim_end().contains('\n') && text.trim_end().contains('\r') {
         config.warnings.push(format!(
             "{file}, line 1: the file has CR line ends and is read as one line; save it with LF or CRLF"
         ));
     }
-    for mut line in read_lines(file, text, includes)? {
+    let mut lines = read_lines(file, &joined(text, arguments), includes)?;
+    secrets::resolve(&mut config, &MainFile::new(file, text), &mut lines, includes)?;
+    apply(config, lines, includes)
+}
+
+/// The file's text, followed by the lines from arguments.
+pub(super) fn joined(text: &str, arguments: &str) -> String {
+    let is_separated = text.ends_with('\n') || arguments.starts_with('\n');
+    format!("{text}{}{arguments}", if is_separated { "" } else { "\n" })
+}
+
+fn apply(mut config: Config, lines: Vec<Line>, includes: &dyn Includes) -> Result<Config, ConfigError> {
+    let mut queued = Vec::new();
+    let mut users = Vec::new();
+    let mut warned = BTreeSet::new();
+    for mut line in lines {
         line.split_only_value();
         let directive = line.words.first().map_or("", String::as_str);
         let located = |warning: String| format!("{}, line {}: {warning}", line.file, line.number);

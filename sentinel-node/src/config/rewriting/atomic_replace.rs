@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{FileType, Mode};
 use rustix::io::Errno;
 use rustix::process::{Gid, Uid, getegid, geteuid, getgroups};
 
@@ -25,15 +26,27 @@ pub(crate) enum Step {
     SyncDir,
 }
 
-/// Replaces `target`, keeping its owner and mode, or creates it with `new_mode`. `last_check` runs after the slow steps,
-/// just before the rename.
+/// The permissions of users who are neither the owner nor in the group.
+const OTHERS: u32 = 0o007;
+
+/// Takes a regular file's permissions from users outside its group, before it gets a secret.
+pub(crate) fn close_to_others(file: impl std::os::fd::AsFd) -> io::Result<()> {
+    let mode = rustix::fs::fstat(&file)?.st_mode;
+    if FileType::from_raw_mode(mode) == FileType::RegularFile && mode & OTHERS != 0 {
+        rustix::fs::fchmod(&file, Mode::from_raw_mode(mode & !OTHERS))?;
+    }
+    Ok(())
+}
+
+/// Replaces `target`, keeping its owner and mode, or creates it with `new_mode`. If the text `has_secrets`, others lose their
+/// access. `last_check` runs after the slow steps, just before the rename.
 ///
 /// # Errors
 /// Returns the step and the OS error. Before `Step::SyncDir`, the target is untouched and the temporary file is removed.
 pub(crate) fn replace(
     target: &Path,
     text: &[u8],
-    new_mode: u32,
+    (new_mode, has_secrets): (u32, bool),
     last_check: impl Fn() -> io::Result<()>,
 ) -> Result<(), (Step, io::Error)> {
     let at = |step: Step| move |error: io::Error| (step, error);
@@ -46,7 +59,7 @@ pub(crate) fn replace(
     let mut options = OpenOptions::new();
     let options = options.write(true).create_new(true).mode(0o600);
     let file = options.open(&temp_path).map_err(at(Step::Open))?;
-    let done = fill(file, target, text, new_mode)
+    let done = fill(file, target, text, (new_mode, has_secrets))
         .and_then(|()| last_check())
         .map_err(at(Step::Write))
         .and_then(|()| fs::rename(&temp_path, target).map_err(at(Step::Rename)));
@@ -59,15 +72,20 @@ pub(crate) fn replace(
     folder.map_err(at(Step::SyncDir))
 }
 
-fn fill(mut file: File, target: &Path, text: &[u8], new_mode: u32) -> io::Result<()> {
-    match fs::metadata(target) {
+fn fill(mut file: File, target: &Path, text: &[u8], (new_mode, has_secrets): (u32, bool)) -> io::Result<()> {
+    let mode = match fs::metadata(target) {
         Ok(old) => {
             let new = file.metadata()?;
             keep_owner(&file, (new.uid(), new.gid()), (old.uid(), old.gid()))?;
-            file.set_permissions(Permissions::from_mode(old.mode() & 0o7777))?;
+            old.mode() & 0o7777
         }
-        Err(_) => file.set_permissions(Permissions::from_mode(new_mode))?,
-    }
+        Err(_) => new_mode,
+    };
+    file.set_permissions(Permissions::from_mode(if has_secrets {
+        mode & !OTHERS
+    } else {
+        mode
+    }))?;
     file.write_all(text)?;
     file.sync_all()
 }

@@ -6,9 +6,10 @@ use sentinel_core::commit::State;
 use super::rewrite::{key_of, rewrite, words_of};
 use super::wanted::{self, LocalSettings, content};
 use crate::config::reading::load::FileIncludes;
-use crate::config::reading::parse::parse;
+use crate::config::reading::parse::parse_file;
 use crate::config::seeding::seed;
 use crate::config::values::lines::{Line, read_lines};
+use crate::config::values::secret::Secret;
 use crate::config::values::types::Config;
 
 /// The result of a rewrite, not yet written to disk.
@@ -39,24 +40,50 @@ pub fn rewritten(
 ) -> Result<Rewritten, String> {
     let present = &crate::config::values::lines::uncommented(present);
     let name = config.path.display().to_string();
+    // An included file that was edited since the start must still load beside the new text. Its edits apply at the next start,
+    // so they are not among the lines that are recorded as applied.
+    let (as_loaded, as_now) = (
+        || FileIncludes::of(config, false),
+        || FileIncludes::of(config, true),
+    );
     // Ignore errors here: `rewrite` comments out unparsable lines, and a missing include contributes none.
-    let all = read_lines(&name, present, &mut FileIncludes::default()).unwrap_or_default();
-    let included = all.into_iter().filter(|line| *line.file != *name).map(words);
+    let all =
+        [as_loaded(), as_now()].map(|mut files| read_lines(&name, present, &mut files).unwrap_or_default());
+    let included = all
+        .into_iter()
+        .flatten()
+        .filter(|line| *line.file != *name)
+        .map(words);
     let elsewhere: Vec<Vec<String>> = included
         .chain(config.extra.lines().filter_map(words_of))
         .collect();
-    let text = rewrite(present, &content(present, &elsewhere, own, state));
-    let whole = format!("{text}\n{}", config.extra);
-    let again = parse(&name, &whole, &mut FileIncludes::default()).map_err(|error| {
-        format!(
-            "the new text would not load: line {}: {}",
-            error.line, error.reason
-        )
-    })?;
+    let mut content = content(present, &elsewhere, own, state);
+    content
+        .wanted
+        .retain(|wanted| !is_supplied_elsewhere(config, &wanted.line));
+    let text = rewrite(present, &content);
+    let load = |mut files| {
+        parse_file(&name, (&text, &config.extra), &mut files).map_err(|error| {
+            format!(
+                "the new text would not load: line {}: {}",
+                error.line, error.reason
+            )
+        })
+    };
+    let mut again = load(as_now())?;
+    if !config.included.texts.is_empty() {
+        again = load(as_loaded()).unwrap_or(again);
+    }
     Ok(Rewritten {
         seed_lines: seed::to_lines(&again.masters),
         text,
     })
+}
+
+/// A `requirepass` line is never generated, so one that the main file has stays in it.
+fn is_supplied_elsewhere(config: &Config, line: &str) -> bool {
+    let secret = words_of(line).and_then(|words| Secret::of(&words));
+    secret.is_some_and(|secret| secret != Secret::Requirepass && config.supplied_elsewhere.contains(&secret))
 }
 
 fn words(line: Line) -> Vec<String> {
@@ -68,11 +95,11 @@ fn words(line: Line) -> Vec<String> {
 /// text last read or written, or in the file at startup.
 #[must_use]
 pub fn is_regenerated(config: &Config, known: &str, present: &str, operator_lines: &str) -> bool {
-    let whole = format!("{present}\n{}", config.extra);
-    parse(
-        &config.path.display().to_string(),
-        &whole,
-        &mut FileIncludes::default(),
+    let name = config.path.display().to_string();
+    parse_file(
+        &name,
+        (present, &config.extra),
+        &mut FileIncludes::of(config, false),
     )
     .is_ok_and(|new| {
         let is_about_a_master = |words: &Vec<String>| {

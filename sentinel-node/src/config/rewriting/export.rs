@@ -41,7 +41,7 @@ pub fn export(state: &State, parameters: &[(&str, String)], with_passwords: bool
         .iter()
         .map(|line| match line.split(' ').next().unwrap_or_default() {
             "known-sentinel" => String::new(),
-            name @ ("auth-pass" | "sentinel-pass") if !with_passwords => {
+            name @ ("auth-pass" | "sentinel-pass" | "rename-command") if !with_passwords => {
                 format!("# {name} is left out: export with an admin token to include it\n")
             }
             name if OPTIONS.iter().any(|row| row.is_extension && row.name == name) => {

@@ -10,6 +10,7 @@ use rustix::io::Errno;
 use super::atomic_replace;
 use crate::config::reading::journal::journaled;
 use crate::config::reading::load::os_text;
+use crate::config::values::secret::secret_lines;
 
 /// The mode of a newly created file: the one that Redis uses, without a umask.
 const NEW_MODE: u32 = 0o644;
@@ -36,14 +37,49 @@ pub(crate) fn replace(path: &Path, old: &[u8], text: &str) -> io::Result<()> {
         )),
         _ => Ok(()),
     };
-    match atomic_replace::replace(&target, text.as_bytes(), NEW_MODE, is_unchanged)
-        .map_err(|(_, error)| error)
+    let secrets = secret_lines(text);
+    match atomic_replace::replace(
+        &target,
+        text.as_bytes(),
+        (NEW_MODE, !secrets.is_empty()),
+        is_unchanged,
+    )
+    .map_err(|(_, error)| error)
     {
         Err(error) if can_retry_in_place(&error) && target.exists() => {
-            is_unchanged().and_then(|()| in_place(&target, text))
+            is_unchanged()?;
+            protect_in_place(&target, old, &secrets)?;
+            in_place(&target, text)
         }
         done => done,
     }
+}
+
+/// Only its owner can change a file's mode. Another user's file stays open to others, and must then not get any new secret.
+fn protect_in_place(target: &Path, old: &[u8], secrets: &[Vec<String>]) -> io::Result<()> {
+    if secrets.is_empty() || atomic_replace::close_to_others(fs::File::open(target)?).is_ok() {
+        return Ok(());
+    }
+    let exposed = secret_lines(&String::from_utf8_lossy(old));
+    // A rewrite replaces a user's password by its hash.
+    let is_exposed = |new: &Vec<String>| {
+        exposed.iter().any(|old| {
+            old == new || old.first().is_some_and(|word| word == "user") && old.get(..2) == new.get(..2)
+        })
+    };
+    match secrets.iter().all(is_exposed) {
+        true => Ok(()),
+        false => Err(io::Error::other(
+            "it would get a password, but all users can read it: run 'chmod o= FILE', or make this process its owner",
+        )),
+    }
+}
+
+/// Whether a single file is mounted at this path, as when containers are given one file of their host.
+pub(crate) fn is_mount_point(path: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    statx(CWD, path, AtFlags::empty(), StatxFlags::empty())
+        .is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
 fn can_retry_in_place(error: &io::Error) -> bool {

@@ -34,6 +34,7 @@ const OWNED: &[&str] = &[
     "announce-port",
     "sentinel-user",
     "sentinel-pass",
+    "auth-pass-file",
 ];
 /// Directives that have no effect on a sentinel, and that Redis Sentinel removes.
 const REMOVED: &[&str] = &["save", "loadmodule", "replicaof"];
@@ -59,7 +60,7 @@ pub struct LocalSettings<'a> {
     pub parameters: &'a [(&'static str, String)],
     /// The scripts that this node runs.
     pub scripts: &'a ScriptPaths,
-    /// All users as `user NAME RULES...` lines, or `None` to leave the file's `user` lines unchanged.
+    /// The users to write, as `user NAME RULES...` lines, or `None` to leave the file's `user` lines unchanged.
     pub users: Option<&'a [String]>,
 }
 
@@ -138,6 +139,20 @@ pub(in crate::config) fn content(
             ) {
                 lines.sentinel(line);
             }
+        }
+    }
+    // The line of a removed master would not load.
+    for words in &present {
+        if let [_, _, master, path] = &words[..]
+            && key_of(words).is_some_and(|key| key == "sentinel auth-pass-file")
+            && state.groups.get(master.as_str()).is_some()
+            && !lines.content.foreign_masters.contains(master)
+        {
+            lines.sentinel(format!(
+                "auth-pass-file {} {}",
+                quote_if_needed(master),
+                quote_if_needed(path)
+            ));
         }
     }
     after_masters(own, state, &mut lines);

@@ -79,7 +79,7 @@ impl Difference {
     /// Builds a difference from `(current, desired)` pairs of option values.
     pub(crate) fn of_options(master: &MasterName, changed: Vec<(OptionChange, OptionChange)>) -> Self {
         let line = |(present, wanted): &(OptionChange, OptionChange)| {
-            format!("{} -> {}", present.event_text(), masked_value(wanted))
+            format!("{} -> {}", present.event_text(), wanted.shown_value())
         };
         let undo = |(present, _): &(OptionChange, OptionChange)| {
             format!("SENTINEL SET {master} {}", present.arguments("<previous value>"))
@@ -97,13 +97,6 @@ impl Difference {
 fn declared_options(master: &MasterConfig) -> impl Iterator<Item = OptionChange> + '_ {
     let odown_quorum = OptionChange::OdownQuorum(master.options.odown_quorum);
     std::iter::once(odown_quorum).chain(master.explicit_options.iter().cloned())
-}
-
-fn masked_value(option: &OptionChange) -> String {
-    match option.is_secret() {
-        true => "******".to_owned(),
-        false => option.value(),
-    }
 }
 
 #[cfg(test)]

@@ -76,8 +76,12 @@ pub(in crate::config) fn declare(config: &mut Config, lines: &[Line]) -> Result<
             .declare(name.as_bytes(), rules, &policy)
             .map_err(|error| match &error {
                 SetError::Name => wrong(name, &"Spaces not allowed in ACL usernames"),
-                SetError::Unmatched(open) => wrong(&String::from_utf8_lossy(&open.0), &error),
-                SetError::Rule { rule, error } => wrong(&String::from_utf8_lossy(rule), error),
+                SetError::Unmatched(_) => wrong(name, &"Unmatched parenthesis in acl selector"),
+                // Any other rule may be a password, or a part of one.
+                SetError::Rule { rule, error } if rule.starts_with(b"+") || rule.starts_with(b"-") => {
+                    wrong(&String::from_utf8_lossy(rule), error)
+                }
+                SetError::Rule { error, .. } => wrong(name, error),
             })?;
     }
     Ok(())

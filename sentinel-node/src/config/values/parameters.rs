@@ -22,6 +22,8 @@ pub struct Parameters {
     pub sentinel_user: Option<String>,
     /// `sentinel-pass`.
     pub sentinel_pass: Option<String>,
+    /// `requirepass`. It is not a parameter of `SENTINEL CONFIG`: only its password file changes it.
+    pub requirepass: Option<String>,
 }
 
 impl std::fmt::Debug for Parameters {
@@ -61,6 +63,7 @@ impl Parameters {
             announce_port: sentinel.announce_port,
             sentinel_user: sentinel.sentinel_user.clone(),
             sentinel_pass: sentinel.sentinel_pass.clone(),
+            requirepass: config.requirepass.clone(),
         }
     }
 

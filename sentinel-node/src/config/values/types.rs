@@ -1,5 +1,6 @@
 //! Defines `Config`, the parsed configuration that the rest of the process uses.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -13,6 +14,7 @@ use super::acl::AclConfig;
 use super::learned::Learned;
 use super::limits::BufferLimits;
 use super::log::{LogStyle, SyslogConfig};
+use super::secret::Secret;
 use super::tls::TlsConfig;
 
 /// `loglevel`.
@@ -218,6 +220,15 @@ pub struct MasterConfig {
     pub learned: Learned,
 }
 
+/// The contents of the other files that a configuration names.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Included {
+    /// The name and text of each file, by the pattern of its `include` line.
+    pub(in crate::config) texts: BTreeMap<PathBuf, Vec<(String, String)>>,
+    /// The password in each password file.
+    pub passwords: BTreeMap<PathBuf, String>,
+}
+
 /// A whole `sentinel.conf`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Config {
@@ -229,6 +240,12 @@ pub struct Config {
     pub main_text: String,
     /// Further lines, from standard input and the command line.
     pub extra: String,
+    /// The included files and password files, as read.
+    pub included: Included,
+    /// The absolute path of each password that comes from its own file.
+    pub password_files: BTreeMap<Secret, PathBuf>,
+    /// What does not come from the main file, and is therefore never written to it.
+    pub supplied_elsewhere: BTreeSet<Secret>,
     /// `port`; 0 = no plain listener.
     pub port: u16,
     /// `bind`; empty = no TCP.
@@ -300,6 +317,9 @@ impl Config {
             data_beside_file: None,
             main_text: String::new(),
             extra: String::new(),
+            included: Included::default(),
+            password_files: BTreeMap::new(),
+            supplied_elsewhere: BTreeSet::new(),
             port: 26_379,
             bind: vec![BindAddress::new("*", false), BindAddress::new("::*", true)],
             bind_source: None,
@@ -339,6 +359,13 @@ impl Config {
             warnings: Vec::new(),
             misread_numbers: Vec::new(),
         }
+    }
+
+    /// Whether a master's `auth-pass` comes from its own file.
+    #[must_use]
+    pub fn has_password_file(&self, master: &MasterName) -> bool {
+        self.password_files
+            .contains_key(&Secret::AuthPass(master.to_string()))
     }
 
     /// The admin port in effect; `None` = no admin server.

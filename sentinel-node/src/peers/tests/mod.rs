@@ -218,6 +218,7 @@ async fn rebind(address: &HostPort) -> TcpListener {
 
 fn settings(n: u8, port: u16) -> PeerSettings {
     PeerSettings {
+        file_masters: Default::default(),
         key: key_pair(n),
         boot: BOOT.fetch_add(1, Ordering::Relaxed),
         announce_host: None,

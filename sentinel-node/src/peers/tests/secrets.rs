@@ -20,7 +20,7 @@ async fn without_a_secret_peers_connect_unauthenticated() {
 }
 
 #[tokio::test]
-async fn a_configured_secret_is_required_and_authenticates_the_dialer() {
+async fn a_configured_secret_is_required_and_authenticates_both_sides() {
     let (mut sockets, addresses) = listeners(4).await;
     let mut start = |n: u8, pass: Option<&str>| {
         let port = addresses[usize::from(n) - 1].port;
@@ -38,11 +38,9 @@ async fn a_configured_secret_is_required_and_authenticates_the_dialer() {
     .await;
     assert!(one.last_connected(2).unwrap().has_secret);
     assert!(
-        !two.last_connected(1).unwrap().has_secret,
-        "who was only dialed has presented nothing"
+        two.last_connected(1).unwrap().has_secret,
+        "the acceptor proves it too"
     );
-    one.dial(&addresses[1..2]);
-    wait_for("both dialed", || two.last_connected(1).unwrap().has_secret).await;
     wait_for("the wrong one is told", || {
         wrong.dial_error(&addresses[0]).contains("WRONGPASS")
     })
@@ -112,4 +110,47 @@ async fn only_users_with_the_peer_permission_are_accepted() {
     for n in 3..=6 {
         assert!(one.last_connected(n).is_none(), "{n}");
     }
+}
+
+/// The listener ends TLS on both sides with a key of its own, and passes the logins on.
+#[tokio::test]
+async fn a_relayed_login_proves_nothing() {
+    use super::super::accept::ASKS_FOR_TLS;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let (mut sockets, addresses) = listeners(3).await;
+    let one = start(
+        1,
+        with_pass(1, addresses[0].port, None, Some("p")),
+        0,
+        sockets.remove(0),
+    );
+    let two = start(
+        2,
+        with_pass(2, addresses[1].port, None, Some("p")),
+        0,
+        sockets.remove(0),
+    );
+    two.dial(&addresses[2..]);
+    let (mut near, _) = sockets[0].accept().await.unwrap();
+    let mut far = tokio::net::TcpStream::connect(addresses[0].socket_addr().unwrap())
+        .await
+        .unwrap();
+    let mut request = Vec::new();
+    while !request.ends_with(format!("{ASKS_FOR_TLS}\r\n").as_bytes()) {
+        request.push(near.read_u8().await.unwrap());
+    }
+    far.write_all(&request).await.unwrap();
+    let mut reply = [0; 6];
+    far.read_exact(&mut reply).await.unwrap();
+    near.write_all(&reply).await.unwrap();
+    let tunnels = key_pair(3).tunnels;
+    let (mut near, _) = tunnels.accept(near.into()).await.unwrap();
+    let (mut far, _) = tunnels.connect(far.into()).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+    wait_for("the login is refused", || {
+        two.dial_error(&addresses[2]).contains("WRONGPASS")
+    })
+    .await;
+    assert!(one.last_connected(3).is_none() && one.last_connected(2).is_none());
 }
