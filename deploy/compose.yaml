@@ -1,10 +1,6 @@
 # Three Redis servers, three sentinels and a proxy. See docs/INSTALL.md. The passwords must not contain spaces or quotes.
 name: sentinel
 
-x-environment: &environment
-  REDISCLI_AUTH: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
-  SENTINEL_ADMIN_TOKEN: ${SENTINEL_ADMIN_TOKEN:?set SENTINEL_ADMIN_TOKEN}
-
 x-image: &image
   image: ${SENTINEL_IMAGE:-sentinel-node:0.6.0}
   # It is in no public registry. Build or pull it first.
@@ -13,7 +9,12 @@ x-image: &image
 x-sentinel: &sentinel
   <<: *image
   restart: unless-stopped
-  environment: *environment
+  environment:
+    REDISCLI_AUTH: ${SENTINEL_PASSWORD:?set SENTINEL_PASSWORD}
+    REDIS_PASSWORD: ${REDIS_PASSWORD:?set REDIS_PASSWORD}
+    DISCOVERY_PASSWORD: ${DISCOVERY_PASSWORD:?set DISCOVERY_PASSWORD}
+    SENTINEL_ADMIN_TOKEN: ${SENTINEL_ADMIN_TOKEN:?set SENTINEL_ADMIN_TOKEN}
+    OPERATOR_TOKEN: ${OPERATOR_TOKEN:?set OPERATOR_TOKEN}
   depends_on: &after-tools { tools: { condition: service_completed_successfully } }
   networks: { default: { aliases: [sentinel] } }
   healthcheck: { test: [CMD-SHELL, "redis-cli -p 26379 SENTINEL CKQUORUM mymaster | grep -q ^OK"], interval: 5s }
@@ -24,8 +25,10 @@ x-sentinel: &sentinel
       exec sentinel-node /dev/null - <<END
       dir /data
       requirepass $$REDISCLI_AUTH
+      user discovery on >$$DISCOVERY_PASSWORD allchannels +ping +role +command +client|setname +client|setinfo +client|getname +client|id +subscribe +psubscribe +unsubscribe +punsubscribe +sentinel|get-master-addr-by-name +sentinel|master +sentinel|masters +sentinel|replicas +sentinel|slaves +sentinel|sentinels +sentinel|myid
       admin-bind 0.0.0.0
       admin-token $$SENTINEL_ADMIN_TOKEN
+      admin-access operator servers $$(printf %s "$$OPERATOR_TOKEN" | sha256sum | cut -c1-64)
       sentinel resolve-hostnames yes
       sentinel announce-hostnames yes
       sentinel announce-ip $$HOSTNAME
@@ -33,7 +36,7 @@ x-sentinel: &sentinel
       sentinel peer sentinel-2 26379
       sentinel peer sentinel-3 26379
       sentinel monitor mymaster redis-1 6379 2
-      sentinel auth-pass mymaster $$REDISCLI_AUTH
+      sentinel auth-pass mymaster $$REDIS_PASSWORD
       sentinel down-after-milliseconds mymaster 2000
       sentinel crash-down-after-milliseconds mymaster 100
       sentinel durability mymaster ${DURABILITY:-async}
@@ -43,7 +46,9 @@ x-redis: &redis
   image: ${REDIS_IMAGE:-redis:8.8.0}
   user: "999:999"
   restart: unless-stopped
-  environment: *environment
+  environment:
+    REDISCLI_AUTH: ${REDIS_PASSWORD}
+    SENTINEL_ADMIN_TOKEN: ${OPERATOR_TOKEN}
   # This also stops the servers before the sentinels, which they need in order to drain.
   depends_on: { <<: *after-tools, sentinel-1: &started { condition: service_started }, sentinel-2: *started, sentinel-3: *started }
   # For the drain and the final save.
@@ -82,7 +87,7 @@ services:
     environment:
       REDISCLI_AUTH: ${REDIS_PASSWORD}
       SENTINEL_PROXY_PASSWORD: ${REDIS_PASSWORD}
-      SENTINEL_PROXY_SENTINEL_PASSWORD: ${REDIS_PASSWORD}
+      SENTINEL_PROXY_SENTINEL_PASSWORD: ${SENTINEL_PASSWORD}
     # The master, and the replicas.
     ports: ["127.0.0.1:6379:6379", "127.0.0.1:${REPLICA_PORT:-6380}:6380"]
     healthcheck: { test: [CMD-SHELL, "timeout 3 redis-cli PING | grep -q PONG"], interval: 5s }

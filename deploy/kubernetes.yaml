@@ -1,6 +1,6 @@
 # A minimal deployment without Helm; deploy/chart is more complete. docs/KUBERNETES.md shows how to create its Secret.
 #
-# Servers and sentinels share one password, which must not contain spaces or quotes. The announced names resolve in this
+# The passwords must not contain spaces or quotes. The announced names resolve in this
 # namespace only: append ".<namespace>.svc" for clients elsewhere. Before you update the master's pod: sentinelctl drain <host:port>.
 apiVersion: v1
 kind: ConfigMap
@@ -59,13 +59,18 @@ spec:
             - |
               exec sentinel-node /config/sentinel.conf - <<END
               requirepass $REDISCLI_AUTH
+              user discovery on >$DISCOVERY_PASSWORD allchannels +ping +role +command +client|setname +client|setinfo +client|getname +client|id +subscribe +psubscribe +unsubscribe +punsubscribe +sentinel|get-master-addr-by-name +sentinel|master +sentinel|masters +sentinel|replicas +sentinel|slaves +sentinel|sentinels +sentinel|myid
               admin-token $SENTINEL_ADMIN_TOKEN
-              sentinel auth-pass mymaster $REDISCLI_AUTH
+              admin-access operator servers `printf %s "$OPERATOR_TOKEN" | sha256sum | cut -c1-64`
+              sentinel auth-pass mymaster $REDIS_PASSWORD
               sentinel announce-ip $HOSTNAME.sentinel
               END
           env:
-            - { name: REDISCLI_AUTH, valueFrom: { secretKeyRef: { name: sentinel, key: password } } }
-            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: token } } }
+            - { name: REDISCLI_AUTH, valueFrom: { secretKeyRef: { name: sentinel, key: sentinel-password } } }
+            - { name: REDIS_PASSWORD, valueFrom: { secretKeyRef: { name: sentinel, key: password } } }
+            - { name: DISCOVERY_PASSWORD, valueFrom: { secretKeyRef: { name: sentinel, key: discovery-password } } }
+            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: admin-token } } }
+            - { name: OPERATOR_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: operator-token } } }
           livenessProbe: { httpGet: { path: /liveness, port: 27379 } }
           readinessProbe: { httpGet: { path: /readiness, port: 27379 } }
           volumeMounts:
@@ -113,7 +118,7 @@ spec:
             - -c
             - sentinel-node boot-role "$HOSTNAME.redis:6379" --wait --master mymaster --dir /data --admin sentinel:27379 > /role/line
           env:
-            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: token } } }
+            - { name: SENTINEL_ADMIN_TOKEN, valueFrom: { secretKeyRef: { name: sentinel, key: operator-token } } }
           volumeMounts: [{ name: data, mountPath: /data }, { name: role, mountPath: /role }]
       containers:
         - name: redis

@@ -17,17 +17,19 @@ fenceIsolatedMaster: false
 trustAof: false
 
 auth:
-  # A Secret with the keys redis-password, sentinel-password, admin-token, operator-token and, for the ServiceMonitor, reader-token.
+  # A Secret with the keys redis-password, sentinel-password, admin-token and operator-token.
+  # Add discovery-password for applications that ask the sentinels, and reader-token for the ServiceMonitor.
   # If empty, the chart creates one.
   existingSecret: ""
-  # An empty value keeps the stored one. A new password is random, and a new token is derived from sentinelPassword if that is set.
-  # Argo CD and `helm template` cannot read stored values: set both passwords, or existingSecret.
+  # An empty value keeps the stored one. A new value is random, but the other tokens are derived from adminToken if that is set.
+  # Argo CD and `helm template` cannot read stored values: set the three passwords and adminToken, or existingSecret.
   redisPassword: ""
   sentinelPassword: ""
+  discoveryPassword: ""
   adminToken: ""
   operatorToken: ""
   readerToken: ""
-  # Values that are accepted too, during a rotation: see docs/KUBERNETES.md. The keys are the five above.
+  # Values that are accepted too, during a rotation: see docs/KUBERNETES.md. The keys are the six above.
   alternate: {}
   # Change this to restart all pods, after you have changed existingSecret.
   revision: ""

@@ -18,11 +18,17 @@ retire() {
 # access ROLE NAME TOKEN
 access() { [ -z "$3" ] || echo "admin-access $1 $2 $(printf %s "$3" | sha256sum | cut -c1-64)"; }
 
+# The user of applications, which can only find the master.
+discovery() {
+    [ -z "$1" ] || echo "user discovery on $(quote ">$1") $(quote ">${2:-$1}") allchannels +ping +role +command +client|setname +client|setinfo +client|getname +client|id +subscribe +psubscribe +unsubscribe +punsubscribe +sentinel|get-master-addr-by-name +sentinel|master +sentinel|masters +sentinel|replicas +sentinel|slaves +sentinel|sentinels +sentinel|myid"
+}
+
 case $HOSTNAME in *-0) (set +e && retire) >/dev/null 2>&1 & ;; esac
 exec sentinel-node /config/sentinel.conf - <<END
 sentinel announce-ip $HOSTNAME.$SENTINELS
 sentinel auth-pass $MASTER $(quote "$REDIS_PASSWORD")
 $(password_lines "$REDISCLI_AUTH" "${SENTINEL_PASSWORD_ALTERNATE:-}")
+$(discovery "${DISCOVERY_PASSWORD:-}" "${DISCOVERY_PASSWORD_ALTERNATE:-}")
 admin-token $(quote "$SENTINEL_ADMIN_TOKEN")
 $(access admin admin-token "${ADMIN_TOKEN_ALTERNATE:-}")
 $(access operator redis-pods "$OPERATOR_TOKEN")

@@ -14,14 +14,14 @@ metadata:
   # The volumes outlive the release, so their passwords must too.
   annotations: { helm.sh/resource-policy: keep }
 data:
-  {{- range $key, $setting := dict "redis-password" "redisPassword" "sentinel-password" "sentinelPassword" "admin-token" "adminToken" "operator-token" "operatorToken" "reader-token" "readerToken" }}
+  {{- range $key, $setting := dict "redis-password" "redisPassword" "sentinel-password" "sentinelPassword" "discovery-password" "discoveryPassword" "admin-token" "adminToken" "operator-token" "operatorToken" "reader-token" "readerToken" }}
   {{- $old := get $stored $key }}
   {{- $new := get $.Values.auth $setting }}
   {{- $alternate := get $alternates $setting }}
-  {{- /* A derived token changes with the sentinel password, which grants as much. */}}
-  {{- if and (hasSuffix "token" $key) (not $new) (has $old (list "" (include "sentinel.derivedToken" (list $key (get $stored "sentinel-password"))))) }}
-  {{- $new = include "sentinel.derivedToken" (list $key $.Values.auth.sentinelPassword) }}
-  {{- $alternate = $alternate | default (include "sentinel.derivedToken" (list $key $alternates.sentinelPassword)) }}
+  {{- /* A derived token changes with the admin token, which grants more. */}}
+  {{- if and (has $key (list "operator-token" "reader-token")) (not $new) (has $old (list "" (include "sentinel.derivedToken" (list $key (get $stored "admin-token"))))) }}
+  {{- $new = include "sentinel.derivedToken" (list $key $.Values.auth.adminToken) }}
+  {{- $alternate = $alternate | default (include "sentinel.derivedToken" (list $key $alternates.adminToken)) }}
   {{- end }}
   {{- $new = $new | default $old | default (randAlphaNum 32) }}
   {{- $isRotated := and (eq $new (get $stored (print $key "-alternate"))) (eq $old $alternate) }}

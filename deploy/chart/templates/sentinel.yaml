@@ -30,6 +30,7 @@ spec:
         {{- $env := dict
           "REDIS_PASSWORD" "redis-password"
           "REDISCLI_AUTH" "sentinel-password" "SENTINEL_PASSWORD_ALTERNATE" "sentinel-password-alternate?"
+          "DISCOVERY_PASSWORD" "discovery-password?" "DISCOVERY_PASSWORD_ALTERNATE" "discovery-password-alternate?"
           "SENTINEL_ADMIN_TOKEN" "admin-token" "ADMIN_TOKEN_ALTERNATE" "admin-token-alternate?"
           "OPERATOR_TOKEN" "operator-token" "OPERATOR_TOKEN_ALTERNATE" "operator-token-alternate?"
           "READER_TOKEN" "reader-token?" "READER_TOKEN_ALTERNATE" "reader-token-alternate?" }}
