@@ -30,7 +30,14 @@ fn seeds() -> Option<Vec<(&'static str, Vec<u8>)>> {
                 boot: 9,
             }),
         ),
-        ("login", PeerBody::Login(Login { user: Some("u".into()), password: Some([4; 32]), masters: vec![[5; 32], [6; 32]] })),
+        (
+            "login",
+            PeerBody::Login(Login {
+                user: Some("u".into()),
+                password: Some([4; 32]),
+                masters: vec![[5; 32], [6; 32]],
+            }),
+        ),
         ("proof", PeerBody::Proof(vec![3; 64])),
         (
             "statement",

@@ -29,7 +29,7 @@ fn set_secrets(node: &Daemon, text: &str) -> Result<()> {
 
 fn flush(node: &Daemon) -> Result<()> {
     wait_for("the file is rewritten", TIMEOUT, || {
-        node.expect_ok(&["SENTINEL", "FLUSHCONFIG"])
+        node.change(&["SENTINEL", "FLUSHCONFIG"])
     })
 }
 
@@ -58,7 +58,7 @@ fn a_password_that_is_rotated_in_an_include_applies() {
         await_voters(world, &[0])?;
         for (password, is_shadowed) in [("hush-second", false), ("hush-third", true)] {
             world.servers.iter().try_for_each(|server| {
-                server.expect_ok(&["ACL", "SETUSER", "default", &format!(">{password}")])
+                server.change(&["ACL", "SETUSER", "default", &format!(">{password}")])
             })?;
             let node = &mut world.nodes[0];
             set_secrets(node, &format!("sentinel auth-pass m {password}\n"))?;
@@ -121,7 +121,7 @@ fn a_password_that_acl_has_revoked_does_not_return_with_an_empty_directory() {
         let node = &mut world.nodes[0];
         set_secrets(node, "requirepass old\n")?;
         restart(node, Some("old"))?;
-        node.expect_ok(&["ACL", "SETUSER", "default", ">new", "<old"])?;
+        node.change(&["ACL", "SETUSER", "default", ">new", "<old"])?;
         node.set_credentials(login("new"));
         flush(node)?;
         node.stop()?;
@@ -147,7 +147,7 @@ fn a_file_that_gets_a_password_is_closed_to_others() {
         flush(node)?;
         ensure!(mode(&node.file())? == 0o644);
         wait_for("it is set", TIMEOUT, || {
-            node.expect_ok(&["SENTINEL", "SET", "m", "auth-pass", AUTH_PASS])
+            node.change(&["SENTINEL", "SET", "m", "auth-pass", AUTH_PASS])
         })?;
         flush(node)?;
         ensure!(node.text()?.contains(AUTH_PASS) && mode(&node.file())? == 0o640);

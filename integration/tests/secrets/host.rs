@@ -79,9 +79,9 @@ fn plant(world: &mut Deployment) -> Result<Vec<u16>> {
     world.nodes[0].set_program(&Program::ours()?, &arguments)?;
     form(world)?;
     let node = &world.nodes[0];
-    node.expect_ok(&["SENTINEL", "SET", "m", "rename-command", "SCRIPT", "hush-script"])?;
-    node.expect_ok(&["ACL", "SETUSER", "late", "on", ">hush-late"])?;
-    node.expect_ok(&[
+    node.change(&["SENTINEL", "SET", "m", "rename-command", "SCRIPT", "hush-script"])?;
+    node.change(&["ACL", "SETUSER", "late", "on", ">hush-late"])?;
+    node.change(&[
         "SENTINEL",
         "MONITOR",
         "added",
@@ -89,7 +89,7 @@ fn plant(world: &mut Deployment) -> Result<Vec<u16>> {
         &master.to_string(),
         "2",
     ])?;
-    node.expect_ok(&[
+    node.change(&[
         "SENTINEL",
         "SET",
         "added",
@@ -117,11 +117,11 @@ fn search_sentinel(node: &mut Daemon, admin: u16) -> Result<()> {
         expect_no_secret(name, text(&command(admin, &[name])?.output()?).as_bytes())?;
     }
     for query in QUERIES {
-        let reply = node.command(&Vec::from_iter(query.split(' ')))?;
+        let reply = node.request(&Vec::from_iter(query.split(' ')))?;
         expect_no_secret(query, reply.to_string().as_bytes())?;
     }
     wait_for("the file is rewritten", TIMEOUT, || {
-        node.expect_ok(&["SENTINEL", "FLUSHCONFIG"])
+        node.change(&["SENTINEL", "FLUSHCONFIG"])
     })?;
     expect_no_secret("the log", node.log().as_bytes())?;
     search(node.dir(), &|path| {
@@ -134,7 +134,7 @@ fn search_sentinel(node: &mut Daemon, admin: u16) -> Result<()> {
 fn planted_secrets_appear_nowhere() {
     run_case("planted_secrets_appear_nowhere", &|world| {
         let admins = plant(world)?;
-        world.nodes[0].expect_ok(&["SENTINEL", "REMOVE", "added"])?;
+        world.nodes[0].change(&["SENTINEL", "REMOVE", "added"])?;
         world.fail_over(&ALL, "m", TIMEOUT)?;
         world
             .nodes

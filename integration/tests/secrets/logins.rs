@@ -21,7 +21,7 @@ fn add_replica_needs_a_port_that_the_file_has_closed() {
             "127.0.0.1",
             &world.servers[parked].port().to_string(),
         ];
-        let refusal = world.nodes[0].command(&add)?;
+        let refusal = world.nodes[0].request(&add)?;
         ensure!(
             refusal.to_string().contains("this port has no password"),
             "{refusal}"
@@ -37,7 +37,7 @@ fn add_replica_needs_a_port_that_the_file_has_closed() {
         node.write(&format!("{}requirepass {REQUIREPASS}\n", node.text()?))?;
         node.set_credentials(login(REQUIREPASS));
         node.start()?;
-        wait_for("it is added", TIMEOUT, || node.expect_ok(&add))
+        wait_for("it is added", TIMEOUT, || node.change(&add))
     });
 }
 
@@ -48,9 +48,9 @@ fn a_master_that_a_client_replaces_does_not_get_the_files_login() {
         three(world, &monitor_with_password(master), None)?;
         form(world)?;
         let own = world.server(Access::Acl, "")?;
-        let listener = Listener::start(world.servers[own].port())?;
-        world.nodes[0].expect_ok(&["SENTINEL", "REMOVE", "m"])?;
-        world.nodes[0].expect_ok(&[
+        let mut listener = Listener::start(world.servers[own].port())?;
+        world.nodes[0].change(&["SENTINEL", "REMOVE", "m"])?;
+        world.nodes[0].change(&[
             "SENTINEL",
             "MONITOR",
             "m",
@@ -101,7 +101,7 @@ fn a_login_that_a_server_rejects_is_set_only_by_force() {
         world
             .servers
             .iter()
-            .try_for_each(|server| server.expect_ok(&["ACL", "SETUSER", "default", ">two words"]))?;
+            .try_for_each(|server| server.change(&["ACL", "SETUSER", "default", ">two words"]))?;
         ensure!(
             !operate(admin, &["set", "m", "--password-stdin"], "\n")?
                 .status

@@ -61,10 +61,7 @@ fn the_servers_password_is_rotated_through_its_file() {
         run_case("the_servers_password_is_rotated", &|world| {
             let admin = start(world, more)?;
             let add = ["ACL", "SETUSER", "default", ">hush-next", ">hush-later"];
-            world
-                .servers
-                .iter()
-                .try_for_each(|server| server.expect_ok(&add))?;
+            world.servers.iter().try_for_each(|server| server.change(&add))?;
             world
                 .nodes
                 .iter()
@@ -81,7 +78,7 @@ fn the_servers_password_is_rotated_through_its_file() {
                 ensure!(!findings.contains("another auth-pass"), "{findings}");
                 Ok(())
             })?;
-            world.nodes[0].expect_ok(&["SENTINEL", "SET", "m", "auth-pass", "hush-later"])?;
+            world.nodes[0].change(&["SENTINEL", "SET", "m", "auth-pass", "hush-later"])?;
             restart_in_turn(world)?;
             await_in_force(world, admin, "hush-later")?;
             for node in &world.nodes {

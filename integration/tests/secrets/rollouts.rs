@@ -64,7 +64,7 @@ fn auth_pass_is_rotated_with_empty_directories() {
         world
             .servers
             .iter()
-            .try_for_each(|server| server.expect_ok(&["ACL", "SETUSER", "default", ">hush-next"]))?;
+            .try_for_each(|server| server.change(&["ACL", "SETUSER", "default", ">hush-next"]))?;
         roll_out(world, (AUTH_PASS, "hush-next"), None, false)?;
         fails_over(world)
     });
@@ -101,8 +101,8 @@ fn a_master_with_a_password_is_added_at_run_time() {
         three(world, "", None)?;
         world.start_nodes(&ALL)?;
         for node in &world.nodes {
-            node.expect_ok(&["SENTINEL", "MONITOR", "m", "127.0.0.1", &master, "2"])?;
-            node.expect_ok(&[
+            node.change(&["SENTINEL", "MONITOR", "m", "127.0.0.1", &master, "2"])?;
+            node.change(&[
                 "SENTINEL",
                 "SET",
                 "m",

@@ -3,13 +3,13 @@
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use integration::harness::redis::Access;
 use integration::harness::relay::{Relay, Verdict};
-use integration::harness::resp::{Client, Credentials};
+use integration::harness::resp::{Client, Credentials, Value};
 use integration::harness::sentinel::Program;
 use integration::harness::time::now;
 use integration::harness::wait::wait_for;
@@ -153,6 +153,25 @@ pub(crate) fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
+/// Sends a request and waits as long as a change may take, for example while a cluster forms.
+pub(crate) trait Patient {
+    fn request(&self, words: &[&str]) -> Result<Value>;
+
+    fn change(&self, words: &[&str]) -> Result<()> {
+        let reply = self.request(words)?;
+        ensure!(reply.is_ok(), "{words:?}: {reply}");
+        Ok(())
+    }
+}
+
+impl Patient for Daemon {
+    fn request(&self, words: &[&str]) -> Result<Value> {
+        let mut client = self.client()?;
+        client.set_read_timeout(Some(TIMEOUT))?;
+        client.command(words)
+    }
+}
+
 pub(crate) fn accepts(node: &Daemon, password: &str) -> Result<bool> {
     Ok(Client::connect(node.port(), TIMEOUT)?
         .command(&["AUTH", password])?
@@ -192,7 +211,8 @@ pub(crate) fn search(path: &Path, skips: &dyn Fn(&Path) -> bool) -> Result<()> {
 /// A listener that relays to a port, and records both directions.
 pub(crate) struct Listener {
     pub(crate) relay: Relay,
-    seen: Arc<Mutex<Vec<u8>>>,
+    passed: Receiver<Vec<u8>>,
+    seen: Vec<u8>,
 }
 
 impl Listener {
@@ -205,25 +225,26 @@ impl Listener {
         target: u16,
         alter: impl Fn(&mut Vec<u8>) + Send + Sync + 'static,
     ) -> Result<Self> {
-        let seen = Arc::new(Mutex::new(Vec::new()));
-        let record = Arc::clone(&seen);
+        let (record, passed) = channel();
         let relay = Relay::start(format!("127.0.0.1:{target}"), move |_, bytes| {
-            record.lock().unwrap().extend_from_slice(bytes);
+            let _ = record.send(bytes.clone());
             alter(bytes);
             Verdict::Forward(bytes.len())
         })?;
-        Ok(Self { relay, seen })
+        Ok(Self {
+            relay,
+            passed,
+            seen: Vec::new(),
+        })
     }
 
     /// Waits until the listener has seen this text, and searches all that it has seen.
-    pub(crate) fn expect_no_secret_with(&self, text: &str) -> Result<()> {
+    pub(crate) fn expect_no_secret_with(&mut self, text: &str) -> Result<()> {
         wait_for(text, TIMEOUT, || {
-            ensure!(
-                String::from_utf8_lossy(&self.seen.lock().unwrap()).contains(text),
-                "not seen"
-            );
+            self.seen.extend(self.passed.try_iter().flatten());
+            ensure!(String::from_utf8_lossy(&self.seen).contains(text), "not seen");
             Ok(())
         })?;
-        expect_no_secret("the listener", &self.seen.lock().unwrap())
+        expect_no_secret("the listener", &self.seen)
     }
 }

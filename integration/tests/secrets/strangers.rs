@@ -89,9 +89,9 @@ fn a_master_that_a_client_has_added_earns_no_trust() {
         let own = world.server(Access::Open, "")?;
         let port = world.servers[own].port().to_string();
         for node in &world.nodes {
-            node.command(&["SENTINEL", "MONITOR", "own", "127.0.0.1", &port, "1"])?;
+            node.request(&["SENTINEL", "MONITOR", "own", "127.0.0.1", &port, "1"])?;
         }
-        world.nodes[0].expect_ok(&["SENTINEL", "SET", "own", "auth-pass", "mine"])?;
+        world.nodes[0].change(&["SENTINEL", "SET", "own", "auth-pass", "mine"])?;
         let stranger = sentinel(
             world,
             &format!("sentinel monitor own 127.0.0.1 {port} 2\nsentinel auth-pass own mine\n"),
@@ -139,7 +139,7 @@ fn a_listener_between_sentinels_sees_no_secret() {
             }
             form(world)?;
             listeners
-                .iter()
+                .iter_mut()
                 .try_for_each(|listener| listener.expect_no_secret_with("PEER"))
         });
     }
@@ -152,7 +152,7 @@ fn a_listener_cannot_turn_the_encryption_off() {
         three(world, &monitor_with_password(master), None)?;
         form(world)?;
         // The request then looks like one of release 0.6.0, and the answer too.
-        let listener = Listener::altering(world.nodes[0].port(), |bytes| {
+        let mut listener = Listener::altering(world.nodes[0].port(), |bytes| {
             if let Some(at) = bytes.windows(16).position(|window| window == [b'f'; 16]) {
                 bytes[at] = b'0';
             }
