@@ -21,6 +21,9 @@ auth:
   # Add discovery-password for applications that ask the sentinels, and reader-token for the ServiceMonitor.
   # If empty, the chart creates one.
   existingSecret: ""
+  # A directory with one file for each of those keys, which you mount into every pod: see docs/KUBERNETES.md.
+  # If set, the chart creates no Secret.
+  directory: ""
   # An empty value keeps the stored one. A new value is random, but the other tokens are derived from adminToken if that is set.
   # Argo CD and `helm template` cannot read stored values: set the three passwords and adminToken, or existingSecret.
   redisPassword: ""

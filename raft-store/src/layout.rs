@@ -52,8 +52,6 @@ const FILES: u32 = 11;
 const LEFT_FENCED: u32 = 12;
 /// The groups whose ledger trusts the master's AOF.
 const TRUSTED_AOFS: u32 = 13;
-/// The incarnation of each group that a client has added. Release 0.6.0 keeps this part even if the group is replaced.
-const FROM_CLIENTS: u32 = 14;
 
 type Groups = MasterMap<Arc<Group>>;
 
@@ -149,9 +147,6 @@ fn encode_groups(groups: &Groups, parts: &mut Parts) -> Result<(), CodecError> {
     put_each(parts, TRUSTED_AOFS, groups, |group| {
         Some(&group.ledger.as_ref()?.is_aof_trusted).filter(|is_trusted| **is_trusted)
     })?;
-    put_each(parts, FROM_CLIENTS, groups, |group| {
-        group.options.is_from_client.then_some(&group.incarnation)
-    })?;
     put_each(parts, STAMPS, groups, |group| non_empty(&group.stamps))
 }
 
@@ -177,9 +172,6 @@ fn decode_groups(groups: &mut Groups, parts: &mut Parts) -> Result<(), CodecErro
             .ledger
             .iter_mut()
             .for_each(|ledger| ledger.is_aof_trusted = found)
-    })?;
-    take_each(parts, FROM_CLIENTS, groups, |group, found: u64| {
-        group.options.is_from_client = found == group.incarnation
     })?;
     take_each(parts, STAMPS, groups, |group, found| group.stamps = found)
 }

@@ -31,14 +31,20 @@ because `helm upgrade --reuse-values` does not add the defaults of a newer chart
 {{ if (.Values.tls).enabled }}https://{{ end }}{{ include "sentinel.domain" (list . "sentinel") }}:27379
 {{- end }}
 
-{{/* A shell script: the common functions, then a file of files/. Takes (root context, file). */}}
+{{/* A shell script: the common functions, then a file of files/. Takes (root context, component, file). */}}
 {{- define "sentinel.script" -}}
 {{- $root := first . -}}
 MASTER={{ $root.Values.masterName }}
 SERVERS={{ include "sentinel.domain" (list $root "redis") }}
 SENTINELS={{ include "sentinel.domain" (list $root "sentinel") }}
 ADMIN={{ include "sentinel.adminAddress" $root }}
+FILES={{ $root.Values.auth.directory }}
 {{ $root.Files.Get "files/common.sh" }}
+{{- if $root.Values.auth.directory }}
+{{- range $name, $key := include "sentinel.secrets" . | fromJson }}
+{{ $name }}=$(secret '{{ $key }}')
+{{- end }}
+{{- end }}
 {{ $root.Files.Get (printf "files/%s" (last .)) }}
 {{- end }}
 

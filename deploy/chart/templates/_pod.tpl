@@ -64,10 +64,21 @@ securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true
 {{- end }}
 {{- end }}
 
-{{/*
-The end of a pod's main container, and its sidecars. Also takes the volumes to mount at /NAME,
-and the environment as a dict from names to keys of the Secret. A key that ends with ? may be absent.
-*/}}
+{{/* A component's secrets, as JSON: each variable with its key in the Secret, or its file. A key that ends with ? may be absent. */}}
+{{- define "sentinel.secrets" -}}
+{{- $server := dict "REDISCLI_AUTH" "redis-password" "REDIS_PASSWORD_ALTERNATE" "redis-password-alternate?" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
+{{- $proxy := dict "SENTINEL_PROXY_PASSWORD" "redis-password" "SENTINEL_PROXY_SENTINEL_PASSWORD" "sentinel-password" }}
+{{- $sentinel := dict
+  "REDIS_PASSWORD" "redis-password"
+  "REDISCLI_AUTH" "sentinel-password" "SENTINEL_PASSWORD_ALTERNATE" "sentinel-password-alternate?"
+  "DISCOVERY_PASSWORD" "discovery-password?" "DISCOVERY_PASSWORD_ALTERNATE" "discovery-password-alternate?"
+  "SENTINEL_ADMIN_TOKEN" "admin-token" "ADMIN_TOKEN_ALTERNATE" "admin-token-alternate?"
+  "OPERATOR_TOKEN" "operator-token" "OPERATOR_TOKEN_ALTERNATE" "operator-token-alternate?"
+  "READER_TOKEN" "reader-token?" "READER_TOKEN_ALTERNATE" "reader-token-alternate?" }}
+{{- get (dict "sentinel" $sentinel "proxy" $proxy) (index . 1) | default $server | toJson }}
+{{- end }}
+
+{{/* The end of a pod's main container, and its sidecars. Also takes the volumes to mount at /NAME. */}}
 {{- define "sentinel.container" -}}
 {{- $root := first . }}
 {{- $own := include "sentinel.settings" . | fromJson }}
@@ -75,8 +86,12 @@ and the environment as a dict from names to keys of the Secret. A key that ends 
   {{- include "sentinel.anyContainer" $root | nindent 2 }}
   resources: {{ $own.resources | default $root.Values.redis.resources | toJson }}
   env:
-    {{- range $name, $key := last . }}
+    {{- range $name, $key := include "sentinel.secrets" . | fromJson }}
+    {{- if not $root.Values.auth.directory }}
     - { name: {{ $name }}, valueFrom: { secretKeyRef: { name: {{ include "sentinel.secretName" $root }}, key: {{ trimSuffix "?" $key }}, optional: {{ hasSuffix "?" $key }} } } }
+    {{- else if eq $name "SENTINEL_ADMIN_TOKEN" }}
+    - { name: SENTINEL_ADMIN_TOKEN_FILE, value: {{ $root.Values.auth.directory }}/{{ $key }} }
+    {{- end }}
     {{- end }}
     {{- if eq (index . 1) "backup" }}
     - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

@@ -48,9 +48,8 @@ spec:
                   FILE={{ $.Values.backup.restoreFile }}
                   DURABILITY={{ $.Values.durability }}
                   PODS={{ include "sentinel.pods" (list $ "redis") | quote }}
-                  {{- include "sentinel.script" (list $ "jobs.sh") | nindent 18 }}
+                  {{- include "sentinel.script" (list $ "backup" "jobs.sh") | nindent 18 }}
                   {{ $task }}
-            {{- $env := dict "REDISCLI_AUTH" "redis-password" "REDIS_PASSWORD_ALTERNATE" "redis-password-alternate?" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
-            {{- include "sentinel.container" (list $ "backup" (list "backup" "config" "data" "tools") $env) | nindent 12 }}
+            {{- include "sentinel.container" (list $ "backup" (list "backup" "config" "data" "tools")) | nindent 12 }}
 {{- end }}
 {{- end }}

@@ -51,6 +51,10 @@ spec:
             {{- range include "sentinel.pods" $sentinel | trim | splitList " " }}
             - --sentinel={{ . }}.{{ include "sentinel.domain" $sentinel }}:26379
             {{- end }}
+            {{- with .Values.auth.directory }}
+            - --password-file={{ . }}/redis-password
+            - --sentinel-password-file={{ . }}/sentinel-password
+            {{- end }}
             {{- if eq .Values.durability "sync" }}
             - --require-sync
             {{- end }}
@@ -71,6 +75,5 @@ spec:
           livenessProbe: { httpGet: { path: /healthz, port: 7379 }, timeoutSeconds: 5 }
           # /readyz fails on all proxies during a failover. They must stay in the Service to hold new connections.
           readinessProbe: { httpGet: { path: /readyz, port: 7379 }, periodSeconds: 2, timeoutSeconds: 2, failureThreshold: 30 }
-        {{- $env := dict "SENTINEL_PROXY_PASSWORD" "redis-password" "SENTINEL_PROXY_SENTINEL_PASSWORD" "sentinel-password" }}
-        {{- include "sentinel.container" (list . "proxy" list $env) | nindent 8 }}
+        {{- include "sentinel.container" (list . "proxy" list) | nindent 8 }}
 {{- end }}

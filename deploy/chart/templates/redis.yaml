@@ -21,7 +21,7 @@ spec:
             - sh
             - -ec
             - |
-              {{- include "sentinel.script" (list . "redis.sh") | nindent 14 }}
+              {{- include "sentinel.script" (list . "redis" "redis.sh") | nindent 14 }}
           ports: [{ name: redis, containerPort: 6379 }]
           lifecycle:
             preStop:
@@ -44,6 +44,9 @@ spec:
                 - sh
                 - -c
                 - |
+                  {{- with .Values.auth.directory }}
+                  export REDISCLI_AUTH="$(head -n 1 {{ . }}/redis-password | tr -d '\r')"
+                  {{- end }}
                   {{- if $isTls }}
                   # Redis does not reload a renewed certificate by itself.
                   files=$(cat /tls/tls.crt /tls/tls.key /tls/ca.crt | cksum)
@@ -55,8 +58,7 @@ spec:
             initialDelaySeconds: {{ include "sentinel.dnsCacheSeconds" . }}
             periodSeconds: 2
             timeoutSeconds: 2
-        {{- $env := dict "REDISCLI_AUTH" "redis-password" "REDIS_PASSWORD_ALTERNATE" "redis-password-alternate?" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
-        {{- include "sentinel.container" (list . "redis" (list "data" "config" "tools") $env) | nindent 8 }}
+        {{- include "sentinel.container" (list . "redis" (list "data" "config" "tools")) | nindent 8 }}
         {{- with (.Values.monitoring).exporter }}
         {{- if .enabled }}
         - name: exporter

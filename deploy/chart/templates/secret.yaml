@@ -2,7 +2,11 @@
 {{ with last . }}{{ printf "%s:%s" (first $) . | sha256sum }}{{ end }}
 {{- end }}
 
-{{- if not .Values.auth.existingSecret }}
+{{- $monitoring := .Values.monitoring | default dict }}
+{{- if and .Values.auth.directory (not .Values.auth.existingSecret) (or ($monitoring.exporter).enabled ($monitoring.serviceMonitor).enabled) }}
+{{- fail "the exporter and the ServiceMonitor cannot read auth.directory: also set auth.existingSecret, with redis-password and reader-token" }}
+{{- end }}
+{{- if not (or .Values.auth.existingSecret .Values.auth.directory) }}
 {{- $name := include "sentinel.secretName" . }}
 {{- $stored := dict }}
 {{- range $key, $value := (lookup "v1" "Secret" .Release.Namespace $name).data }}{{ $_ := set $stored $key (b64dec $value) }}{{ end }}

@@ -19,7 +19,7 @@ spec:
             - sh
             - -ec
             - |
-              {{- include "sentinel.script" (list . "sentinel.sh") | nindent 14 }}
+              {{- include "sentinel.script" (list . "sentinel" "sentinel.sh") | nindent 14 }}
           ports: [{ name: sentinel, containerPort: 26379 }, { name: admin, containerPort: 27379 }]
           livenessProbe: { httpGet: { path: /healthz, port: 27379, scheme: {{ $scheme }} }, timeoutSeconds: 5 }
           readinessProbe:
@@ -27,11 +27,4 @@ spec:
             initialDelaySeconds: {{ include "sentinel.dnsCacheSeconds" . }}
             periodSeconds: 2
             timeoutSeconds: 2
-        {{- $env := dict
-          "REDIS_PASSWORD" "redis-password"
-          "REDISCLI_AUTH" "sentinel-password" "SENTINEL_PASSWORD_ALTERNATE" "sentinel-password-alternate?"
-          "DISCOVERY_PASSWORD" "discovery-password?" "DISCOVERY_PASSWORD_ALTERNATE" "discovery-password-alternate?"
-          "SENTINEL_ADMIN_TOKEN" "admin-token" "ADMIN_TOKEN_ALTERNATE" "admin-token-alternate?"
-          "OPERATOR_TOKEN" "operator-token" "OPERATOR_TOKEN_ALTERNATE" "operator-token-alternate?"
-          "READER_TOKEN" "reader-token?" "READER_TOKEN_ALTERNATE" "reader-token-alternate?" }}
-        {{- include "sentinel.container" (list . "sentinel" (list "data" "config") $env) | nindent 8 }}
+        {{- include "sentinel.container" (list . "sentinel" (list "data" "config")) | nindent 8 }}

@@ -15,11 +15,10 @@ spec:
         - sh
         - -ec
         - |
-          {{- include "sentinel.script" (list . "test.sh") | nindent 10 }}
+          {{- include "sentinel.script" (list . "test" "test.sh") | nindent 10 }}
         - test
         {{- if .Values.proxy.replicas }}
         - {{ include "sentinel.domain" (list . "master") }}
         - {{ include "sentinel.domain" (list . "replicas") }}
         {{- end }}
-    {{- $env := dict "REDISCLI_AUTH" "redis-password" "SENTINEL_ADMIN_TOKEN" "operator-token" }}
-    {{- include "sentinel.container" (list . "test" list $env) | nindent 4 }}
+    {{- include "sentinel.container" (list . "test" list) | nindent 4 }}

@@ -175,12 +175,15 @@ fn the_documented_acl_user_gets_no_unreported_denials() {
                 "SECRET",
             ],
         )?;
-        expect_findings(cluster, &["not-looked-at"; 3])?;
+        expect_findings(
+            cluster,
+            &["not-looked-at", "not-looked-at", "not-looked-at", "open-port"],
+        )?;
         let reported = cli(cluster, 0, &["check"], "")?;
         ensure!(reported.status == 3, "{reported:?}");
         on_all(cluster, "ACL SETUSER sentinel +config|get")?;
         on_all(cluster, "ACL LOG RESET")?;
-        expect_findings(cluster, &[])?;
+        expect_findings(cluster, &["open-port"])?;
         for server in &cluster.servers {
             let denied = server.command(&["ACL", "LOG"])?;
             ensure!(denied.array()?.is_empty(), "{denied}");
@@ -286,19 +289,20 @@ fn faults_of_the_installation_are_found() {
         // The sentinels have the password, but the servers have no `masterauth`.
         set(cluster, &["auth-pass", "secret"])?;
         server_ok(cluster, first, "CONFIG SET requirepass secret")?;
-        let found = expect_findings(cluster, &["no-masterauth", "no-masterauth"])?;
+        let found = expect_findings(cluster, &["no-masterauth", "no-masterauth", "open-port"])?;
         let remedy = found[0]["remedy"].as_str().unwrap_or_default();
         ensure!(remedy.contains("CONFIG SET masterauth"), "{remedy}");
         for port in [master, second] {
             server_ok(cluster, port, "CONFIG SET masterauth secret")?;
         }
-        expect_findings(cluster, &[])?;
+        expect_findings(cluster, &["open-port"])?;
 
         for port in [first, second] {
             cluster.server_at_mut(port)?.process()?.kill9()?;
         }
         let reply = cluster.node(0)?.command(&["SENTINEL", "RESET", GROUP])?;
         println!("RESET: {reply}");
+        set(cluster, &["auth-pass", ""])?;
         expect_remedy(cluster, "no-replica", &format!("replicaof 127.0.0.1 {master}"))
     });
 }

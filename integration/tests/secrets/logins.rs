@@ -1,9 +1,13 @@
 //! The servers' login goes only to the servers, and a mistyped one is refused.
 
-use anyhow::ensure;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
 use integration::harness::cases::run_case;
 use integration::harness::redis::Access;
+use integration::harness::time::now;
 use integration::harness::wait::{holds_for, wait_for};
+use integration::harness::{Daemon, Deployment};
 
 use crate::setup::*;
 
@@ -47,25 +51,88 @@ fn a_master_that_a_client_replaces_does_not_get_the_files_login() {
         let master = servers(world)?;
         three(world, &monitor_with_password(master), None)?;
         form(world)?;
-        let own = world.server(Access::Acl, "")?;
-        let mut listener = Listener::start(world.servers[own].port())?;
-        world.nodes[0].change(&["SENTINEL", "REMOVE", "m"])?;
-        world.nodes[0].change(&[
-            "SENTINEL",
-            "MONITOR",
-            "m",
-            "127.0.0.1",
-            &listener.relay.port().to_string(),
-            "2",
-        ])?;
+        let mut listener = replace_master(world, 0)?;
         world.nodes[1].stop()?;
         world.nodes[1].start()?;
-        // A sentinel tries its file's login on each connection, and every 2 s.
-        holds_for(
-            "the listener gets no password",
-            std::time::Duration::from_secs(5),
-            || listener.expect_no_secret_with("NOAUTH"),
-        )
+        expect_no_password(&mut listener)?;
+        for index in ALL {
+            edit_password(&mut world.nodes[index])?;
+        }
+        wait_for("they have a majority", TIMEOUT, || {
+            world.nodes[0].change(&["SENTINEL", "SET", "m", "parallel-syncs", "2"])
+        })?;
+        expect_no_password(&mut listener)
+    });
+}
+
+#[test]
+fn a_master_that_a_client_replaces_before_a_join_does_not_get_the_files_login() {
+    run_case("a_master_that_a_client_replaces_before_a_join", &|world| {
+        let master = servers(world)?;
+        let other = monitor_with_password(master).replace(" m ", " other ");
+        let own = sentinel(world, &format!("{other}{}", monitor_with_password(master)), None)?;
+        world.nodes[own].start()?;
+        let mut listener = replace_master(world, own)?;
+        edit_password(&mut world.nodes[own])?;
+        world.nodes[own].stop()?;
+
+        let founders = [sentinel(world, &other, None)?, sentinel(world, &other, None)?];
+        world.start_nodes(&founders)?;
+        world.wait_enabled(&founders, "other", now(), TIMEOUT)?;
+        world.nodes[own].start()?;
+        world.wait_enabled(&ALL, "other", now(), TIMEOUT)?;
+        expect_no_password(&mut listener)
+    });
+}
+
+/// Replaces `m` by a server whose password the sentinels lack, behind the returned listener.
+fn replace_master(world: &mut Deployment, node: usize) -> Result<Listener> {
+    let own = world.server(Access::Acl, "")?;
+    let listener = Listener::start(world.servers[own].port())?;
+    let port = listener.relay.port().to_string();
+    wait_for("it is removed", TIMEOUT, || {
+        world.nodes[node].change(&["SENTINEL", "REMOVE", "m"])
+    })?;
+    world.nodes[node].change(&["SENTINEL", "MONITOR", "m", "127.0.0.1", &port, "2"])?;
+    Ok(listener)
+}
+
+fn edit_password(node: &mut Daemon) -> Result<()> {
+    node.stop()?;
+    node.edit(&format!("auth-pass m {AUTH_PASS}"), "auth-pass m hush-next")?;
+    node.start()
+}
+
+/// A sentinel tries a login on each connection, and every 2 s.
+fn expect_no_password(listener: &mut Listener) -> Result<()> {
+    holds_for("the listener gets no password", Duration::from_secs(5), || {
+        listener.expect_no_secret_with("NOAUTH")
+    })
+}
+
+#[test]
+fn check_reports_an_open_port_and_a_short_password() {
+    run_case("check_reports_an_open_port", &|world| {
+        let lines = monitor_with_password(servers(world)?);
+        for (more, expected) in [
+            ("", &["open-port"][..]),
+            ("requirepass short\n", &["short-password"]),
+            ("requirepass longer-than-anyone-guesses\n", &[]),
+        ] {
+            let node = sentinel(world, &format!("{lines}{more}"), None)?;
+            world.nodes[node].set_credentials(more.split_whitespace().nth(1).and_then(login));
+            let admin = with_admin_port(world, node)?;
+            world.nodes[node].start()?;
+            wait_for("check has these findings", TIMEOUT, || {
+                let found = text(&command(admin, &["check", "m", "--json"])?.output()?);
+                let codes = ["open-port", "short-password"].into_iter();
+                let codes: Vec<&str> = codes.filter(|code| found.contains(code)).collect();
+                ensure!(found.starts_with('[') && codes == expected, "{found}");
+                Ok(())
+            })?;
+            world.nodes[node].stop()?;
+        }
+        Ok(())
     });
 }
 

@@ -31,7 +31,8 @@ pub(super) fn apply_attributed(
     let summary = summarize(state, command);
     let mut changes = apply_command(state, index, command)?;
     // Only a client of the sentinel port has an address and no role.
-    let is_client = by.author.role.is_empty() && !by.author.address.is_empty();
+    let is_client =
+        by.author.role.is_empty() && !by.author.address.is_empty() && state.supports(super::SECRETS_SINCE);
     if let (Command::Monitor { .. }, [Change::Monitored(group)], true) =
         (command, &mut changes[..], is_client)
     {

@@ -7,7 +7,8 @@
 //! * a majority of the master's voters have changed to the same value, or
 //! * all their files agree, and one has changed to that value.
 //!
-//! A record without a predecessor has no marks, so an unchanged template never undoes `SENTINEL SET`.
+//! A record without a predecessor has no marks, so an unchanged template never undoes `SENTINEL SET`. Nor is a login marked for a
+//! master that a client has added, unless [`GroupOptions::follows_login_of`] allows it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -191,6 +192,13 @@ fn compared(
             values.push(default_of(&line.value));
         }
     }
+    let follows_login = options.is_none_or(|options| {
+        predecessors.iter().any(|record| {
+            let previous = line_in(record, &OptionChange::AuthPass(None));
+            let is_followed = matches!(&previous.value, OptionChange::AuthPass(password) if options.follows_login_of(password.as_deref()));
+            is_followed || previous.is_changed
+        })
+    });
     let lines = values.into_iter().map(|value| {
         let unchanged = Line {
             value,
@@ -209,7 +217,7 @@ fn compared(
         });
         let is_changed = corrects_one || !predecessors.is_empty() && same.count() <= predecessors.len() / 2;
         Line {
-            is_changed,
+            is_changed: is_changed && (follows_login || !unchanged.value.is_login()),
             ..unchanged
         }
     });

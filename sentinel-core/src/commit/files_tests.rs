@@ -176,6 +176,24 @@ impl Cluster {
 }
 
 #[test]
+fn a_master_from_a_client_follows_only_files_that_had_its_password() {
+    let password = |text: &str| AuthPass(Some(text.to_owned()));
+    for (known, expected) in [("guess", "guess"), ("old", "new")] {
+        for shift in [0, 10] {
+            let mut cluster = Cluster::new(&[password("old")]);
+            Arc::make_mut(cluster.state.groups.get_mut(&name()).unwrap())
+                .options
+                .is_from_client = true;
+            cluster.set(password(known));
+            cluster.replace(1, shift, &[password("new")]);
+            cluster.replace(2, shift, &[password("new")]);
+            let options = cluster.replace(3, shift, &[password("new")]);
+            assert_eq!(options.auth_pass.as_deref(), Some(expected));
+        }
+    }
+}
+
+#[test]
 fn an_edit_is_due_once_most_files_have_it() {
     let mut cluster = Cluster::new(&[DownAfterMs(2)]);
     cluster.edit(1, (2, 7));

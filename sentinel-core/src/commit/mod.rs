@@ -66,3 +66,6 @@ pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
 pub use state::{
     Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State, Suspension,
 };
+
+/// From this log version on, every member can prove a secret, and knows [`GroupOptions::is_from_client`].
+pub(crate) const SECRETS_SINCE: u32 = 14;

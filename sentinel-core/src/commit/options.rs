@@ -59,10 +59,18 @@ pub struct GroupOptions {
     /// `trust-aof`: under `durability sync`, the master's AOF can prove that it has every confirmed write.
     pub trusts_aof: bool,
     /// Not an option: a client's `SENTINEL MONITOR` added the master. It may then have only its name in common with a master in a
-    /// sentinel's file, so it does not get that file's login. Stored apart from the group.
+    /// sentinel's file, so it does not get that file's login.
     pub is_from_client: bool,
 }
+
 impl GroupOptions {
+    /// Whether the edit of a file applies to the login, if the file had this `auth-pass` before. A client that has set the same
+    /// one has shown that its master is the file's.
+    #[must_use]
+    pub fn follows_login_of(&self, previous: Option<&str>) -> bool {
+        !self.is_from_client || self.auth_pass.as_deref() == previous
+    }
+
     /// Sentinel's defaults with the given quorum argument.
     #[must_use]
     pub fn with_quorum(odown_quorum: u32) -> Self {
@@ -376,6 +384,12 @@ impl OptionRow {
 }
 
 impl OptionChange {
+    /// Whether this is `auth-user` or `auth-pass`.
+    #[must_use]
+    pub fn is_login(&self) -> bool {
+        matches!(self, Self::AuthUser(_) | Self::AuthPass(_))
+    }
+
     /// The option's row in the table; `None` for `rename-command`.
     #[must_use]
     pub fn row(&self) -> Option<&'static OptionRow> {

@@ -13,6 +13,7 @@ const AUTO_FAILOVER: &str = "auto-failover";
 const DURABILITY: &str = "durability";
 const FENCE_MASTER: &str = "fence-isolated-master";
 const FORGET_REPLICAS_AFTER: &str = "forget-replicas-after";
+const FROM_CLIENT: &str = "from-client";
 const TRUST_AOF: &str = "trust-aof";
 
 /// The fields are positional: none may be added, moved or left out.
@@ -56,7 +57,7 @@ impl From<Stored> for GroupOptions {
             master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
             fences_master: rename_commands.remove(FENCE_MASTER).is_some(),
             trusts_aof: rename_commands.remove(TRUST_AOF).is_some(),
-            is_from_client: false,
+            is_from_client: rename_commands.remove(FROM_CLIENT).is_some(),
             rename_commands,
             is_sync,
             auto_failover: auto.is_none_or(|value| value != "no"),
@@ -73,6 +74,7 @@ impl From<GroupOptions> for Stored {
         }
         for (key, is_on) in [
             (FENCE_MASTER, options.fences_master),
+            (FROM_CLIENT, options.is_from_client),
             (TRUST_AOF, options.trusts_aof),
         ] {
             rename_commands.extend(is_on.then(|| (key.to_owned(), "yes".to_owned())));
@@ -115,11 +117,12 @@ mod tests {
         let mut options = usual;
         options.auto_failover = false;
         options.forget_replicas_after_ms = 7;
+        options.is_from_client = true;
         // Renaming a command that has an option's name must not affect the option.
         let renamed = OptionChange::RenameCommand("auto-failover".to_owned(), "x".to_owned());
         renamed.apply_to(&mut options);
         let stored = Stored::from(options.clone());
-        assert_eq!(stored.rename_commands.len(), 3);
+        assert_eq!(stored.rename_commands.len(), 4);
         assert_eq!(GroupOptions::from(stored), options);
     }
 }

@@ -138,6 +138,13 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
     match state.groups.get(&own.name) {
         // The merge has left out the masters that either cluster removed.
         _ if state.has_merged(&known.local.settings) && !needs_import => None,
+        // A client's servers must not join a group whose password it lacks.
+        Some(group)
+            if group.options.auth_pass.is_some()
+                && !own.options.follows_login_of(group.options.auth_pass.as_deref()) =>
+        {
+            None
+        }
         Some(group)
             if !is_change(
                 state,
@@ -152,7 +159,10 @@ fn import_master(known: &Knowledge, own: &Group) -> Option<Command> {
         _ => Some(Command::Import(Import {
             master: own.name.clone(),
             address: own.address.clone(),
-            options: Box::new(own.options.clone()),
+            options: Box::new(GroupOptions {
+                is_from_client: own.options.is_from_client && state.supports(crate::commit::SECRETS_SINCE),
+                ..own.options.clone()
+            }),
             config_epoch: own.config_epoch,
             current_epoch,
             replicas: own.replicas.keys().cloned().collect(),

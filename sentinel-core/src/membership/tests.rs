@@ -26,6 +26,7 @@ mod many_masters;
 mod orphan;
 mod rebuild;
 mod reports;
+mod rollout;
 mod stuck;
 mod succession;
 

@@ -9,11 +9,8 @@ use super::knowledge::Knowledge;
 use super::mutants::Mutant;
 use super::peers::Peer;
 use super::types::Dialled;
-use crate::commit::{Group, State};
+use crate::commit::{Group, SECRETS_SINCE, State};
 use crate::time::MonoTime;
-
-/// From this log version on, every member can prove a secret.
-const PROOFS_SINCE: u32 = 14;
 
 /// The masters whose `auth-pass` in force is a secret of the cluster, with that password. `own` are those in this node's file.
 ///
@@ -98,8 +95,8 @@ impl Knowledge {
     /// Whether there is a secret. Release 0.6.0 cannot prove every kind, so it is excused until the log version is raised.
     fn needs_proof(&self, peer: &Peer) -> bool {
         let is_upgrading = self.raft.has_log
-            && !self.raft.state.supports(PROOFS_SINCE)
-            && peer.statement.version < PROOFS_SINCE;
+            && !self.raft.state.supports(SECRETS_SINCE)
+            && peer.statement.version < SECRETS_SINCE;
         (peer.needs_credentials || self.masters_with_password().next().is_some())
             && !is_upgrading
             && !self.mutants.has(Mutant::TrustHellos)
@@ -107,22 +104,34 @@ impl Knowledge {
 
     /// A rollout on empty directories may change the secret, and then neither side has a key or a password that the other knows.
     fn is_part_of_a_rollout(&self, key: PublicKey, peer: &Peer) -> bool {
-        if !self.raft.has_log {
-            let is_proven_member =
-                |(_, other): (_, &Peer)| other.has_credentials && other.statement.cluster_id != 0;
-            let cluster = peer.statement.cluster.as_ref();
-            return cluster.is_some_and(|cluster| cluster.enable_in_log)
-                && !self.peers.iter().any(is_proven_member);
-        }
+        self.may_welcome_us(peer) || self.replaces_a_voter(key)
+    }
+
+    /// Whether this node is new, the peer's cluster works, and no cluster proves the secret.
+    fn may_welcome_us(&self, peer: &Peer) -> bool {
+        // Until it has applied its own admission, a node may know only the keys of former members.
+        let is_catching_up = peer.statement.cluster_id == self.raft.cluster_id
+            && !self.raft.state.members.contains_key(&self.raft.raft_id);
+        let is_proven_member =
+            |(_, other): (_, &Peer)| other.has_credentials && other.statement.cluster_id != 0;
+        let cluster = peer.statement.cluster.as_ref();
+        (!self.raft.has_log || is_catching_up)
+            && cluster.is_some_and(|cluster| cluster.enable_in_log)
+            && !self.peers.iter().any(is_proven_member)
+    }
+
+    /// Whether the key answers at the address of a silent voter.
+    fn replaces_a_voter(&self, key: PublicKey) -> bool {
         let voters = self.raft.config.voters();
-        voters
-            .iter()
-            .filter_map(|node| self.raft.state.members.get(node))
-            .any(|voter| {
-                voter.key != self.local.key
-                    && !self.peers.contains(&voter.key)
-                    && self.peers.dialled(&voter.address) == Some(&Dialled::Key(key))
-            })
+        self.raft.has_log
+            && voters
+                .iter()
+                .filter_map(|node| self.raft.state.members.get(node))
+                .any(|voter| {
+                    voter.key != self.local.key
+                        && !self.peers.contains(&voter.key)
+                        && self.peers.dialled(&voter.address) == Some(&Dialled::Key(key))
+                })
     }
 
     /// Without hellos, a key is known if it answers at an address in our file. Connecting to us never earns this trust.

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Json, Response};
 use futures::future::join_all;
 use sentinel_core::commit::Group;
-use sentinel_core::observe::preflight::{Observer, preflight};
+use sentinel_core::observe::preflight::{Observer, preflight, weak_protection};
 use sentinel_proto::peer::Targets;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -179,5 +179,20 @@ fn sentinel_findings(admin: &Admin, group: &Group) -> Vec<sentinel_core::observe
     let own = file.get(&group.name).map(Vec::as_slice).unwrap_or_default();
     let lines =
         sentinel_core::observe::preflight::files::findings(&view.state.load(), group, view.node(), own);
-    warnings.cloned().chain(no_token).chain(lines).collect()
+    let parameters = admin.context.parameters.load();
+    let password = parameters
+        .sentinel_pass
+        .as_deref()
+        .or(parameters.requirepass.as_deref());
+    let weak = weak_protection(
+        group,
+        admin.context.settings.is_open_for("sentinel|set"),
+        password,
+    );
+    warnings
+        .cloned()
+        .chain(no_token)
+        .chain(lines)
+        .chain(weak)
+        .collect()
 }

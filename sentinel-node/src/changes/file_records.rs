@@ -11,7 +11,7 @@ use sentinel_core::commit::{Attribution, Command, Group, OptionChange, State};
 use sentinel_core::observe::preflight::files::differing_line;
 use sentinel_proto::{MasterName, SentinelId};
 
-use crate::changes::logins::{is_login, login, try_logins};
+use crate::changes::logins::{login, try_logins};
 use crate::changes::submitting::{RECHECK_INTERVAL, propose_all, run_bounded};
 use crate::config::{Config, MasterConfig};
 use crate::net::outgoing::Outgoing;
@@ -90,10 +90,9 @@ impl OwnFile {
         let (state, operator) = (raft.state(), with_passwords(&self.operator));
         let commands = if state.is_unjoined() {
             let is_from_file = |master| {
-                state
-                    .groups
-                    .get(master)
-                    .is_some_and(|group| !group.options.is_from_client)
+                let previous = replaced.get(master).and_then(|lines| lines.first());
+                let both = state.groups.get(master).zip(previous);
+                both.is_some_and(|(group, previous)| group.options.follows_login_of(Some(&previous.value())))
             };
             let passwords = passwords
                 .iter()
@@ -225,8 +224,10 @@ async fn safe_changes(
 ) -> Vec<OptionChange> {
     let mut options = group.options.clone();
     changes.iter().for_each(|change| change.apply_to(&mut options));
-    if changes.iter().any(is_login) && !is_accepted(&try_logins(group, &login(&options), via).await) {
-        changes.retain(|change| !is_login(change));
+    if changes.iter().any(OptionChange::is_login)
+        && !is_accepted(&try_logins(group, &login(&options), via).await)
+    {
+        changes.retain(|change| !change.is_login());
     }
     let sentinels = state.monitoring_members(&group.name).count();
     changes.retain(|change| match change {

@@ -16,10 +16,6 @@ pub(super) fn login(options: &GroupOptions) -> Login {
     (options.auth_user.clone(), options.auth_pass.clone())
 }
 
-pub(super) fn is_login(change: &OptionChange) -> bool {
-    matches!(change, OptionChange::AuthUser(_) | OptionChange::AuthPass(_))
-}
-
 /// Whether each server accepts the committed login and the edited one. An answer is `None` if the server cannot be asked.
 pub(super) async fn try_logins(
     group: &Group,
@@ -100,7 +96,7 @@ async fn corrected_login(
         .filter(|entry| entry.master.as_ref() == Some(name));
     if entries
         .flat_map(|entry| &entry.options)
-        .any(|altered| is_login(&altered.after))
+        .any(|altered| altered.after.is_login())
     {
         return None;
     }

@@ -104,7 +104,7 @@ impl Settings {
     }
 
     /// Whether the files leave a user without a password who may run this command, or grant itself that right.
-    pub(super) fn is_open_for(&self, command: &str) -> bool {
+    pub(crate) fn is_open_for(&self, command: &str) -> bool {
         let may_run = |user: &User, name: &str| {
             let words: Vec<&str> = name.split('|').collect();
             find_by_full_name(name).is_some_and(|spec| user.check(spec, &words).is_ok())

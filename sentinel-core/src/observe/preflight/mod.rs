@@ -8,6 +8,7 @@
 
 mod deployment;
 pub mod files;
+mod secrets;
 mod sentinels;
 mod servers;
 pub mod sync;
@@ -24,6 +25,7 @@ use sentinel_proto::types::{HostPort, WallTime};
 use crate::commit::{Group, State};
 
 pub use deployment::no_recovery_token;
+pub use secrets::weak_protection;
 pub use sentinels::Observer;
 
 /// Whether a server could be queried.
@@ -163,6 +165,8 @@ pub fn is_advice(code: &str) -> bool {
             | "file-login"
             | "limited-server"
             | "not-in-force"
+            | "open-port"
+            | "short-password"
     )
 }
 

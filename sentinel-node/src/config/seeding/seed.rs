@@ -148,7 +148,11 @@ fn plan_edits(
         let values = recorded.iter().map(|change| change.value_in(&before.options));
         seeding.replaced.insert(master.name.clone(), values.collect());
     }
-    changes.retain(|change| change.value_in(&group.options) != *change);
+    let follows_login = group
+        .options
+        .follows_login_of(before.options.auth_pass.as_deref());
+    changes
+        .retain(|change| change.value_in(&group.options) != *change && (follows_login || !change.is_login()));
     if !changes.is_empty() {
         seeding.commands.push(Command::SetOptions {
             master: master.name.clone(),
