@@ -71,7 +71,11 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         .try_for_each(|timed| apply(&mut site, &mut state, timed))?;
     pause(calm);
 
-    let (before, options, master) = (forecasts(&site, &state), options_in_force(&site), site.master());
+    let (before, options, master) = (
+        forecasts(&site, &state),
+        options_in_force(&site, &state),
+        site.master(),
+    );
     site.deployment.servers[master].discard();
     let killed_at = now();
     state.killed = site.roster.servers.iter().position(|server| *server == master);
@@ -151,14 +155,20 @@ fn stranded(site: &Site, clients: &[SmallClient], has_master: bool) -> Vec<Habit
 }
 
 /// The values that the sentinels report for each option. One of ours that has no majority cannot learn a change, nor act on it.
-fn options_in_force(site: &Site) -> BTreeMap<&'static str, BTreeSet<String>> {
+///
+/// Replaced sentinels return with their old files. They count unless they are a minority, because an edit needs most sentinels.
+fn options_in_force(site: &Site, state: &StepState) -> BTreeMap<&'static str, BTreeSet<String>> {
     let is_cut_off = |sentinel: usize| {
         site.program.is_ours() && Forecast::of(site.why(sentinel)).is_blocked_by("no-majority")
     };
-    let sentinels = site
-        .roster
-        .sentinels
+    let current = &site.roster.sentinels;
+    let returned = state
+        .returned
         .iter()
+        .filter(|_| state.returned.len() >= current.len());
+    let sentinels = current
+        .iter()
+        .chain(returned)
         .filter(|sentinel| !is_cut_off(**sentinel));
     let replies: Vec<_> = sentinels
         .filter_map(|sentinel| site.deployment.nodes[*sentinel].master().ok())
