@@ -38,7 +38,6 @@ x-sentinel: &sentinel
       sentinel monitor mymaster redis-1 6379 2
       sentinel auth-pass mymaster $$REDIS_PASSWORD
       sentinel down-after-milliseconds mymaster 2000
-      sentinel crash-down-after-milliseconds mymaster 100
       sentinel durability mymaster ${DURABILITY:-async}
       END
 
@@ -59,8 +58,12 @@ x-redis: &redis
     - -ec
     - |
       umask 077
+      # Redis would ignore a snapshot and start empty. A snapshot is also a valid append-only file.
+      if [ -s /data/dump.rdb ] && [ ! -e /data/appendonly.aof ] && [ ! -e /data/appendonlydir/appendonly.aof.manifest ]; then
+        cp /data/dump.rdb /data/converting && sync /data/converting && mv /data/converting /data/appendonly.aof || exit
+      fi
       role=$$(/tools/sentinel-node boot-role "$$HOSTNAME:6379" --master mymaster --wait --dir /data --admin sentinel:27379)
-      printf 'requirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >/tmp/redis.conf
+      printf 'appendonly yes\nrequirepass %s\nmasterauth %s\n' "$$REDISCLI_AUTH" "$$REDISCLI_AUTH" >/tmp/redis.conf
       # The entrypoint loads the image's modules.
       docker-entrypoint.sh redis-server /tmp/redis.conf --dir /data --replica-announce-ip "$$HOSTNAME" --$$role &
       trap '/tools/sentinel-node drain "$$HOSTNAME:6379" --timeout 10 --admin sentinel:27379 || true; kill $$!; wait $$!; exit' TERM

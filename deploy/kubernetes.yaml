@@ -13,7 +13,6 @@ data:
     sentinel announce-hostnames yes
     sentinel monitor mymaster redis-0.redis 6379 2
     sentinel down-after-milliseconds mymaster 2000
-    sentinel crash-down-after-milliseconds mymaster 100
     # The servers wait for the sentinels, so the sentinels find each other by these lines, and trust each other by the password.
     sentinel peer sentinel-0.sentinel 26379
     sentinel peer sentinel-1.sentinel 26379
@@ -132,9 +131,13 @@ spec:
             - sh
             - -c
             - |
+              # Redis would ignore a snapshot and start empty. A snapshot is also a valid append-only file.
+              if [ -s /data/dump.rdb ] && [ ! -e /data/appendonly.aof ] && [ ! -e /data/appendonlydir/appendonly.aof.manifest ]; then
+                cp /data/dump.rdb /data/converting && sync /data/converting && mv /data/converting /data/appendonly.aof || exit
+              fi
               role=`cat /role/line`
               echo "replicaof 127.0.0.1 0" > /role/line
-              printf 'requirepass %s\nmasterauth %s\n' "$REDISCLI_AUTH" "$REDISCLI_AUTH" > /role/redis.conf
+              printf 'appendonly yes\nrequirepass %s\nmasterauth %s\n' "$REDISCLI_AUTH" "$REDISCLI_AUTH" > /role/redis.conf
               exec docker-entrypoint.sh redis-server /role/redis.conf --dir /data --replica-announce-ip "$HOSTNAME.redis" --$role
           # A rolling update continues once this server is the master or has synchronised.
           readinessProbe:

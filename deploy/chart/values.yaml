@@ -11,8 +11,9 @@ dnsCacheSeconds: 30
 
 # async or sync. With sync, no write acknowledged through the proxy is lost in a failover. Read docs/DURABILITY.md first.
 durability: async
-# Under async, a master that is cut off stops taking writes. Add "min-replicas-max-lag 3" to redis.config to stop it sooner.
-fenceIsolatedMaster: false
+# Under async, a master that is cut off with a sentinel stops taking writes. With true it also stops without one: add
+# "min-replicas-max-lag 3" to redis.config to stop it sooner. With the string "no" it never stops.
+fenceIsolatedMaster: auto
 # Under sync, resume by itself after all servers have restarted. Add "appendfsync always" to redis.config.
 trustAof: false
 
@@ -81,8 +82,8 @@ sentinel:
   replicas: 3
   quorum: 2
   downAfterMilliseconds: 5000
-  # The same for a master whose process has ended. With 0, a quick restart causes no failover.
-  crashDownAfterMilliseconds: 100
+  # The same for a master whose process has ended; 0 turns it off. Under async it can lose writes, so auto is 100 only under sync.
+  crashDownAfterMilliseconds: auto
   # More lines for sentinel.conf.
   config: ""
   storage: 1Gi

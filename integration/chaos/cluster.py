@@ -35,7 +35,8 @@ class Cluster:
         self.port = TLS_PORT if conditions.tls else PORT
         self.down_after = 1000 * conditions.scale
         self.timeouts = [f"down-after-milliseconds {self.down_after}", f"failover-timeout {3 * self.down_after}"]
-        if mode != "sentinel":
+        # Early failovers lose nothing only under sync. The other modes run with the defaults.
+        if mode == "sync":
             self.timeouts.append("crash-down-after-milliseconds 100")
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
 

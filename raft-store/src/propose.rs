@@ -89,7 +89,7 @@ impl ClusterEngine {
         }
     }
 
-    pub(crate) async fn propose(&self, command: Command, deadline: Duration) -> Proposal {
+    pub(crate) async fn propose(&self, mut command: Command, deadline: Duration) -> Proposal {
         if let Err(why) = limits::check(&command) {
             return Proposal::Rejected(why);
         }
@@ -103,6 +103,7 @@ impl ClusterEngine {
                 return Proposal::NoMajority(why);
             }
         }
+        command.adapt_to(&self.state());
         self.submit(command, until).await
     }
 

@@ -4,7 +4,8 @@
 {{- if and (eq .Values.durability "sync") (lt (int .Values.redis.replicas) 3) }}
 {{- fail "durability sync needs three servers: raise redis.replicas" }}
 {{- end }}
-{{- if and .Values.fenceIsolatedMaster (eq .Values.durability "sync") }}
+{{- $fence := get (dict "true" "yes" "yes" "yes" "no" "no") (toString .Values.fenceIsolatedMaster) }}
+{{- if and (eq $fence "yes") (eq .Values.durability "sync") }}
 {{- fail "fenceIsolatedMaster is for durability async: turn one of them off" }}
 {{- end }}
 {{- if and .Values.trustAof (or (ne .Values.durability "sync") (not .Values.redis.appendonly)) }}
@@ -34,10 +35,14 @@ data:
     sentinel announce-hostnames yes
     sentinel monitor {{ .Values.masterName }} {{ include "sentinel.name" $redis }}-0.{{ include "sentinel.domain" $redis }} 6379 {{ .Values.sentinel.quorum }}
     sentinel down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.downAfterMilliseconds }}
-    sentinel crash-down-after-milliseconds {{ .Values.masterName }} {{ int .Values.sentinel.crashDownAfterMilliseconds }}
+    {{- $crash := .Values.sentinel.crashDownAfterMilliseconds }}
+    {{- if eq (toString $crash) "auto" }}
+    {{- $crash = ternary 100 0 (eq .Values.durability "sync") }}
+    {{- end }}
+    sentinel crash-down-after-milliseconds {{ .Values.masterName }} {{ int $crash }}
     sentinel durability {{ .Values.masterName }} {{ .Values.durability }}
-    {{- if .Values.fenceIsolatedMaster }}
-    sentinel fence-isolated-master {{ .Values.masterName }} yes
+    {{- if $fence }}
+    sentinel fence-isolated-master {{ .Values.masterName }} {{ $fence }}
     {{- end }}
     {{- if .Values.trustAof }}
     sentinel trust-aof {{ .Values.masterName }} yes

@@ -4,6 +4,7 @@ use std::fmt;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::str::FromStr;
@@ -82,6 +83,48 @@ impl fmt::Display for Conditions {
         let text = parts.into_iter().flatten().collect::<Vec<_>>().join(",");
         f.write_str(if text.is_empty() { "none" } else { &text })
     }
+}
+
+/// Compiles the `LD_PRELOAD` library `integration/conditions/<name>.c` into `folder`, and returns its path.
+pub fn compile_library(name: &str, folder: &Path) -> Result<PathBuf> {
+    let library = folder.join(format!("{name}.so"));
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"])
+        .arg(&library)
+        .arg(in_repository(&format!("integration/conditions/{name}.c")))
+        .arg("-ldl")
+        .status();
+    ensure!(
+        compiled.context("cannot run cc")?.success(),
+        "cannot compile {name}.c"
+    );
+    Ok(library)
+}
+
+/// Truncates the AOF files of a stopped server that ran with `synced_sizes`, as a power cut does. Returns the bytes discarded.
+pub fn discard_unsynced(dir: &Path) -> Result<u64> {
+    let parts = std::fs::read_dir(dir.join("appendonlydir"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut discarded = 0;
+    for path in parts
+        .map(|part| part.path())
+        .chain([dir.join("appendonly.aof")])
+        .filter(|path| path.exists())
+    {
+        let file = std::fs::File::options().write(true).open(path)?;
+        let metadata = file.metadata()?;
+        let record = std::fs::read_to_string(dir.join(format!("synced/{}.size", metadata.ino())));
+        let synced = record
+            .ok()
+            .and_then(|size| size.parse().ok())
+            .unwrap_or(0)
+            .min(metadata.len());
+        discarded += metadata.len() - synced;
+        file.set_len(synced)?;
+    }
+    Ok(discarded)
 }
 
 fn in_repository(path: &str) -> PathBuf {
@@ -169,16 +212,7 @@ impl SlowDisks {
 
     /// Compiles the `LD_PRELOAD` library `slow_disk.c` into `folder`.
     pub fn compile(folder: &Path, fsync_ms: u64) -> Result<Self> {
-        let compiled = Command::new("cc")
-            .args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"])
-            .arg(folder.join("slow_disk.so"))
-            .arg(in_repository("integration/conditions/slow_disk.c"))
-            .arg("-ldl")
-            .status();
-        ensure!(
-            compiled.context("cannot run cc")?.success(),
-            "cannot compile slow_disk.c"
-        );
+        compile_library("slow_disk", folder)?;
         Ok(Self {
             folder: folder.to_owned(),
             fsync_ms,

@@ -135,8 +135,22 @@ impl Hosts {
 
     /// Adds a host, and returns its number.
     pub fn add(&mut self) -> Result<usize> {
-        let (host, folder) = (self.hosts.len(), self.folder.display());
+        let host = self.hosts.len();
         self.set_names(host, "")?;
+        self.hosts.push(self.create(host)?);
+        self.set_plugged(host, true)?;
+        Ok(host)
+    }
+
+    /// Gives a host whose processes have ended a new kernel state, unplugged. It resets the old connections, instead of closing them.
+    pub fn reboot(&mut self, host: usize) -> Result<()> {
+        self.router.run(&format!("ip link del host{host}"))?;
+        self.hosts[host] = self.create(host)?;
+        Ok(())
+    }
+
+    fn create(&self, host: usize) -> Result<Namespaces> {
+        let folder = self.folder.display();
         let script = format!(
             "mount --bind '{folder}/hosts-{host}' /etc/hosts\nmount --bind '{folder}/resolv.conf' /etc/resolv.conf"
         );
@@ -147,9 +161,7 @@ impl Hosts {
             namespaces.0.id()
         ))?;
         namespaces.run(&format!("ip addr add {}/24 dev eth0", Self::ip(host)))?;
-        self.hosts.push(namespaces);
-        self.set_plugged(host, true)?;
-        Ok(host)
+        Ok(namespaces)
     }
 
     /// The number of hosts.
@@ -178,7 +190,7 @@ impl Hosts {
             Some(mbit) => {
                 format!("tc qdisc replace dev host{host} root tbf rate {mbit}mbit burst 32k latency 50ms")
             }
-            None => format!("tc qdisc del dev host{host} root"),
+            None => format!("tc qdisc replace dev host{host} root pfifo"),
         })
     }
 

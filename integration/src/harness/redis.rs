@@ -60,6 +60,23 @@ pub fn program() -> Result<PathBuf> {
         .with_context(|| format!("{name} is not installed: run tools/install-deps.sh, or set REDIS_SERVER"))
 }
 
+/// The path of a server that `tools/install-servers` has installed, such as `redis-6.2`.
+pub fn installed(version: &str) -> Result<PathBuf> {
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../target/servers/{version}/bin/redis-server"));
+    anyhow::ensure!(
+        path.exists(),
+        "{version} is not installed: run tools/install-servers"
+    );
+    Ok(path)
+}
+
+/// Whether a server is too old for `enable-debug-command`.
+pub fn is_redis_6(program: &Path) -> Result<bool> {
+    let version = std::process::Command::new(program).arg("--version").output()?;
+    Ok(String::from_utf8(version.stdout)?.contains("v=6."))
+}
+
 impl Daemon {
     /// A `redis-server` with these lines, besides those that every test server has. It is not started.
     pub fn server(

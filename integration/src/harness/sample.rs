@@ -8,7 +8,7 @@ const FILE: &str = include_str!("../../../deploy/sentinel.conf");
 
 /// The time after which a silent master is down.
 pub const DOWN_AFTER: &str = "down-after-milliseconds";
-/// The time after which a crashed master is down.
+/// The time after which a crashed master is down. The file offers it as a choice.
 pub const CRASH_DOWN_AFTER: &str = "crash-down-after-milliseconds";
 
 /// The value that the file suggests for a master's option.

@@ -66,6 +66,22 @@ impl Written {
             .collect())
     }
 
+    /// Which of these numbers a server has.
+    pub fn present(server: &mut Client, numbers: &[u64]) -> Result<BTreeSet<u64>> {
+        // No write has the number 0, and the command needs an argument.
+        let texts: Vec<String> = numbers.iter().chain([&0]).map(u64::to_string).collect();
+        let words: Vec<&str> = ["SMISMEMBER", KEY]
+            .into_iter()
+            .chain(texts.iter().map(String::as_str))
+            .collect();
+        let found = server.command(&words)?;
+        let both = numbers.iter().zip(found.array()?);
+        Ok(both
+            .filter(|(_, found)| matches!(found, Value::Int(1)))
+            .map(|(number, _)| *number)
+            .collect())
+    }
+
     /// The total of all gaps without an acknowledgement that exceed `least`, from start to stop.
     #[must_use]
     pub fn outage(&self, least: Duration) -> Duration {

@@ -89,6 +89,7 @@ fn options() -> String {
                 ValueKind::SyncAsync(_) => "async/sync",
                 ValueKind::Count(_) => "N",
                 ValueKind::YesNo(_) => "yes/no",
+                ValueKind::AutoYesNo(_) => "auto/yes/no",
                 ValueKind::Text(_) | ValueKind::Secret(_) => "TEXT",
                 ValueKind::Script(_) => "PATH",
             };

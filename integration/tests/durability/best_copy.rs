@@ -177,3 +177,25 @@ fn accept_loss_asks_for_a_name_if_it_cannot_compare_an_aof_with_a_survivor() {
         await_length(group, &[0, 1, 2], 100)
     });
 }
+
+#[test]
+fn accept_loss_does_not_keep_a_master_whose_aof_was_unfinished() {
+    with_servers(|group| {
+        start_with_list(group, "appendonly yes", true)?;
+        // Server 1 returns with a full sync, and the rewrite after it takes 40 s.
+        group.world.servers[1].stop()?;
+        push(group, 50)?;
+        group.start(1, Some(1), "--appendonly yes --rdb-key-save-delay 40000000")?;
+        await_length(group, &[0, 1, 2], 100)?;
+        group.await_state("healthy")?;
+        group.switch_to(1)?;
+        group.await_state("healthy")?;
+        [1, 0, 2]
+            .into_iter()
+            .try_for_each(|server| group.world.servers[server].process()?.freeze())?;
+        (0..3).try_for_each(|server| group.kill(server))?;
+        (0..3).try_for_each(|server| group.start(server, Some(server), "--appendonly yes"))?;
+        group.await_state("held")?;
+        accept_loss(group, 100)
+    });
+}

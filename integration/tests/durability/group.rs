@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+pub(crate) use integration::harness::redis::is_redis_6;
 use integration::harness::sentinel::Program;
 use integration::harness::{Deployment, resp::Value, sentinel::GROUP, wait::holds_for};
 use integration::harness::{cases::run_case, cli::TOKEN, daemon::Daemon, http, redis};
@@ -47,13 +48,7 @@ fn server_programs() -> Vec<PathBuf> {
 }
 
 pub(crate) fn installed(version: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/servers");
-    assert!(folder.is_dir(), "run tools/install-servers first");
-    folder.join(version).join("bin/redis-server")
-}
-
-pub(crate) fn is_redis_6(program: &Path) -> Result<bool> {
-    Ok(String::from_utf8(Command::new(program).arg("--version").output()?.stdout)?.contains("v=6."))
+    redis::installed(version).unwrap()
 }
 
 /// Runs a test with a master and two replicas. The test must start the sentinels.

@@ -1,11 +1,12 @@
 //! Tests `trust-aof` under power cuts. A kill keeps the page cache, so each cut also truncates the AOF files to their synced sizes.
 
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use integration::harness::conditions::{compile_library, discard_unsynced};
 use integration::harness::time::pause;
 use integration::harness::wait::holds_for;
 use integration::harness::{Deployment, redis, runs};
@@ -20,19 +21,8 @@ const ALWAYS: &str = "--appendonly yes --appendfsync always";
 /// Runs a test under writes and `trust-aof`, on servers with these options.
 fn with_persistence(options: &str, test: impl Fn(&mut Group) -> Result<()> + Sync) {
     let folder = Deployment::new().unwrap();
-    let (library, program) = (
-        folder.base().join("synced_sizes.so"),
-        folder.base().join("redis-server"),
-    );
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("conditions/synced_sizes.c");
-    assert!(
-        Command::new("cc")
-            .args(["-shared", "-fPIC", "-Wall", "-Werror", "-o"])
-            .args([&library, &source])
-            .status()
-            .unwrap()
-            .success()
-    );
+    let library = compile_library("synced_sizes", folder.base()).unwrap();
+    let program = folder.base().join("redis-server");
     // A shell writes the script, because another thread's child could inherit an open descriptor and make it unexecutable.
     let script = format!(
         "#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\" {options}",
@@ -62,22 +52,10 @@ impl Group<'_> {
             .iter()
             .try_for_each(|server| self.world.servers[*server].process()?.freeze())?;
         servers.iter().try_for_each(|server| self.kill(*server))?;
-        let mut discarded = 0;
-        for dir in servers.iter().map(|server| self.world.servers[*server].dir()) {
-            for entry in std::fs::read_dir(dir.join("appendonlydir")).into_iter().flatten() {
-                let file = std::fs::File::options().write(true).open(entry?.path())?;
-                let metadata = file.metadata()?;
-                let record = std::fs::read_to_string(dir.join(format!("synced/{}.size", metadata.ino())));
-                let synced = record
-                    .ok()
-                    .and_then(|size| size.parse().ok())
-                    .unwrap_or(0)
-                    .min(metadata.len());
-                discarded += metadata.len() - synced;
-                file.set_len(synced)?;
-            }
-        }
-        Ok(discarded)
+        servers
+            .iter()
+            .map(|server| discard_unsynced(self.world.servers[*server].dir()))
+            .sum()
     }
 
     fn restore_power(&mut self, servers: &[usize]) -> Result<()> {

@@ -33,6 +33,7 @@ impl Group<'_> {
         self.sentinel_cmd("SET", ON)?.text()?;
         self.await_safeguard("in-force")?;
         let master = self.master()?;
+        self.await_info(master, "min_slaves_good_slaves")?;
         self.server_cmd(master, "CONFIG REWRITE").map(drop)
     }
 
@@ -208,6 +209,47 @@ fn planned_failovers_refuse_no_write() {
 }
 
 #[test]
+fn a_planned_failover_to_the_only_replica_refuses_no_write() {
+    with_fence(|group| {
+        group.kill(2)?;
+        for master in [0, 1].into_iter().cycle().take(runs(4, 20)) {
+            group.await_info(master, "min_slaves_good_slaves:1")?;
+            // New connections keep arriving during the pause.
+            let port = group.world.servers[master].port();
+            let connect = move || integration::harness::resp::Client::connect(port, Duration::from_millis(1));
+            let _writers = [(); 4].map(|()| {
+                integration::harness::writer::Writer::through(connect, Duration::ZERO, |_| Ok(true))
+            });
+            group.switch_to(1 - master)?;
+            let errors = group.server_cmd(master, "INFO errorstats")?;
+            ensure!(!errors.contains("NOREPLICAS"), "server {master}: {errors}");
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_repeated_pause_removes_a_fence_that_the_first_has_left() {
+    with_fence(|group| {
+        group.server_cmd(0, "ACL SETUSER default -config|set")?;
+        contains(group.sentinel_cmd("PAUSE", "")?, "may still block writes")?;
+        group.server_cmd(0, "ACL SETUSER default +config|set")?;
+        group.sentinel_cmd("PAUSE", "")?.text()?;
+        group.await_unfenced(&[0, 1, 2])
+    });
+}
+
+#[test]
+#[ignore = "needs Redis 6.2.6 from tools/install-servers"]
+fn why_says_that_scripts_ignore_the_fence_on_redis_6_2_6() {
+    crate::group::with_program(&crate::group::installed("redis-6.2"), &|group| {
+        group.start_sentinels("async")?;
+        wait("the option is accepted", || group.sentinel_cmd("SET", ON)?.text())?;
+        group.await_safeguard("scripts-unfenced")
+    });
+}
+
+#[test]
 fn every_way_of_turning_it_off_resets_the_servers_and_their_files() {
     with_fence(|group| {
         group.sentinel_cmd("PAUSE", "")?.text()?;
@@ -234,9 +276,9 @@ fn every_way_of_turning_it_off_resets_the_servers_and_their_files() {
         group.await_unfenced(&[0, 1, 2])?;
 
         let line = format!("sentinel fence-isolated-master {GROUP} yes\nsentinel data-grace");
-        for (from, to, state) in [
-            ("sentinel data-grace", line.as_str(), "in-force"),
-            (&line, "sentinel data-grace", ""),
+        for (from, to, field) in [
+            ("sentinel data-grace", line.as_str(), "min_slaves_good_slaves"),
+            (&line, "sentinel data-grace", "role:master"),
         ] {
             group.server_cmd(0, "CONFIG REWRITE")?;
             for node in &mut group.world.nodes[1..] {
@@ -244,7 +286,8 @@ fn every_way_of_turning_it_off_resets_the_servers_and_their_files() {
                 node.edit(from, to)?;
                 node.start()?;
             }
-            group.await_safeguard(state)?;
+            group.await_safeguard("in-force")?;
+            group.await_info(0, field)?;
         }
         group.await_unfenced(&[0, 1, 2])
     });

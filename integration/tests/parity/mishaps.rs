@@ -16,6 +16,7 @@ use integration::parity::mishaps::{Plan, compare};
 
 mod fence;
 mod files;
+mod isolation;
 mod late;
 mod majority;
 

@@ -4,10 +4,14 @@ use anyhow::{Result, ensure};
 use integration::harness::sentinel::Program;
 use integration::parity::IN_FLIGHT;
 use integration::parity::mishaps::plan::Setup;
-use integration::parity::mishaps::restarts::plan::{Event, Exit, Outage, Persistence, Plan, Replica, Scope};
+use integration::parity::mishaps::restarts::plan::{
+    Event, Exit, Outage, Persistence, Plan, Replica, Scope, away,
+};
 use integration::parity::mishaps::restarts::{compare, run};
 
-/// A plan with the sample file's settings.
+mod best_copy;
+
+/// A plan with the sample file's timeout, and with crash detection.
 fn plan(persistence: Persistence, replicas: &[Replica], events: &[(i64, Event)]) -> Plan {
     Plan {
         setup: Setup {
@@ -23,6 +27,10 @@ fn plan(persistence: Persistence, replicas: &[Replica], events: &[(i64, Event)])
         has_boot_role: false,
         persistence,
         syncs_at_once: false,
+        has_redis_6: false,
+        steps_clocks: false,
+        drain: None,
+        priorities: [100, 101, 102],
         replicas: replicas.into(),
         events: events.into(),
     }
@@ -36,10 +44,6 @@ fn outage(exit: Exit, server: usize, for_ms: i64) -> Outage {
         for_ms,
         returns_empty: false,
     }
-}
-
-fn away(exit: Exit, server: usize, for_ms: i64) -> Event {
-    Event::Outage(outage(exit, server, for_ms))
 }
 
 /// Runs the plans side by side.
@@ -191,7 +195,10 @@ mod needs_root {
 
         #[test]
         fn seed_1_keeps_what_redis_sentinel_keeps() -> Result<()> {
-            let plan = Plan::draw(1);
+            let plan = Plan {
+                has_redis_6: false,
+                ..Plan::draw(1)
+            };
             let comparison = compare(&plan, &Program::from_environment()?)?;
             ensure!(
                 comparison.is_acceptable(),

@@ -129,7 +129,7 @@ async fn the_file_records_fence_and_ledger_of_ffc65577_are_recovered() {
             (m.address.port, m.options.parallel_syncs, m.history.len()),
             (17003, 7, 1)
         );
-        assert!(m.options.fences_master && s.options.trusts_aof);
+        assert!(m.options.fences_master() && s.options.trusts_aof);
         assert_eq!(s.ledger.as_ref().unwrap().replicas.len(), 2);
     }
 }

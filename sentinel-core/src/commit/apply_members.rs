@@ -30,6 +30,9 @@ pub(super) fn apply_members(state: &mut State, command: &Command) -> Result<Vec<
         Command::BanKey { node: _, key } => Ok(ban_key(state, *key)),
         Command::Unexpect { myid, address } => Ok(unexpect(state, myid.as_ref(), address)),
         Command::RaiseLogVersion { version } => {
+            if state.log_version < super::PAUSE_SINCE && *version >= super::PAUSE_SINCE {
+                super::write_fence::follow_upgrade(state);
+            }
             state.log_version = state.log_version.max(*version);
             Ok(Vec::new())
         }

@@ -290,6 +290,26 @@ pub(super) fn clear_marks(state: &mut State, changes: &[Change]) {
     }
 }
 
+/// Replaces a line in every record. Returns the masters that had it.
+pub(super) fn replace_lines(
+    state: &mut State,
+    old: &OptionChange,
+    new: &OptionChange,
+) -> BTreeSet<MasterName> {
+    let mut masters = BTreeSet::new();
+    let records = Arc::make_mut(&mut state.files).values_mut();
+    for (master, lines) in records.flat_map(|record| Arc::make_mut(record).iter_mut()) {
+        for line in lines
+            .iter_mut()
+            .filter(|line| line.value == *old && !line.is_changed)
+        {
+            line.value = new.clone();
+            masters.insert(master.clone());
+        }
+    }
+    masters
+}
+
 /// Whether a member's record has this line.
 #[must_use]
 pub fn has_line(state: &State, myid: &SentinelId, master: &MasterName, line: &OptionChange) -> bool {

@@ -66,6 +66,8 @@ pub use positions::{MAX_POSITIONS, OffsetUpdate, Positions};
 pub use state::{
     Expected, Group, HISTORY_LENGTH, KnownReplica, Member, Membership, Recovery, State, Suspension,
 };
+pub use write_fence::Fence;
+pub(crate) use write_fence::PAUSE_SINCE;
 
 /// From this log version on, every member can prove a secret, and knows [`GroupOptions::is_from_client`].
 pub(crate) const SECRETS_SINCE: u32 = 14;

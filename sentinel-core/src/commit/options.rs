@@ -9,6 +9,7 @@ use std::mem::discriminant;
 use serde::{Deserialize, Serialize};
 
 use super::stored::Stored;
+use super::write_fence::Fence;
 
 use OptionChange as C;
 
@@ -54,8 +55,8 @@ pub struct GroupOptions {
     pub forget_replicas_after_ms: u64,
     /// `durability sync` is configured. It takes effect once `Group::ledger` is set.
     pub is_sync: bool,
-    /// `fence-isolated-master`: the sentinels manage the servers' `min-replicas-to-write`.
-    pub fences_master: bool,
+    /// `fence-isolated-master`.
+    pub fence: Fence,
     /// `trust-aof`: under `durability sync`, the master's AOF can prove that it has every confirmed write.
     pub trusts_aof: bool,
     /// Not an option: a client's `SENTINEL MONITOR` added the master. It may then have only its name in common with a master in a
@@ -92,16 +93,22 @@ impl GroupOptions {
             auto_failover: true,
             forget_replicas_after_ms: 0,
             is_sync: false,
-            fences_master: false,
+            fence: Fence::Auto,
             trusts_aof: false,
             is_from_client: false,
         }
     }
 
+    /// Whether the sentinels manage the servers' `min-replicas-to-write`.
+    #[must_use]
+    pub fn fences_master(&self) -> bool {
+        self.fence == Fence::Yes
+    }
+
     /// Whether two options exclude each other.
     #[must_use]
     pub fn has_conflict(&self) -> bool {
-        self.fences_master && self.is_sync
+        self.fences_master() && self.is_sync
     }
 }
 
@@ -157,7 +164,7 @@ pub enum OptionChange {
     /// `durability`: whether it is `sync`.
     Durability(bool),
     /// `fence-isolated-master`.
-    FenceMaster(bool),
+    FenceMaster(Fence),
     /// `trust-aof`.
     TrustAof(bool),
 }
@@ -172,6 +179,8 @@ pub enum ValueKind {
     YesNo(fn(bool) -> OptionChange),
     /// `sync` or `async`.
     SyncAsync(fn(bool) -> OptionChange),
+    /// `auto`, `yes` or `no`.
+    AutoYesNo(fn(Fence) -> OptionChange),
     /// A string; an empty one unsets the option.
     Text(fn(Option<String>) -> OptionChange),
     /// Like `Text`, but masked in output.
@@ -333,9 +342,9 @@ pub const OPTIONS: [OptionRow; 18] = [
     ),
     extension(
         "fence-isolated-master",
-        "Under `async`, a master that is cut off from its replicas and the sentinels stops taking writes",
-        ValueKind::YesNo(C::FenceMaster),
-        |o| C::FenceMaster(o.fences_master),
+        "Under `async`, a sentinel pauses a master that is cut off with it, or replaced. `yes` also manages `min-replicas-to-write`",
+        ValueKind::AutoYesNo(C::FenceMaster),
+        |o| C::FenceMaster(o.fence),
     ),
     extension(
         "trust-aof",
@@ -359,7 +368,11 @@ impl OptionRow {
     pub fn is_text(&self) -> bool {
         match self.kind {
             ValueKind::Text(_) | ValueKind::Secret(_) | ValueKind::Script(_) => true,
-            ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => false,
+            ValueKind::Ms(..)
+            | ValueKind::Count(_)
+            | ValueKind::YesNo(_)
+            | ValueKind::AutoYesNo(_)
+            | ValueKind::SyncAsync(_) => false,
         }
     }
 
@@ -375,6 +388,7 @@ impl OptionRow {
             ValueKind::Ms(least, change) => least > 0 && self.value_in(options) == change(0),
             ValueKind::Count(change) => self.value_in(options) == change(0),
             ValueKind::YesNo(_)
+            | ValueKind::AutoYesNo(_)
             | ValueKind::SyncAsync(_)
             | ValueKind::Text(_)
             | ValueKind::Secret(_)
@@ -449,8 +463,8 @@ impl OptionChange {
             Self::ReplicaWitness(flag)
             | Self::DataPark(flag)
             | Self::AutoFailover(flag)
-            | Self::FenceMaster(flag)
             | Self::TrustAof(flag) => if *flag { "yes" } else { "no" }.to_owned(),
+            Self::FenceMaster(fence) => fence.name().to_owned(),
             Self::AuthUser(text)
             | Self::AuthPass(text)
             | Self::NotificationScript(text)
@@ -512,7 +526,7 @@ impl OptionChange {
             Self::ReplicaWitness(flag) => options.replica_witness = flag,
             Self::DataGraceMs(n) => options.data_grace_ms = n,
             Self::Durability(flag) => options.is_sync = flag,
-            Self::FenceMaster(flag) => options.fences_master = flag,
+            Self::FenceMaster(fence) => options.fence = fence,
             Self::TrustAof(flag) => options.trusts_aof = flag,
             Self::DataPark(flag) => options.data_park = flag,
             Self::AutoFailover(flag) => options.auto_failover = flag,

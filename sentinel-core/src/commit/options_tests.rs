@@ -7,6 +7,7 @@ fn non_default(kind: ValueKind) -> OptionChange {
     match kind {
         ValueKind::Ms(_, change) => change(77),
         ValueKind::SyncAsync(change) => change(true),
+        ValueKind::AutoYesNo(change) => change(Fence::No),
         ValueKind::Count(change) => change(7),
         ValueKind::YesNo(change) => {
             let yes = change(true);

@@ -8,10 +8,12 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::options::GroupOptions;
+use super::write_fence::Fence;
 
 const AUTO_FAILOVER: &str = "auto-failover";
 const DURABILITY: &str = "durability";
 const FENCE_MASTER: &str = "fence-isolated-master";
+const NO_FENCE: &str = "no-fence";
 const FORGET_REPLICAS_AFTER: &str = "forget-replicas-after";
 const FROM_CLIENT: &str = "from-client";
 const TRUST_AOF: &str = "trust-aof";
@@ -40,6 +42,14 @@ impl From<Stored> for GroupOptions {
         let mut rename_commands = stored.rename_commands;
         let auto = rename_commands.remove(AUTO_FAILOVER);
         let is_sync = rename_commands.remove(DURABILITY).is_some();
+        let fence = match (
+            rename_commands.remove(FENCE_MASTER),
+            rename_commands.remove(NO_FENCE),
+        ) {
+            (Some(_), _) => Fence::Yes,
+            (None, Some(_)) => Fence::No,
+            (None, None) => Fence::Auto,
+        };
         let forget = rename_commands.remove(FORGET_REPLICAS_AFTER);
         Self {
             odown_quorum: stored.odown_quorum,
@@ -55,7 +65,7 @@ impl From<Stored> for GroupOptions {
             notification_script: stored.notification_script,
             client_reconfig_script: stored.client_reconfig_script,
             master_reboot_down_after_ms: stored.master_reboot_down_after_ms,
-            fences_master: rename_commands.remove(FENCE_MASTER).is_some(),
+            fence,
             trusts_aof: rename_commands.remove(TRUST_AOF).is_some(),
             is_from_client: rename_commands.remove(FROM_CLIENT).is_some(),
             rename_commands,
@@ -73,7 +83,8 @@ impl From<GroupOptions> for Stored {
             rename_commands.insert(DURABILITY.to_owned(), "sync".to_owned());
         }
         for (key, is_on) in [
-            (FENCE_MASTER, options.fences_master),
+            (FENCE_MASTER, options.fence == Fence::Yes),
+            (NO_FENCE, options.fence == Fence::No),
             (FROM_CLIENT, options.is_from_client),
             (TRUST_AOF, options.trusts_aof),
         ] {

@@ -10,7 +10,7 @@
 //!
 //! * A step evaluates only the groups that its input names and those that are due. An input that changes nothing is stored for the
 //!   group's next scheduled evaluation. So an event costs the same with one group as with a thousand.
-//! * In TILT, no verdict changes and no command is sent.
+//! * In TILT, no verdict changes, and no command is sent but the pause of an isolated master.
 //! * Each of the two stages may have one proposal in flight per group, so bookkeeping never delays a failover in progress.
 //!
 //! References: sentinel.c `sentinelHandleRedisInstance`, which walks all instances ten times a second.
@@ -65,6 +65,7 @@ impl Engine {
             raft_leader: None,
             has_majority: false,
             connected: BTreeSet::new(),
+            is_cut_off: false,
             infrastructure: crate::observe::infrastructure::Infrastructure::default(),
             presence: Presence::default(),
             proposed_epoch: 0,
@@ -189,6 +190,10 @@ impl Engine {
                 has_majority,
             } => self.take_role(raft_leader, has_majority),
             GroupsInput::Peers(connected) => self.take_peers(connected, now),
+            GroupsInput::CutOff(is_cut_off) => {
+                self.core.is_cut_off = is_cut_off;
+                Touched::All
+            }
             GroupsInput::Infrastructure(measured) => self.take_infrastructure(measured),
             GroupsInput::Opinions(from, batch) => {
                 Touched::Some(self.core.take_opinions(now, from, batch, effects))

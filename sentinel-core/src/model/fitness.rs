@@ -15,6 +15,14 @@ pub struct Defects {
 }
 
 impl Defects {
+    /// The defects that outweigh a slightly higher offset. Clients may have deleted the last key in those bytes.
+    pub(crate) fn apart_from_keys(self) -> Self {
+        Self {
+            is_empty: false,
+            ..self
+        }
+    }
+
     /// Reads a full `INFO`.
     pub(crate) fn of(info: &InstanceReport) -> Self {
         Self {

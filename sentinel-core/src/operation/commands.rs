@@ -2,7 +2,7 @@
 
 use sentinel_proto::types::{HostPort, PARKING_ADDRESS};
 
-use super::Operation;
+use super::{Condition, Operation};
 
 /// Redis 6.0 closes its replicas' connections when it steps down. In a pause of this length, it first sends them its last writes.
 const FLUSH_MS: u64 = 20;
@@ -106,13 +106,18 @@ impl Operation {
         match self {
             // The connections to close are known only from `CLIENT LIST`.
             Self::CutConnections { .. } => Vec::new(),
+            Self::PauseWrites {
+                ms,
+                lifts_fence: true,
+                ..
+            } => vec![Pause(*ms), MinReplicas(0), Info],
             Self::PauseWrites { ms, .. } => vec![Pause(*ms), Info],
             Self::RewriteFile => vec![RewriteConfig],
             Self::ResumeWrites => vec![Unpause],
             Self::KillScript => vec![KillScript],
             Self::CloseClients => vec![KillClients],
             Self::ReadRole => vec![Role],
-            Self::ReadReplication | Self::ReadWriteFence => vec![InfoReplication],
+            Self::ReadReplication | Self::ReadWriteFence | Self::ConfirmMaster => vec![InfoReplication],
             Self::SetWriteFence(is_on) => vec![MinReplicas(u8::from(*is_on)), InfoReplication],
             Self::RemoveWriteFence => vec![MinReplicas(0), RewriteConfig],
             Self::ReadAll => vec![Info],
@@ -135,6 +140,10 @@ impl Operation {
                 vec![PauseAll(FLUSH_MS), KillClients, KillSubscribers, parked, Info]
             }
             Self::StepDown { .. } => vec![KillClients, KillSubscribers, Info, parked],
+            // Its readers lose nothing by staying.
+            Self::Park { recheck } if recheck.condition == Condition::Unlinked => {
+                vec![parked, InfoReplication]
+            }
             Self::Park { .. } => park(),
             Self::Protect { .. } => [park(), vec![RewriteConfig]].concat(),
             Self::Unpark { .. } => vec![ReplicaOf(None), InfoReplication, KillClients],

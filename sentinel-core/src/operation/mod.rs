@@ -54,6 +54,9 @@ pub enum Operation {
         /// A replica on which to run [`Operation::RewriteFile`] first, waiting [`DISK_TEST_MS`] at most. If its disk hangs, the
         /// offset comparison detects that, so the promotion need not wait for the file.
         disk_test: Option<HostPort>,
+        /// Also sets `min-replicas-to-write` to 0. Redis tests that before the pause, so clients would get `-NOREPLICAS` once the
+        /// only replica is promoted.
+        lifts_fence: bool,
     },
     /// Saves the server's role in its configuration file.
     RewriteFile,
@@ -63,6 +66,8 @@ pub enum Operation {
     CloseClients,
     /// Reads whether the server has the write fence of `fence-isolated-master`, and how far its replicas lag.
     ReadWriteFence,
+    /// Changes nothing, but needs a lease. Its success shows that a majority has no other master, and no open failover.
+    ConfirmMaster,
     /// Sets `min-replicas-to-write` to 1 or 0.
     SetWriteFence(bool),
     /// Sets it to 0, also in the server's file. See [`OperationResult::has_removed_fence`].
@@ -148,7 +153,9 @@ impl Operation {
             Self::ReadWriteFence => "report min-replicas-to-write",
             Self::SetWriteFence(_) | Self::RemoveWriteFence => "set min-replicas-to-write",
             Self::KillScript => "end a script",
-            Self::ReadRole | Self::ReadReplication | Self::ReadAll => "report its state",
+            Self::ReadRole | Self::ReadReplication | Self::ReadAll | Self::ConfirmMaster => {
+                "report its state"
+            }
         };
         fixed.to_owned()
     }

@@ -25,6 +25,8 @@ pub enum Condition {
     Strict,
     /// It is still a replica.
     Replica,
+    /// It is still a replica, and its link is down.
+    Unlinked,
     /// Its write counter has not moved.
     Unwritten(Option<ChangeMark>),
     /// It still has the data for which it was chosen.
@@ -55,6 +57,8 @@ pub enum Unfit {
     PriorityZero,
     /// It may have taken writes of its own.
     Written,
+    /// Its replication link is up.
+    Linked,
 }
 
 impl Unfit {
@@ -68,6 +72,7 @@ impl Unfit {
             Self::Blank => "it is empty, and another server has data",
             Self::PriorityZero => "its priority is 0",
             Self::Written => "it may have accepted writes since it was last checked",
+            Self::Linked => "its link to the master is up again",
         }
     }
 }
@@ -95,6 +100,10 @@ impl Recheck {
         match &self.condition {
             Condition::None | Condition::Strict => Ok(()),
             Condition::Replica => unfit_if(is_master, Unfit::Written),
+            Condition::Unlinked => {
+                unfit_if(is_master, Unfit::Written)?;
+                unfit_if(info.master_link_up == Some(true), Unfit::Linked)
+            }
             Condition::Unwritten(mark) => {
                 unfit_if(is_master && *mark != ChangeMark::of(info), Unfit::Written)
             }

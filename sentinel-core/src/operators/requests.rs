@@ -52,7 +52,8 @@ pub fn is_paused(state: &State, master: &MasterName) -> Result<bool, Denial> {
     }
 }
 
-/// The entry that pauses a master; `None` if it is paused already.
+/// The entry that pauses a master; `None` if it is paused already. With a write fence the entry is repeated, because its proposer
+/// removes the fence, and the last one may not have learnt of its commit.
 ///
 /// # Errors
 /// The master is unknown, is failing over, or is suspended.
@@ -60,10 +61,12 @@ pub fn pause(state: &State, master: &MasterName) -> Result<Option<Command>, Deni
     match state.groups.get(master) {
         None => Err(Denial::Rejected(Rejection::NoSuchMaster)),
         Some(group) if group.plan.is_some() => Err(Denial::Rejected(Rejection::PlanOpen)),
-        Some(_) => Ok((!is_paused(state, master)?).then(|| Command::Suspend {
-            master: master.clone(),
-            other: Suspension::Paused,
-        })),
+        Some(group) => Ok(
+            (!is_paused(state, master)? || group.may_have_fence()).then(|| Command::Suspend {
+                master: master.clone(),
+                other: Suspension::Paused,
+            }),
+        ),
     }
 }
 
@@ -249,7 +252,7 @@ pub fn after_survey(
 #[must_use]
 pub fn review_sync(state: &State, group: &Group, servers: &[Surveyed]) -> (Vec<Finding>, Option<Command>) {
     let name = &group.name;
-    if group.options.fences_master {
+    if group.options.fences_master() {
         return (
             crate::observe::preflight::write_fence::fence_faults(servers),
             None,

@@ -30,13 +30,20 @@ enum NoteKind {
     HandingOver,
     /// An unrelated server is at a replica's address.
     Foreign,
+    /// Such a server is a master, and has the address of a replaced one. It may be that server, with a very old file.
+    SecondMaster,
     /// An unrelated server is at the master's address, and no replica can replace it.
     ForeignMaster,
     /// Under `durability sync`, a new process at the master's address whose history cannot be traced.
     RestartedMaster,
+    /// This sentinel pauses the writes of the master, because both are cut off.
+    Isolated,
     /// A replica that cannot connect to a running master.
     LinkDown,
 }
+
+/// The name of the note about a second master, which may be taking the group's writes.
+pub const SECOND_MASTER: &str = "second-master";
 
 /// How long a link must be down to be reported. A replica tries to connect once a second.
 const LINK_DOWN_MS: u64 = 5_000;
@@ -60,17 +67,31 @@ pub(super) fn server_notes(
     now: MonoTime,
     wall: WallTime,
 ) -> Vec<ServerNote> {
-    // During a failover these states are transient.
+    let isolated = observations.is_master_paused.then(|| ServerNote {
+        server: group.address.clone(),
+        kind: NoteKind::Isolated,
+    });
+    // During a failover the other states are transient.
     if group.plan.is_some() {
-        return Vec::new();
+        return Vec::from_iter(isolated);
     }
     let view = observations.view(group, now, wall);
     let parked = group.lineage.parked.as_ref().map(|_| ServerNote {
         server: group.address.clone(),
         kind: NoteKind::Parked(better_than_master(&view).cloned()),
     });
+    let was_master = |server| {
+        group
+            .lineage
+            .servers
+            .get(server)
+            .is_some_and(|record| record.was_master)
+    };
     let detached = group.replicas.keys().filter_map(|server| {
         let kind = match (overwrite(&view, server), group.lineage.protected.get(server)) {
+            (Overwrite::Unrelated, _) if view.is_master(server) && was_master(server) => {
+                NoteKind::SecondMaster
+            }
             (Overwrite::Unrelated, _) => view.snapshot(server).map(|_| NoteKind::Foreign)?,
             (Overwrite::Wait, Some(protection)) => NoteKind::Protected(protection.text()),
             _ if group.ledger.is_some() => return None,
@@ -104,8 +125,9 @@ pub(super) fn server_notes(
         server: server.clone(),
         kind: NoteKind::LinkDown,
     });
-    parked
+    isolated
         .into_iter()
+        .chain(parked)
         .chain(foreign)
         .chain(stuck)
         .chain(detached)
@@ -122,6 +144,8 @@ impl ServerNote {
             NoteKind::Protected(_) => "data-held",
             NoteKind::HandingOver => "master-failover-state",
             NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
+            NoteKind::SecondMaster => SECOND_MASTER,
+            NoteKind::Isolated => "isolated-master",
             NoteKind::LinkDown => "link-down",
         }
     }
@@ -145,6 +169,12 @@ impl ServerNote {
                 )
             }
             NoteKind::LinkDown => format!("{server} cannot connect to the master"),
+            NoteKind::SecondMaster => format!(
+                "{server} is a second master: it was replaced, and is not demoted because its data has none of this group's history"
+            ),
+            NoteKind::Isolated => format!(
+                "{server} takes no writes: this sentinel pauses them, because most sentinels and a replica have fallen silent, and may have replaced it"
+            ),
             NoteKind::Foreign => format!("{server} is ignored because it holds unrelated data"),
             NoteKind::ForeignMaster => {
                 format!(
@@ -179,6 +209,14 @@ impl ServerNote {
                 "check that it has loaded its own files, and start it through boot-role".to_owned()
             }
             NoteKind::LinkDown => "check its masterauth and masteruser, and its log".to_owned(),
+            NoteKind::SecondMaster => {
+                "if it is the old master with an old file, send it REPLICAOF with the master's address. If it belongs to another \
+                 deployment, move it to another address"
+                    .to_owned()
+            }
+            NoteKind::Isolated => {
+                "repair the network. If the other hosts are really down, restart this sentinel, which ends the pause".to_owned()
+            }
             NoteKind::Foreign => {
                 "move that server to another address, and start the original server there".to_owned()
             }

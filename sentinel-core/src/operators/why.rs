@@ -231,7 +231,7 @@ impl GroupsCore {
             .map(crate::decide::quorum::sync::SyncHealth::without_consequences),
             server_notes: server_notes(group, observations, now, wall),
             safeguards: match monitors_here(&self.state, self.me, name) {
-                true => crate::decide::quorum::safeguard::safeguards(&self.state, group, observations),
+                true => crate::decide::quorum::safeguard::safeguards(&self.state, group, observations, wall),
                 false => Vec::new(),
             },
         })

@@ -3,7 +3,7 @@
 use sentinel_proto::types::HostPort;
 
 use super::requests::{Denial, options_after};
-use crate::commit::{Command, Group, OptionChange, Rejection, State};
+use crate::commit::{Command, Fence, Group, OptionChange, Rejection, State};
 use crate::observe::preflight::Surveyed;
 use crate::observe::preflight::write_fence::fence_faults;
 
@@ -15,7 +15,7 @@ pub fn group_to_survey(state: &State, command: &Command) -> Result<Option<Group>
     match (command, options_after(state, command)) {
         (_, Some(options)) if options.has_conflict() => Err(Denial::Rejected(Rejection::FenceWithSync)),
         (Command::SetOptions { master, changes }, Some(options))
-            if changes.contains(&OptionChange::FenceMaster(true)) =>
+            if changes.contains(&OptionChange::FenceMaster(Fence::Yes)) =>
         {
             Ok(state.groups.get(master).map(|group| Group {
                 options,
@@ -51,7 +51,7 @@ pub fn fence_ended_by<'a>(state: &'a State, command: &Command) -> Option<&'a Gro
         return None;
     };
     let group = state.groups.get(master)?;
-    (group.options.fences_master || group.servers_to_unfence().next().is_some()).then_some(group)
+    group.may_have_fence().then_some(group)
 }
 
 /// What to tell the operator about the servers on which that failed.

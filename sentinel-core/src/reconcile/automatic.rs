@@ -288,7 +288,7 @@ fn has_evidence(plan: &Plan, is: fn(EvidenceClass) -> bool) -> bool {
     plan.evidence.iter().any(|evidence| is(evidence.class))
 }
 
-/// Whether this node was among those that reported the master down, or all of those can reach it again.
+/// Whether this node was among those that reported the master down, or all of those that are still connected can reach it again.
 fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {
     let members = &cx.node.state.members;
     let had_lost = |node: &NodeId| {
@@ -304,7 +304,8 @@ fn is_heard_again(cx: &Context<'_>, plan: &Plan) -> bool {
             .is_some_and(|(opinion, _)| !opinion.down && opinion.address == plan.old_address)
     };
     let mut lost = members.keys().filter(|node| had_lost(node)).peekable();
-    had_lost(&cx.node.me) || lost.peek().is_some() && lost.all(hears)
+    had_lost(&cx.node.me)
+        || lost.peek().is_some() && lost.all(|node| hears(node) || !cx.node.connected.contains(node))
 }
 
 fn is_down(class: EvidenceClass) -> bool {

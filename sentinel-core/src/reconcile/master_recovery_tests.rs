@@ -272,9 +272,11 @@ fn a_master_that_returns_while_a_substitute_is_committed_stays() {
 /// The failover leader died after its choice. A promotion that it has sent is kept, because the master's file may be incomplete.
 #[test]
 fn a_successor_promotes_no_replica_over_a_restarted_master() {
-    for (is_back, is_promoted) in [(true, false), (true, true), (false, false)] {
+    let cases = [(true, false), (true, true), (false, false)];
+    // The dead leader may be the only observer in the plan's evidence.
+    for (observer, (is_back, is_promoted)) in cases.into_iter().flat_map(|case| [(ME, case), (OTHER, case)]) {
         let mut world = with_crashed_master();
-        commit_plan(&mut world, OTHER, ME, EvidenceClass::Silent);
+        commit_plan(&mut world, OTHER, observer, EvidenceClass::Silent);
         if is_promoted {
             world.servers.get_mut(&at(6380)).unwrap().follows = None;
         }

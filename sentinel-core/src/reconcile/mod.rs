@@ -38,6 +38,7 @@ mod take_over;
 mod work;
 
 pub(crate) use reconciler::Reconciler;
+pub use repair::isolation::is_cut_off;
 
 #[cfg(test)]
 mod late_tests;

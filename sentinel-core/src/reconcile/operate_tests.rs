@@ -66,6 +66,7 @@ impl World {
                 format!("SLAVEOF {} {}", master.host, master.port)
             }
             Operation::CloseClients => "CLIENT KILL TYPE normal".to_owned(),
+            Operation::ConfirmMaster => unreachable!("no sentinel is cut off"),
             Operation::ReadWriteFence | Operation::SetWriteFence(_) | Operation::RemoveWriteFence => {
                 unreachable!("the option is off")
             }

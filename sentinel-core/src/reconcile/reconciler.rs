@@ -110,26 +110,21 @@ impl Reconciler {
             cx.work.candidates.proposed = opened_with;
         }
         (cx.work.wake, cx.work.repairs.is_needed) = (None, false);
+        repair::isolation::step(&mut cx);
         // In TILT this node's reports are out of date. Other sentinels may take its plans over.
-        if node.tilt.is_on() {
-            return None;
-        }
-        expire_commands(&mut cx, procedure);
-        request::answer_pending(&mut cx);
-        act(&mut cx, procedure);
-        repair::stragglers::step(&mut cx);
-        repair::write_fence::step(&mut cx);
-        hold::release(&mut cx, procedure.is_some());
-        let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
-        let executing = plan.map(|plan| executing(plan, &cx.work.term));
-        if executing != cx.observations.own_plan.executing {
-            cx.effects.push(GroupsEffect::Changed(name.clone()));
-        }
-        if executing.is_none() {
-            repair::replicas::clear_flags(&mut cx);
+        let executing = match node.tilt.is_on() {
+            true => cx.observations.own_plan.executing,
+            false => reconcile(&mut cx, procedure),
+        };
+        let pauses = cx.work.repairs.pauses.as_ref();
+        let is_master_paused = pauses.is_some_and(|pauses| pauses.is_master_paused());
+        if is_master_paused != cx.observations.is_master_paused {
+            // The next evaluation publishes the event.
+            cx.wake_in(1);
         }
         let wake = cx.work.wake;
-        node.groups.get_mut(name)?.own_plan.executing = executing;
+        let observations = node.groups.get_mut(name)?;
+        (observations.own_plan.executing, observations.is_master_paused) = (executing, is_master_paused);
         wake
     }
 
@@ -238,6 +233,25 @@ impl GroupReconciler {
     pub(crate) fn proposing(&mut self) -> &mut Proposing {
         &mut self.work.proposing
     }
+}
+
+/// Returns the failover that this node leads.
+fn reconcile(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) -> Option<Executing> {
+    expire_commands(cx, procedure);
+    request::answer_pending(cx);
+    act(cx, procedure);
+    repair::stragglers::step(cx);
+    repair::write_fence::step(cx);
+    hold::release(cx, procedure.is_some());
+    let plan = cx.group.plan.as_deref().filter(|_| procedure.is_some());
+    let executing = plan.map(|plan| executing(plan, &cx.work.term));
+    if executing != cx.observations.own_plan.executing {
+        cx.effects.push(GroupsEffect::Changed(cx.group.name.clone()));
+    }
+    if executing.is_none() {
+        repair::replicas::clear_flags(cx);
+    }
+    executing
 }
 
 fn act(cx: &mut Context<'_>, procedure: &mut Option<Box<Procedure>>) {

@@ -229,6 +229,7 @@ impl World {
                     self.flags.remove(&replica);
                 }
                 GroupsEffect::Broadcast(_)
+                | GroupsEffect::PauseWrites(..)
                 | GroupsEffect::Digest(_)
                 | GroupsEffect::Confirmed(..)
                 | GroupsEffect::ProbeLevel(..)

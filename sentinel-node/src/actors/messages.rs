@@ -32,6 +32,11 @@ pub struct Assign {
 #[rtype(result = "()")]
 pub struct SetReconfFlag(pub Option<Reconf>);
 
+/// From the quorum actor, through the supervisor: sends `CLIENT PAUSE WRITE` for this many milliseconds.
+#[derive(Debug, Clone, Copy, Message)]
+#[rtype(result = "()")]
+pub struct PauseWrites(pub u64);
+
 /// From the supervisor: pause for this long. See [`sentinel_core::observe::monitor::probe_pause_ms`].
 #[derive(Debug, Clone, Copy, Message)]
 #[rtype(result = "()")]
@@ -92,6 +97,8 @@ pub enum ToSupervisor {
         /// Publish on the master as well.
         on_master: bool,
     },
+    /// Pauses the writes of a server.
+    PauseWrites(MasterName, HostPort, PauseWrites),
     /// Sets or clears a replica's `reconf_*` flag.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),
 }

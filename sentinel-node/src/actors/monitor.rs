@@ -19,7 +19,7 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::{EvidenceClass, MasterName};
 
 use super::messages::{
-    Assign, EventSink, Observed, PauseProbes, PublishHello, SetReconfFlag, Stop, ToQuorum,
+    Assign, EventSink, Observed, PauseProbes, PauseWrites, PublishHello, SetReconfFlag, Stop, ToQuorum,
 };
 use super::timer::Timer;
 use crate::clock::SharedClock;
@@ -64,7 +64,8 @@ pub struct Monitor {
     /// The replicas that the server listed, until the quorum actor has been sent them.
     unsent_listing: Option<Box<Listing>>,
     needs_report: bool,
-    /// A hello that waits until the server confirms its role. On a manually promoted replica, PUBLISH would count as a write.
+    /// A hello that waits until the server confirms its role. On a manually promoted replica, PUBLISH would count as a write. On a
+    /// replaced master that is paused, it would hold up the probes and the renewals of the pause.
     pending_hello: Option<Arc<str>>,
     /// The published snapshot is out of date.
     is_snapshot_stale: bool,
@@ -129,7 +130,7 @@ impl Monitor {
             && let Some(hello) = self
                 .pending_hello
                 .take()
-                .filter(|_| !self.core.facts().was_promoted(report.role))
+                .filter(|_| report.role == ReportedRole::Replica)
         {
             self.probe.request(ProbeRequest::Publish(hello));
         }
@@ -347,11 +348,19 @@ impl Handler<PauseProbes> for Monitor {
     }
 }
 
+impl Handler<PauseWrites> for Monitor {
+    type Result = ();
+
+    fn handle(&mut self, PauseWrites(ms): PauseWrites, _: &mut Context<Self>) {
+        self.probe.request(ProbeRequest::PauseWrites(ms));
+    }
+}
+
 impl Handler<PublishHello> for Monitor {
     type Result = ();
 
     fn handle(&mut self, message: PublishHello, _: &mut Context<Self>) {
-        match self.core.assignment().is_enabled && self.core.facts().connected {
+        match self.core.assignment().is_enabled {
             true => self.pending_hello = Some(message.0),
             false => self.probe.request(ProbeRequest::Publish(message.0)),
         }

@@ -17,7 +17,9 @@ use actix::{Actor, AsyncContext as _, Context, Handler, Message, Recipient};
 use futures::FutureExt as _;
 use sentinel_core::commit::Member;
 use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::membership::Role;
 use sentinel_core::observe::infrastructure::Infrastructure;
+use sentinel_core::reconcile::is_cut_off;
 use sentinel_proto::peer::{Digest, JoinAnswer, Opinion, Statement};
 use sentinel_proto::{HostPort, NodeId, PublicKey, SentinelId};
 use tokio::runtime;
@@ -130,6 +132,7 @@ pub struct PeersActor {
     ports: PeersPorts,
     /// The connected peers and the measurements that were last sent to the quorum actor.
     last_sent: (BTreeSet<NodeId>, Infrastructure),
+    is_cut_off: bool,
 }
 
 impl PeersActor {
@@ -144,6 +147,7 @@ impl PeersActor {
             view,
             ports,
             last_sent: Default::default(),
+            is_cut_off: false,
         }
         .start();
         main.spawn(forward(receivers, address.recipient()));
@@ -175,6 +179,19 @@ impl PeersActor {
         }
         if measured != before.1 {
             self.send_to_quorum(GroupsInput::Infrastructure(measured), ctx);
+        }
+        let silent = peers
+            .values()
+            .filter(|peer| peer.has_fallen_silent)
+            .map(|peer| peer.node);
+        let members = self.view.members.load();
+        let voters = members.members.iter().filter(|member| member.role == Role::Voter);
+        let is_cut_off = is_cut_off(
+            &voters.filter_map(|voter| voter.node).collect(),
+            &silent.collect(),
+        );
+        if std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off {
+            self.send_to_quorum(GroupsInput::CutOff(is_cut_off), ctx);
         }
     }
 

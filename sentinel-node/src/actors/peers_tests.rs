@@ -32,6 +32,7 @@ impl Handler<ToQuorum> for Fake {
 
 fn peer(n: u8, connected: bool) -> (NodeId, Arc<PeerView>) {
     let view = PeerView {
+        has_fallen_silent: false,
         node: NodeId(n.into()),
         myid: SentinelId::from_bytes([n; 20]),
         address: HostPort::new("127.0.0.1", 26379),

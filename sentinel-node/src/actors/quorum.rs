@@ -25,7 +25,7 @@ use sentinel_core::time::MonoTime;
 use sentinel_proto::{Event, HostPort, MasterName};
 use tokio::sync::oneshot;
 
-use super::messages::{EventSink, LinkChanged, SetTimers, ToQuorum, ToSupervisor};
+use super::messages::{EventSink, LinkChanged, PauseWrites, SetTimers, ToQuorum, ToSupervisor};
 use super::timer::Timer;
 use super::why::AskWhy;
 use crate::clock::SharedClock;
@@ -178,6 +178,10 @@ impl Quorum {
             }
             GroupsEffect::ReplicaFlag(master, replica, flag) => {
                 self.notify_supervisor(ToSupervisor::ReplicaFlag(master, replica, flag));
+            }
+            // One that is dropped is renewed.
+            GroupsEffect::PauseWrites(master, server, ms) => {
+                self.notify_supervisor(ToSupervisor::PauseWrites(master, server, PauseWrites(ms)));
             }
             GroupsEffect::Event(event) => (self.ports.events)(event),
             GroupsEffect::Changed(master) => {

@@ -601,6 +601,11 @@ impl Handler<ToSupervisor> for Supervisor {
                     self.publish_at_edited_address(&group, payload);
                 }
             }
+            ToSupervisor::PauseWrites(name, address, pause) => {
+                if let Some(child) = self.children.get(&(name, address)) {
+                    deliver(&child.monitor, pause);
+                }
+            }
             ToSupervisor::ReplicaFlag(name, address, flag) => {
                 if let Some(child) = self.children.get(&(name, address)) {
                     deliver(&child.monitor, SetReconfFlag(flag));

@@ -127,8 +127,8 @@ pub async fn run(
     via: (&SentinelId, &Outgoing),
     by: impl Fn() -> Attribution,
 ) {
-    // The lines are compared once in each cluster that this sentinel joins.
-    let (mut recorded_in, mut reported_in, mut was_refused) = (0, 0, false);
+    // The lines are compared once in each cluster that this sentinel joins, and again at a log version that can store more of them.
+    let (mut recorded_in, mut reported_in, mut was_refused) = ((0, 0), 0, false);
     loop {
         let (state, status) = (raft.state(), raft.status());
         let cluster_id = state.membership.cluster_id;
@@ -137,13 +137,13 @@ pub async fn run(
             warn_of_differences(&file.read, &state);
         }
         // Another member's entry drops the record of a sentinel that was not a member at that time.
-        let is_recorded = recorded_in == cluster_id && state.files.contains_key(via.0);
+        let is_recorded = recorded_in == (cluster_id, state.log_version) && state.files.contains_key(via.0);
         let has_lines = !file.is_inherited && !was_refused;
         if has_lines && is_member && !is_recorded {
             let entry = RecordFile::if_needed(&state, status.node, &status.voters, &file.operator);
             let command = entry.map(|entry| Command::RecordFile(Box::new(entry)));
             if propose_all(Vec::from_iter(command), raft, &by).await {
-                recorded_in = cluster_id;
+                recorded_in = (cluster_id, state.log_version);
                 // A refusal has been logged, and would only be repeated.
                 was_refused = !raft.state().files.contains_key(via.0);
             }

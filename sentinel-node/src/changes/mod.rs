@@ -12,6 +12,7 @@ pub mod credentials;
 pub mod file_records;
 pub mod logins;
 pub mod majority;
+pub mod master_surveys;
 pub mod proposals;
 pub mod reset;
 pub mod rewriter;

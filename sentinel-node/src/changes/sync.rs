@@ -17,6 +17,7 @@ use sentinel_core::operators::{requests, trusted_aof, write_fence};
 use sentinel_proto::MasterName;
 
 use super::control::ControlError;
+use super::master_surveys::MasterSurveys;
 use crate::actors::messages::ToQuorum;
 
 const ROUND: Duration = Duration::from_secs(1);
@@ -45,7 +46,12 @@ pub(super) async fn admit(
 }
 
 /// Puts `durability sync` in force for groups that request it, once they are suitable, and reports settings that void it.
-pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Recipient<ToQuorum>) {
+pub async fn run_surveys(
+    raft: RaftHandle,
+    survey: SurveyPort,
+    mut masters: MasterSurveys,
+    quorum_actor: Recipient<ToQuorum>,
+) {
     let mut troubled = BTreeSet::new();
     for round in (0..ROUNDS_PER_SURVEY).cycle() {
         tokio::time::sleep(ROUND).await;
@@ -57,7 +63,7 @@ pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Rec
                 let (options, ledger) = (&group.options, group.ledger.as_deref());
                 let is_pending = options.is_sync
                     && ledger.is_none_or(|ledger| options.trusts_aof && !ledger.is_aof_trusted);
-                (options.is_sync || options.fences_master)
+                (options.is_sync || options.fences_master())
                     && (round == 0 || is_pending || troubled.contains(&group.name))
             })
             .cloned()
@@ -68,6 +74,10 @@ pub async fn run_surveys(raft: RaftHandle, survey: SurveyPort, quorum_actor: Rec
             .filter_map(std::future::ready)
             .collect()
             .await;
+        for surveyed in masters.round(&raft.state()).await {
+            // This fails only during shutdown.
+            let _ = quorum_actor.send(ToQuorum(surveyed)).await;
+        }
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
+use sentinel_core::operators::SECOND_MASTER;
+
 use crate::admin::why::Why;
 
 use super::http::{Client, url_encode};
@@ -19,8 +21,8 @@ pub(super) struct WhyArgs {
     master: Option<MasterName>,
 }
 
-/// Exits with 0 if every requested master can fail over or is doing so, 2 if one cannot or its `durability sync` is
-/// unhealthy, and 1 if the request fails.
+/// Exits with 0 if every requested master can fail over or is doing so, 2 if one cannot, has a second master or its
+/// `durability sync` is unhealthy, and 1 if the request fails.
 pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
     let path = match &args.master {
         Some(name) => format!("/v1/masters/{}/why", url_encode(name.as_str())),
@@ -39,8 +41,11 @@ pub(super) fn run(client: &Client, args: &WhyArgs) -> ExitCode {
         };
         Ok((
             text,
-            all.iter()
-                .all(|why| why.can_fail_over && weak_durability(why).is_none()),
+            all.iter().all(|why| {
+                why.can_fail_over
+                    && weak_durability(why).is_none()
+                    && why.remarks.iter().all(|remark| remark.reason != SECOND_MASTER)
+            }),
         ))
     });
     match result {

@@ -1,6 +1,7 @@
 //! Converts the arguments of `SENTINEL SET` to option changes. One invalid pair rejects all of them, whereas Redis Sentinel
 //! applies the pairs that precede it.
 
+use sentinel_core::commit::Fence;
 use sentinel_core::commit::OptionChange;
 use sentinel_core::commit::options::{ValueKind, option_named};
 use sentinel_proto::command::SetPair;
@@ -67,6 +68,7 @@ fn change(pair: &SetPair, scripts: Option<&dyn Fn(&str) -> bool>) -> Result<Opti
             "async" => Ok(change(false)),
             _ => Err(invalid()),
         },
+        ValueKind::AutoYesNo(change) => Fence::named(&pair.value).map(change).ok_or_else(invalid),
         ValueKind::YesNo(change) => match pair.value.to_ascii_lowercase().as_str() {
             "yes" => Ok(change(true)),
             "no" => Ok(change(false)),

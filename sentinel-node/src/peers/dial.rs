@@ -17,7 +17,6 @@ use super::link::{self, Via};
 use super::ports::DialResult;
 use super::registry::Note;
 use super::service::Shared;
-use crate::net::outgoing::Outgoing;
 use crate::net::stream::Stream;
 
 /// Longest reply to `SENTINEL PEER`.
@@ -109,7 +108,7 @@ async fn dial_loop(shared: Arc<Shared>, address: HostPort, kick: Arc<Notify>, st
 /// Connects, and runs the connection until it ends.
 async fn attempt(shared: &Arc<Shared>, address: &HostPort) -> Result<Ended, Ended> {
     let (settings, limit) = (&shared.settings, shared.settings.timing.connect_timeout);
-    let (mut stream, reply, unread) = connect(&settings.outgoing, address, limit).await?;
+    let (mut stream, reply, unread) = connect(shared, address, limit).await?;
     let mut credentials = Credentials {
         has_secret: settings.tls_authenticates && stream.is_tls(),
         ..Credentials::default()
@@ -165,10 +164,11 @@ async fn wait_while_duplicate(shared: &Shared, key: &PublicKey, stopped: &Atomic
 
 /// Connects and sends `SENTINEL PEER`. Returns the stream, the reply, and what came after it.
 async fn connect(
-    outgoing: &Outgoing,
+    shared: &Shared,
     address: &HostPort,
     limit: Duration,
 ) -> Result<(Stream, String, BytesMut), Ended> {
+    let outgoing = &shared.settings.outgoing;
     let failed = |e: std::io::Error| Ended::Failed(e.to_string());
     let timed_out = |step: &str| Ended::Failed(format!("{step} took longer than {} ms", limit.as_millis()));
     let stream = timeout(
@@ -176,8 +176,14 @@ async fn connect(
         outgoing.tcp(&address.host, address.port),
     )
     .await
-    .map_err(|_| Ended::Failed("connecting timed out".to_owned()))?
-    .map_err(failed)?;
+    .map_err(|_| Ended::Failed("connecting timed out".to_owned()))?;
+    if stream
+        .as_ref()
+        .is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused)
+    {
+        notify(shared, Note::PortClosed(address.clone())).await;
+    }
+    let stream = stream.map_err(failed)?;
     let _ = stream.set_nodelay(true);
     let mut stream = timeout(limit, outgoing.secure(stream))
         .await

@@ -129,6 +129,7 @@ pub(super) struct Link {
     last_opinions: AtomicU64,
     ping_pending: AtomicU64,
     answered: AtomicBool,
+    has_timed_out: AtomicBool,
     /// In microseconds.
     round_trip: AtomicU64,
     /// The peer's latest disk report.
@@ -151,6 +152,11 @@ impl Link {
             round_trip_us: Some(self.round_trip.load(Ordering::Relaxed)),
             disk: self.disk.load().as_deref().copied(),
         }
+    }
+
+    /// Whether this node has given it up, because the peer fell silent.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
     }
 
     /// When a frame last came in.
@@ -312,6 +318,7 @@ impl Link {
             last_opinions: AtomicU64::new(0),
             ping_pending: AtomicU64::new(0),
             answered: AtomicBool::new(false),
+            has_timed_out: AtomicBool::new(false),
             round_trip: AtomicU64::new(0),
             disk: ArcSwapOption::empty(),
         };
@@ -482,6 +489,7 @@ impl Core {
             .saturating_add((self.round_trip.get() / 1_000).min(lost_after) * ROUND_TRIPS_TO_REPAIR);
         // If this process was stalled, the peer's bytes are still unread, so decide at the next tick.
         if !stalled && now.ms_since(self.link.last_heard()) >= lost_after {
+            self.link.has_timed_out.store(true, Ordering::Relaxed);
             return Err(format!("silent for {} ms", now.ms_since(self.link.last_heard())));
         }
         let unanswered = self
@@ -489,6 +497,7 @@ impl Core {
             .ping_pending_since()
             .map_or(0, |since| now.ms_since(since));
         if !stalled && unanswered >= lost_after {
+            self.link.has_timed_out.store(true, Ordering::Relaxed);
             return Err(format!("no answer to a ping for {unanswered} ms"));
         }
         self.pending.retain(|_, waiting| !waiting.is_closed());

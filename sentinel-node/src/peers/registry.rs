@@ -79,6 +79,8 @@ pub(super) enum Note {
     Gone { connection: u64, reason: String },
     /// The result of dialing an address.
     Dialed(HostPort, DialResult),
+    /// Nothing listens at this address.
+    PortClosed(HostPort),
     /// Another process with our key is there; the text is for the log.
     Copied(HostPort, String),
     /// Shared state that this task reads may have changed.
@@ -105,6 +107,8 @@ struct Location {
     address: HostPort,
     /// Identifies the run of the peer's process that had this address.
     boot: u64,
+    /// Its last connection timed out, and nothing has answered at its address since. It may be running behind a partition.
+    has_fallen_silent: bool,
 }
 
 pub(super) struct Registry {
@@ -217,6 +221,7 @@ impl Registry {
                 return true;
             }
             Note::Dialed(address, result) => return self.on_dial_result(address, result),
+            Note::PortClosed(address) => self.note_answer_at(&address),
             Note::Copied(address, text) => {
                 self.warn(&address, &text);
                 self.shared.ports.own_key_found(address);
@@ -275,6 +280,7 @@ impl Registry {
             let location = Location {
                 address: address.clone(),
                 boot: link.boot,
+                has_fallen_silent: false,
             };
             self.locations.insert(key, location);
         }
@@ -357,6 +363,7 @@ impl Registry {
             let location = Location {
                 address: link.via.address(&known.hello),
                 boot: link.boot,
+                has_fallen_silent: false,
             };
             self.locations.insert(link.key, location);
         }
@@ -389,11 +396,30 @@ impl Registry {
             };
             tracing::info!(target: "sentinel::peers", "connection to the sentinel at {address} lost: {reason}");
             self.shared.ports.peer_lost(link.key, reason);
+            if let Some(location) = self.locations.get_mut(&link.key) {
+                location.has_fallen_silent = link.has_timed_out();
+            }
+        }
+    }
+
+    /// The host at this address has answered, so no sentinel there is behind a partition.
+    fn note_answer_at(&mut self, address: &HostPort) {
+        let allowed = self.shared.allowed.load();
+        let is_member_there = |key| {
+            allowed
+                .other_members()
+                .any(|(_, member)| member.key == key && member.address == *address)
+        };
+        for (key, location) in &mut self.locations {
+            location.has_fallen_silent &= location.address != *address && !is_member_there(*key);
         }
     }
 
     /// Reports the result of dialing an address, if it changed. Returns whether to stop dialing that address.
     fn on_dial_result(&mut self, address: HostPort, result: DialResult) -> bool {
+        if !matches!(result, DialResult::Failed(_)) {
+            self.note_answer_at(&address);
+        }
         if !self.dialers.contains_key(&address) || self.dial_results.get(&address) == Some(&result) {
             return false;
         }
@@ -566,13 +592,17 @@ impl Registry {
         for (node, member) in allowed.other_members() {
             let links = links(&member.key);
             let life = self.liveness.get(node);
-            let location = self.locations.get(&member.key).map(|location| &location.address);
+            let location = self.locations.get(&member.key);
             let last_opinions = links.iter().map(|l| l.last_opinions()).max();
             let known_opinions = old.get(&node).map(|view| view.last_opinions);
             let view = PeerView {
                 node,
                 myid: member.myid.clone(),
-                address: location.unwrap_or(&member.address).clone(),
+                address: location
+                    .map_or(&member.address, |location| &location.address)
+                    .clone(),
+                has_fallen_silent: links.is_empty()
+                    && location.is_some_and(|location| location.has_fallen_silent),
                 connected: links.iter().any(|link| link.is_responsive()),
                 ping_pending_since: links.first().and_then(|l| l.ping_pending_since()),
                 last_ok: life.map_or(now, |l| l.last_ok),
@@ -593,6 +623,7 @@ impl Registry {
                 v.myid.clone(),
                 v.address.clone(),
                 v.connected,
+                v.has_fallen_silent,
                 v.sdown_since,
             )
         };

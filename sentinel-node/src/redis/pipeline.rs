@@ -133,7 +133,10 @@ impl PipelinedConnection {
 
     /// See [`Self::next`].
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Incoming, Failure>> {
-        let closed = |error: io::Error| (LinkFailure::Closed, error.to_string());
+        let closed = |error: io::Error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => (LinkFailure::Closed, error.to_string()),
+            _ => (LinkFailure::Reset, error.to_string()),
+        };
         // Keep reading even if the send buffer is full.
         if let Poll::Ready(Err(error)) = self.poll_send(cx) {
             return Poll::Ready(Err(closed(error)));

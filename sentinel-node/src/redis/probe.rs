@@ -66,6 +66,7 @@ enum Sent {
     Role,
     Info { full: bool },
     Publish,
+    Pause,
     Relayed,
     Resp3,
     Subscribe,
@@ -107,7 +108,7 @@ pub enum ProbeRequest {
         /// The connect timeout.
         timeout_ms: u64,
     },
-    /// Closes the connection.
+    /// Stops using the connection.
     Disconnect,
     /// Sends PING, and optionally ROLE.
     Probe {
@@ -123,6 +124,8 @@ pub enum ProbeRequest {
     },
     /// Publishes a hello, and reports the result to the `HelloPort`.
     Publish(Arc<str>),
+    /// Sends `CLIENT PAUSE WRITE` for this many milliseconds, even on a silent connection that was given up.
+    PauseWrites(u64),
 }
 
 /// The probe connection of one server.
@@ -131,6 +134,9 @@ pub struct Probe {
     hellos: Arc<HelloPort>,
     reception: SharedReception,
     session: Option<Session>,
+    /// A connection that was given up with a request unanswered, until another is made. A stalled server that wakes reads it along
+    /// with those of its clients, and a new one only later.
+    silent: Option<Box<PipelinedConnection>>,
     connecting: Option<Connecting>,
     refusal: Option<Box<Refusal>>,
     /// The last connection ended during the subscription. Once may be a coincidence, since reconfiguring a server kills its
@@ -155,6 +161,7 @@ impl Probe {
             hellos,
             reception,
             session: None,
+            silent: None,
             connecting: None,
             refusal: None,
             ended_unanswered: false,
@@ -192,6 +199,10 @@ impl Probe {
             if let Some(session) = &mut self.session {
                 session.relay(relayed);
             }
+        }
+        // Polling sends what is queued. The replies are too old to mean anything.
+        while let Some(Poll::Ready(incoming)) = self.silent.as_mut().map(|silent| silent.poll_next(cx)) {
+            self.silent.take_if(|_| incoming.is_err());
         }
         loop {
             if let Some(generation) = self.closed_generation.take() {
@@ -239,7 +250,16 @@ impl Probe {
                     (generation, settings, result)
                 }));
             }
-            ProbeRequest::Disconnect => self.close(),
+            ProbeRequest::Disconnect => self.silent = self.close().map(Box::new),
+            ProbeRequest::PauseWrites(ms) => {
+                let (settings, ms) = (self.settings.load(), ms.to_string());
+                let words = [settings.name("CLIENT"), "PAUSE", &ms, "WRITE"];
+                match (&mut self.session, &mut self.silent) {
+                    (Some(session), _) => session.queue(Sent::Pause, &words),
+                    (None, Some(silent)) => silent.queue(&words),
+                    (None, None) => {}
+                }
+            }
             ProbeRequest::Probe {
                 generation,
                 with_role,
@@ -280,6 +300,7 @@ impl Probe {
         match result {
             Ok((connection, logged_in)) => {
                 self.close();
+                self.silent = None;
                 if let Some(warning) = self.warnings.on_login(logged_in) {
                     tracing::warn!("{} {warning}", settings.address);
                 }
@@ -326,6 +347,8 @@ impl Probe {
         match session.unanswered.pop_front() {
             // An unsolicited reply is a server's last message before it closes the connection.
             None | Some(Sent::Resp2) => {}
+            // The survey of the master reports a refusal.
+            Some(Sent::Pause) => {}
             Some(Sent::Ping { with_role: true }) => session.ping = Some(reply::ping(reply)),
             Some(Sent::Ping { with_role: false }) => {
                 return self.probed(reply::ping(reply), RoleAnswer::NotAsked);
@@ -423,7 +446,8 @@ impl Probe {
         }
     }
 
-    fn close(&mut self) {
+    /// Returns the connection if it has an unanswered request.
+    fn close(&mut self) -> Option<PipelinedConnection> {
         let is_subscribing =
             |p: &Session| p.unanswered.contains(&Sent::Resp3) || p.unanswered.contains(&Sent::Subscribe);
         if self.session.as_ref().is_some_and(is_subscribing)
@@ -431,11 +455,18 @@ impl Probe {
         {
             self.schedule_retry(Reception::NoResp3, self.retry_delays.unanswered);
         }
-        let unanswered = self.session.take().map(|session| session.unanswered);
-        if unanswered.is_some_and(|asked| asked.contains(&Sent::Publish)) {
+        let unanswered = self
+            .session
+            .take()
+            .filter(|session| !session.unanswered.is_empty());
+        if unanswered
+            .as_ref()
+            .is_some_and(|session| session.unanswered.contains(&Sent::Publish))
+        {
             self.published(PublishResult::Unreachable("the connection ended".to_owned()));
         }
         self.set_reception(Reception::Unknown);
+        unanswered.map(|session| session.connection)
     }
 
     fn set_reception(&self, reception: Reception) {

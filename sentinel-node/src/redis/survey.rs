@@ -21,7 +21,7 @@ const FAILOVER_COMMANDS: &[&[&str]] = &[
     &["SLAVEOF", "NO", "ONE"],
     &["CONFIG", "REWRITE"],
     &["CLIENT", "KILL", "TYPE", "normal"],
-    &["CLIENT", "PAUSE", "1", "WRITE"],
+    PAUSE,
     &["CLIENT", "UNPAUSE"],
     &["CLIENT", "LIST"],
     &["ROLE"],
@@ -30,14 +30,18 @@ const FAILOVER_COMMANDS: &[&[&str]] = &[
     &["PUBLISH", sentinel_proto::hello::HELLO_CHANNEL, ""],
 ];
 
+const PAUSE: &[&str] = &["CLIENT", "PAUSE", "1", "WRITE"];
+
 /// The additional command of `fence-isolated-master`.
 const SET_FENCE: &[&str] = &["CONFIG", "SET", "min-replicas-to-write", "0"];
 
+/// The options of [`Depth::Brief`]. The pattern covers `appendfsync` and the settings of diskless syncs.
+const BRIEF_OPTIONS: [&str; 2] = ["appendonly", "*sync*"];
+
 const OPTIONS: &[&str] = &[
     "save",
-    "appendonly",
-    "appendfsync",
-    "no-appendfsync-on-rewrite",
+    BRIEF_OPTIONS[0],
+    BRIEF_OPTIONS[1],
     "repl-backlog-size",
     "requirepass",
     "masterauth",
@@ -52,16 +56,23 @@ const OPTIONS: &[&str] = &[
     "dual-channel-replication-enabled",
 ];
 
+/// How much a survey asks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Only what [`sentinel_core::observe::preflight::master`] needs.
+    Brief,
+    /// Everything that a failover needs.
+    Full,
+    /// Also what the write fence needs.
+    WithFence,
+}
+
 /// Surveys one server. Failures are reported in the result. `wall` returns the current time.
-pub(crate) async fn survey(
-    settings: &LinkSettings,
-    has_fence: bool,
-    wall: impl Fn() -> WallTime,
-) -> Surveyed {
+pub(crate) async fn survey(settings: &LinkSettings, depth: Depth, wall: impl Fn() -> WallTime) -> Surveyed {
     let address = settings.address.clone();
     let asked = async {
         let (mut connection, logged_in) = connect_pipelined(settings, "check", CONNECT).await?;
-        let surveyed = run_checks(settings, &mut connection, has_fence, wall).await?;
+        let surveyed = run_checks(settings, &mut connection, depth, wall).await?;
         Ok(Surveyed {
             uses_file_login: logged_in == LoggedIn::WithFallback,
             ..surveyed
@@ -115,7 +126,7 @@ pub(crate) async fn accepts_login(settings: &LinkSettings) -> Option<bool> {
 async fn run_checks(
     settings: &LinkSettings,
     connection: &mut PipelinedConnection,
-    has_fence: bool,
+    depth: Depth,
     wall: impl Fn() -> WallTime,
 ) -> Result<Surveyed, Failure> {
     let mut surveyed = Surveyed::new(settings.address.clone(), Access::Open);
@@ -130,20 +141,22 @@ async fn run_checks(
     surveyed.version = report.valkey_version.or(report.version).unwrap_or_default();
     surveyed.has_config_file = report.config_file.is_none_or(|file| !file.is_empty());
     surveyed.received_per_s = sentinel_core::observe::preflight::received_per_s(&info);
-    let time = connection.ask(&[settings.name("TIME")]).await?;
-    surveyed.clock_skew_ms = clock_off_ms(&time, wall()).unwrap_or(0);
-    surveyed
-        .missing_permissions
-        .extend(is_denied(&time).then_some("time"));
-    match options(settings, connection).await? {
+    let (patterns, mut commands) = match depth {
+        Depth::Brief => (BRIEF_OPTIONS.as_slice(), vec![PAUSE]),
+        Depth::Full | Depth::WithFence => {
+            let time = connection.ask(&[settings.name("TIME")]).await?;
+            surveyed.clock_skew_ms = clock_off_ms(&time, wall()).unwrap_or(0);
+            surveyed
+                .missing_permissions
+                .extend(is_denied(&time).then_some("time"));
+            (OPTIONS, FAILOVER_COMMANDS.to_vec())
+        }
+    };
+    commands.extend((depth == Depth::WithFence).then_some(SET_FENCE));
+    match options(settings, connection, patterns).await? {
         Some(options) => surveyed.config = options,
         None => surveyed.missing_permissions.push("config|get"),
     }
-    let commands: Vec<&[&str]> = FAILOVER_COMMANDS
-        .iter()
-        .copied()
-        .chain(has_fence.then_some(SET_FENCE))
-        .collect();
     let (fence, failover): (Vec<_>, _) = refused_commands(settings, connection, &commands)
         .await?
         .into_iter()
@@ -160,19 +173,19 @@ fn is_denied(answer: &Frame) -> bool {
 async fn options(
     settings: &LinkSettings,
     connection: &mut PipelinedConnection,
+    patterns: &[&str],
 ) -> Result<Option<BTreeMap<String, String>>, Failure> {
     let mut options = BTreeMap::new();
-    for option in OPTIONS {
-        connection.queue(&[settings.name("CONFIG"), "GET", option]);
+    for pattern in patterns {
+        connection.queue(&[settings.name("CONFIG"), "GET", pattern]);
     }
     let mut is_withheld = false;
-    for option in OPTIONS {
+    for _ in patterns {
         let answer = connection.next_reply().await?;
         is_withheld |= is_denied(&answer);
-        if let Some([_, value]) = answer.elements() {
-            let value = value.as_str().unwrap_or_default();
-            options.insert((*option).to_owned(), value.to_owned());
-        }
+        let text = |frame: &Frame| frame.as_str().unwrap_or_default().to_owned();
+        let (pairs, _) = answer.elements().unwrap_or_default().as_chunks();
+        options.extend(pairs.iter().map(|[name, value]| (text(name), text(value))));
     }
     Ok((!is_withheld).then_some(options))
 }

@@ -43,8 +43,13 @@ pub(super) async fn execute<'a>(
             return Ok(error.map_or(Ok(Executed { results, role }), Err));
         }
         let (multi, queued) = replies.split_at(replies.len().min(1));
-        if let Some(error) = first_error_text(multi).or_else(|| required_error(&commands, queued)) {
+        if let Some(error) = required_error(&commands, queued) {
             return Ok(Err(error));
+        }
+        // The server has refused `MULTI`, and so has run each command at once.
+        if first_error_text(multi).is_some() {
+            let results = commands.into_iter().zip(queued.iter().cloned()).collect();
+            return Ok(Ok(Executed { results, role }));
         }
         let (count, mut queued) = (commands.len(), queued.iter());
         commands.retain(|command| {
@@ -64,7 +69,7 @@ pub(super) async fn execute<'a>(
 
 /// Returns the replies to `MULTI`, each command, `EXEC` and `ROLE`.
 ///
-/// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The commands are then sent bare, unless they end in `FAILOVER`.
+/// Over `maxmemory`, Redis 6.2 and 7.0 refuse to queue anything. The commands are then sent bare, as for a user that lacks `EXEC`.
 async fn send_once(
     channel: &mut Channel,
     settings: &LinkSettings,
@@ -76,7 +81,8 @@ async fn send_once(
     pipe.cmd(settings.name("EXEC")).cmd(settings.name("ROLE"));
     let replies = send(channel, &pipe).await?;
     let is_full = first_error_text(&replies).is_some_and(|error| error.starts_with("OOM"));
-    if !is_full {
+    let lacks_exec = matches!(replies.as_slice(), [Value::Okay, .., exec, _] if error_text(exec).is_some_and(|error| error.contains("NOPERM")));
+    if !is_full && !lacks_exec {
         return Ok(replies);
     }
     send_without_multi(channel, settings, commands).await

@@ -29,7 +29,7 @@ use crate::net::outgoing::Outgoing;
 use crate::pubsub::Hub;
 use crate::redis::hello::{HelloEvent, HelloSink, ReceivedHello};
 use crate::redis::link::LinkSettings;
-use crate::redis::survey::survey;
+use crate::redis::survey::{Depth, survey};
 use crate::scripts::{ClientReconfig, ReconfigSink, Scripts};
 use crate::views::counters::Mailbox;
 use crate::views::view::NodeView;
@@ -267,17 +267,24 @@ fn canonical_if_known(view: &NodeView, master: &MasterName, target: HostPort) ->
     known.cloned().unwrap_or(target)
 }
 
-/// Surveys of a group's servers, over connections of their own.
-pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock) -> SurveyPort {
+/// Surveys of a group's servers, over connections of their own. A brief one asks only the master.
+pub(super) fn surveys(view: &NodeView, outgoing: &Outgoing, clock: &SharedClock, depth: Depth) -> SurveyPort {
     let (myid, outgoing, clock) = (view.myid.clone(), outgoing.clone(), Arc::clone(clock));
     Arc::new(move |group| {
-        let each = group.servers().map(|address| {
+        let depth = if group.options.fences_master() {
+            Depth::WithFence
+        } else {
+            depth
+        };
+        let asked = group
+            .servers()
+            .filter(|server| depth != Depth::Brief || **server == group.address);
+        let each = asked.map(|address| {
             let (settings, clock) = (
                 LinkSettings::of(group, address.clone(), &myid, &outgoing),
                 Arc::clone(&clock),
             );
-            let has_fence = group.options.fences_master;
-            async move { survey(&settings, has_fence, || clock.wall()).await }
+            async move { survey(&settings, depth, || clock.wall()).await }
         });
         futures::future::join_all(each).boxed()
     })

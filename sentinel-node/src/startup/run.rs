@@ -26,6 +26,7 @@ use crate::actors::peers::PeerBridge;
 use crate::changes::credentials::CredentialStore;
 use crate::changes::file_records;
 use crate::changes::majority::MajorityCheck;
+use crate::changes::master_surveys::MasterSurveys;
 use crate::changes::proposals::{MembersPort, Proposals, propose_port};
 use crate::changes::rewriter::{Requests, Rewriter};
 use crate::changes::rewriting::RewriteSource;
@@ -40,6 +41,7 @@ use crate::membership::{Listener, Members, MembersParts};
 use crate::net::outgoing::Outgoing;
 use crate::peers::{KeyPair, PeerSecret, PeerSettings, PeerTiming, Peers};
 use crate::pubsub::Hub;
+use crate::redis::survey::Depth;
 use crate::scripts::Scripts;
 use crate::service::background;
 use crate::service::resign::resign;
@@ -250,10 +252,15 @@ fn proposals(
     clock: &SharedClock,
     outgoing: &Outgoing,
 ) -> (Proposals, AbortHandle) {
-    let survey = ports::surveys(view, outgoing, clock);
+    let survey = ports::surveys(view, outgoing, clock, Depth::Full);
+    let masters = MasterSurveys::new(
+        Arc::clone(view),
+        ports::surveys(view, outgoing, clock, Depth::Brief),
+    );
     let surveys = tokio::spawn(sync::run_surveys(
         raft.clone(),
         Arc::clone(&survey),
+        masters,
         actors.quorum_actor.clone(),
     ));
     let proposals = Proposals {

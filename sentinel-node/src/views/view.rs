@@ -436,6 +436,8 @@ pub struct PeerView {
     pub address: HostPort,
     /// A connection has completed its handshake, and the peer answers pings.
     pub connected: bool,
+    /// Its connection timed out. One that closed it, refuses a new one or was never seen has not fallen silent.
+    pub has_fallen_silent: bool,
     /// Oldest unanswered ping; `None` = none pending.
     pub ping_pending_since: Option<MonoTime>,
     /// Last pong (or hello); starts at creation.

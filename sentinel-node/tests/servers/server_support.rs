@@ -185,6 +185,7 @@ pub fn start(change: impl FnOnce(&mut Config)) -> Server {
     });
     view.instances.store(Arc::new(BTreeMap::from(instances)));
     let peer = |number: u8| PeerView {
+        has_fallen_silent: false,
         node: NodeId(u64::from(number)),
         myid: SentinelId::from_bytes([number; 20]),
         address: at(26_378 + u16::from(number)),

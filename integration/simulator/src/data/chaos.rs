@@ -2,6 +2,7 @@
 
 use sentinel_core::commit::{Command, OptionChange};
 use sentinel_core::decide::groups::GroupsInput;
+use sentinel_core::observe::monitor::LinkFailure;
 use sentinel_core::operation::{FailoverPreview, FailoverRequest, NoChoice};
 use sentinel_core::reconcile::request;
 use sentinel_proto::types::NodeId;
@@ -88,7 +89,7 @@ impl World {
             Fault::Override { node } => self.force_failover(node),
             Fault::FailoverTo { node, to } => self.fail_over_to(node, self.resolve(to)),
             Fault::Password { bytes } => self.set_option(OptionChange::AuthPass(Some("x".repeat(bytes)))),
-            Fault::EndFence => self.set_option(OptionChange::FenceMaster(false)),
+            Fault::EndFence => self.set_option(OptionChange::FenceMaster(sentinel_core::commit::Fence::No)),
             Fault::Monitor { at } => self.edit_monitor_line(self.resolve(at)),
             Fault::UnrelatedServer { at, same_file } => {
                 self.start_unrelated_server(self.resolve(at), same_file)
@@ -207,11 +208,14 @@ impl World {
     /// With `power`, unsynced writes are lost too. A `down_ms` of 0 schedules no restart.
     fn kill(&mut self, server: usize, power: bool, down_ms: u64) {
         self.servers.kill(server, power);
+        if power {
+            self.close_links(server, LinkFailure::Reset);
+        }
         self.server_gone(server, down_ms);
     }
 
     fn server_gone(&mut self, server: usize, down_ms: u64) {
-        self.close_links(server);
+        self.close_links(server, LinkFailure::Closed);
         self.cut_clients(server);
         if down_ms > 0 {
             self.at(self.now + down_ms, Event::Start(server));

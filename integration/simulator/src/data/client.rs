@@ -61,7 +61,7 @@ impl World {
     /// Whether a client keeps waiting, because the server has paused writes or hangs. On a hung server, it times out every 3 s.
     fn waits(&self, server: usize) -> bool {
         self.servers.process(server).is_some_and(|p| {
-            let paused = p.is_master() && self.now < p.paused_until;
+            let paused = p.is_master() && self.now < p.paused_until.max(p.fenced_until);
             paused || p.is_hung(self.now) && self.now % 3_000 > 50
         })
     }

@@ -82,6 +82,7 @@ impl DataCoverage {
             GroupsEffect::Tilt(_) => "groups: tilt",
             GroupsEffect::Execute { what, .. } => return self.operation(what),
             GroupsEffect::ReplicaFlag(..) => "groups: replica flag",
+            GroupsEffect::PauseWrites(..) => "groups: pause writes",
             GroupsEffect::Answer { .. } => "groups: answer",
             GroupsEffect::ProxyHold { .. } => "groups: hold",
             GroupsEffect::Resume(..) => "groups: resume",
@@ -99,6 +100,7 @@ impl DataCoverage {
             Operation::ReadRole => "order: read role",
             Operation::ReadReplication => "order: read replication",
             Operation::ReadAll => "order: read all",
+            Operation::ConfirmMaster => "order: confirm master",
             Operation::CloseClients => "order: close clients",
             Operation::ReadWriteFence | Operation::SetWriteFence(_) | Operation::RemoveWriteFence => {
                 "order: write fence"

@@ -52,7 +52,8 @@ impl World {
             .filter(|monitor| monitor.info == Some(request) && monitor.link == request.link)?;
         if let Some(text) = reply {
             monitor.info = None;
-            let report = (!text.starts_with('-')).then(|| Box::new(InstanceReport::parse(&text)))?;
+            let report =
+                (!text.starts_with('-')).then(|| Box::new(self.mutate_info(InstanceReport::parse(&text))))?;
             let input = if request.full {
                 MonitorInput::FullInfo(report)
             } else {

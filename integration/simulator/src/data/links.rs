@@ -141,11 +141,11 @@ impl World {
     }
 
     /// Closes all nodes' probe links to a server.
-    pub(crate) fn close_links(&mut self, server: usize) {
+    pub(crate) fn close_links(&mut self, server: usize, failure: LinkFailure) {
         for node in 0..self.nodes.len() {
             if self.net.reply_arrives(node, server) {
-                self.close_link(node, server);
-                self.close_link(node, server + SECOND_ADDRESS);
+                self.close_link(node, server, failure);
+                self.close_link(node, server + SECOND_ADDRESS, failure);
             }
         }
     }
@@ -153,17 +153,17 @@ impl World {
     /// Closes all probe links of a node.
     pub(crate) fn close_links_of(&mut self, node: usize) {
         for server in 0..self.servers.list.len() {
-            self.close_link(node, server);
-            self.close_link(node, server + SECOND_ADDRESS);
+            self.close_link(node, server, LinkFailure::Reset);
+            self.close_link(node, server + SECOND_ADDRESS, LinkFailure::Reset);
         }
     }
 
-    fn close_link(&mut self, node: usize, instance: usize) {
+    fn close_link(&mut self, node: usize, instance: usize, failure: LinkFailure) {
         let monitor = self.monitor_mut(node, instance);
         let Some((generation, _)) = monitor.and_then(|w| w.link.take()) else {
             return;
         };
-        let (failure, after) = (LinkFailure::Closed, self.rng.range(0, 3));
+        let (failure, after) = (self.mutate_failure(failure), self.rng.range(0, 3));
         let input = MonitorInput::LinkFailed { generation, failure };
         self.deliver(node, after, Inbound::Monitor(instance, input));
     }
@@ -288,6 +288,18 @@ impl World {
             2,
             Inbound::Monitor(instance, MonitorInput::ScriptKill(outcome)),
         );
+    }
+
+    /// Sends a sentinel's own pause on its probe link. A hung server reads it when it wakes, and a cut delays it beyond any use.
+    pub(crate) fn pause_on_probe_link(&mut self, node: usize, instance: usize, ms: u64) {
+        let (server, now) = (server_of(instance), self.now);
+        if !self.net.request_arrives(node, server) || self.has_mutation(DataMutant::NeverPauses) {
+            return;
+        }
+        self.check_pause_is_justified(node, server);
+        if let Some(process) = self.servers.process_mut(server) {
+            process.fenced_until = process.fenced_until.max(now.max(process.hung_until) + ms);
+        }
     }
 
     fn no_plan_guard(&self) -> Guard {
@@ -591,7 +603,7 @@ impl World {
             AttemptOutcome::Answer { result, clients_cut } => {
                 if clients_cut {
                     self.clients_cut_at[server] = self.now;
-                    self.close_links(server);
+                    self.close_links(server, LinkFailure::Closed);
                     self.cut_clients(server);
                 }
                 self.check_full_syncs();

@@ -76,6 +76,24 @@ pub enum DataMutant {
     FsyncUnread,
     /// The ledger forgets its strays: replicas that were released without being parked.
     StraysForgotten,
+    /// A better priority beats a slightly higher offset.
+    PriorityFirst,
+    /// A connection that a rebooted host resets counts as closed by the server.
+    ResetIsClose,
+    /// A server that closes its connections counts as having lost power.
+    CloseIsReset,
+    /// A master with `appendfsync always` is not known to have it.
+    AlwaysUnread,
+    /// An AOF counts as finished while it is being rewritten after a full sync.
+    RewriteUnread,
+    /// A master that has replayed its AOF to no keys counts as having loaded nothing.
+    ReplayUnread,
+    /// Every master is assumed to delay full syncs, so no replica is detached.
+    SyncDelayAssumed,
+    /// No sentinel pauses an isolated or replaced master.
+    NeverPauses,
+    /// A sentinel counts as cut off whenever it has no majority.
+    StoppedIsSilent,
 }
 
 /// A case that detects a mutation: it, or a variation of it, violates an invariant only with the mutation.
@@ -262,6 +280,60 @@ const ROWS: &[Row] = &[
         M::StraysForgotten,
         &[K::Confirmed],
         scenario!("strays-forgotten"),
+    ),
+    (
+        "priority-first",
+        M::PriorityFirst,
+        &[K::Winner],
+        scenario!("priority-first"),
+    ),
+    (
+        "reset-is-close",
+        M::ResetIsClose,
+        &[K::Winner],
+        scenario!("reset-is-close"),
+    ),
+    (
+        "close-is-reset",
+        M::CloseIsReset,
+        &[K::Winner],
+        scenario!("close-is-reset"),
+    ),
+    (
+        "always-unread",
+        M::AlwaysUnread,
+        &[K::Winner],
+        scenario!("always-unread"),
+    ),
+    (
+        "rewrite-unread",
+        M::RewriteUnread,
+        &[K::Winner],
+        scenario!("rewrite-unread"),
+    ),
+    (
+        "replay-unread",
+        M::ReplayUnread,
+        &[K::Winner],
+        scenario!("replay-unread"),
+    ),
+    (
+        "sync-delay-assumed",
+        M::SyncDelayAssumed,
+        &[K::Winner],
+        scenario!("sync-delay-assumed"),
+    ),
+    (
+        "never-pauses",
+        M::NeverPauses,
+        &[K::Isolated],
+        scenario!("never-pauses"),
+    ),
+    (
+        "stopped-is-silent",
+        M::StoppedIsSilent,
+        &[K::Isolated],
+        scenario!("stopped-is-silent"),
     ),
 ];
 

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use sentinel_core::commit::payload::{Conclude, OpenFailover};
 use sentinel_core::commit::{Command, GroupOptions};
 use sentinel_core::model::instance::InstanceFacts;
+use sentinel_core::observe::monitor::LinkFailure;
 use sentinel_core::operation::{Guard, Operation, OperationResult};
 use sentinel_proto::EvidenceClass;
+use sentinel_proto::info::InstanceReport;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::role::{ReplicaLink, RoleReport};
 use sentinel_proto::types::PARKING_ADDRESS;
@@ -51,6 +53,11 @@ impl World {
                 Arc::make_mut(snapshot).id = "unplaced".into()
             }
             (Some(DataMutant::AofUnread), _, Some(snapshot)) => Arc::make_mut(snapshot).has_aof = false,
+            (Some(DataMutant::PriorityFirst), Some(report), Some(snapshot)) if report.follows.is_some() => {
+                // Offsets that are close count as equal.
+                report.offset -= report.offset % 100_000;
+                Arc::make_mut(snapshot).offset = Some(report.offset);
+            }
             _ => {}
         }
     }
@@ -72,7 +79,32 @@ impl World {
             self.has_mutation(DataMutant::FsyncUnread)
                 .then(|| ("appendfsync".to_owned(), "always".to_owned())),
         );
+        let assumed = match self.mutant {
+            Some(DataMutant::AlwaysUnread) => Some(("appendfsync", "everysec")),
+            Some(DataMutant::SyncDelayAssumed) => Some(("repl-diskless-sync-delay", "5")),
+            _ => None,
+        };
+        config.extend(assumed.map(|(option, value)| (option.to_owned(), value.to_owned())));
         config
+    }
+
+    /// Applies the mutation to the way in which a probe link ends.
+    pub(crate) fn mutate_failure(&self, failure: LinkFailure) -> LinkFailure {
+        match self.mutant {
+            Some(DataMutant::ResetIsClose) => LinkFailure::Closed,
+            Some(DataMutant::CloseIsReset) => LinkFailure::Reset,
+            _ => failure,
+        }
+    }
+
+    /// Applies the mutation to the `INFO` that a monitor receives.
+    pub(crate) fn mutate_info(&self, mut info: InstanceReport) -> InstanceReport {
+        match self.mutant {
+            Some(DataMutant::RewriteUnread) => info.has_unfinished_aof_rewrite = false,
+            Some(DataMutant::ReplayUnread) => info.rdb_changes_since_last_save = Some(0),
+            _ => {}
+        }
+        info
     }
 
     /// Whether the mutation keeps a server's reports from the cores.
@@ -104,6 +136,7 @@ impl World {
                 let longer = Operation::PauseWrites {
                     ms: ms * 10,
                     disk_test: None,
+                    lifts_fence: false,
                 };
                 self.servers.operate(server, &longer, sending)
             }
@@ -125,6 +158,7 @@ impl World {
                 let shorter = Operation::PauseWrites {
                     ms: ms / 100,
                     disk_test: None,
+                    lifts_fence: false,
                 };
                 self.servers.operate(server, &shorter, sending)
             }

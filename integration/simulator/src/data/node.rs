@@ -81,6 +81,8 @@ pub(crate) struct Memory {
     pub(crate) fresh_until: Option<MonoTime>,
     pub(crate) peers: BTreeSet<usize>,
     pub(crate) peers_reported: bool,
+    /// The peers that have fallen silent.
+    pub(crate) silent: BTreeSet<NodeId>,
     /// The failover requests that are waiting for the core to find a candidate.
     pub(crate) pending_failovers: BTreeMap<u64, PendingFailover>,
     /// It has asked the proxies to hold, and not resumed them.

@@ -267,7 +267,7 @@ impl Servers {
 
     pub(crate) fn resume_writes(&mut self, server: usize) {
         if let Some(process) = self.process_mut(server) {
-            process.paused_until = 0;
+            (process.paused_until, process.fenced_until) = (0, 0);
         }
     }
 

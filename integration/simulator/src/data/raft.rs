@@ -7,6 +7,7 @@ use std::sync::Arc;
 use sentinel_core::clients::events::{NodeState, of_entry};
 use sentinel_core::commit::{Command, State};
 use sentinel_core::decide::groups::{GroupsInput, Proposer};
+use sentinel_core::reconcile::is_cut_off;
 use sentinel_proto::event::EventName;
 use sentinel_proto::peer::Opinion;
 use sentinel_proto::types::NodeId;
@@ -346,6 +347,7 @@ impl World {
                 && now - heard <= PEER_TIMEOUT_MS
         });
         let connected: BTreeSet<usize> = connected.collect();
+        self.report_cut_off(node, &connected);
         let Some(memory) = self.nodes[node].memory.as_mut() else {
             return;
         };
@@ -364,6 +366,27 @@ impl World {
                 stalled: BTreeSet::new(),
             };
             self.deliver(node, 0, Inbound::Groups(GroupsInput::Infrastructure(measured)));
+        }
+    }
+
+    /// A peer has fallen silent if this process was connected to it, and has seen no close or refusal since.
+    fn report_cut_off(&mut self, node: usize, connected: &BTreeSet<usize>) {
+        let has_ended = |other: usize| self.nodes[other].memory.is_none() && self.net.both_ways(node, other);
+        let ended: BTreeSet<usize> = (0..self.nodes.len())
+            .filter(|other| has_ended(*other) && !self.has_mutation(DataMutant::StoppedIsSilent))
+            .collect();
+        let voters = (0..self.nodes.len()).map(node_id).collect();
+        let Some(memory) = self.nodes[node].memory.as_mut() else {
+            return;
+        };
+        let was_cut_off = is_cut_off(&voters, &memory.silent);
+        let lost = memory.peers.difference(connected).map(|other| node_id(*other));
+        memory.silent.extend(lost);
+        for other in connected.union(&ended) {
+            memory.silent.remove(&node_id(*other));
+        }
+        if is_cut_off(&voters, &memory.silent) != was_cut_off {
+            self.deliver(node, 0, Inbound::Groups(GroupsInput::CutOff(!was_cut_off)));
         }
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct Settings {
     pub(crate) transfer: u64,
     /// The time to load a full sync or its own data file.
     pub(crate) load: u64,
+    /// The time to rewrite its append-only file after a full sync.
+    pub(crate) rewrite: u64,
     /// Whether it flushes its data and loads a full sync directly from the socket.
     pub(crate) load_in_place: bool,
     pub(crate) backlog_ttl: u64,
@@ -79,6 +81,7 @@ impl Settings {
             sync_delay: 0,
             transfer: 5,
             load: 20,
+            rewrite: 0,
             load_in_place: false,
             backlog_ttl: 3_600_000,
             ping_every: 10_000,
@@ -100,6 +103,8 @@ impl Settings {
             ("appendonly", has_aof),
             ("appendfsync", fsync),
             ("no-appendfsync-on-rewrite", "no"),
+            ("repl-diskless-sync", "yes"),
+            ("repl-diskless-sync-delay", &(self.sync_delay / 1_000).to_string()),
         ]
         .map(|(option, value)| (option.to_owned(), value.to_owned()))
         .into()
@@ -206,6 +211,10 @@ pub(crate) struct Process {
     /// The end of `CLIENT PAUSE WRITE`.
     pub(crate) paused_until: u64,
     pub(crate) paused_since: u64,
+    /// The end of the pause that `fence-isolated-master` has set.
+    pub(crate) fenced_until: u64,
+    /// When the rewrite after a full sync ends. The file has the earlier data until then.
+    pub(crate) rewriting_until: u64,
     /// The generation of the failover leader that is responsible for the pause.
     pub(crate) paused_by: Option<u32>,
     /// When a delayed `CONFIG REWRITE` arrives.
@@ -450,6 +459,9 @@ impl Server {
             "rdb_last_load_keys_loaded:{}\naof_enabled:{aof}",
             process.keys_loaded
         )?;
+        if now < process.rewriting_until {
+            writeln!(text, "aof_rewrite_in_progress:1")?;
+        }
         if process.failed_commands > 0 {
             writeln!(
                 text,

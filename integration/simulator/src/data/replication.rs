@@ -108,7 +108,7 @@ impl Servers {
                     .count()
                     >= p.min_replicas
             };
-            answers && p.is_master() && now >= p.paused_until && enough()
+            answers && p.is_master() && now >= p.paused_until.max(p.fenced_until) && enough()
         })
     }
 
@@ -122,9 +122,7 @@ impl Servers {
         if process.backlog.is_some() {
             process.offset += bytes;
         }
-        if self.list[server].settings.persistence == Persistence::Aof {
-            self.list[server].disk.aof = self.list[server].process.as_ref()?.data;
-        }
+        self.append_to_file(server);
         self.process(server).map(|p| p.data)
     }
 
@@ -220,8 +218,19 @@ impl Servers {
                 upstream.last_io = now;
             }
         }
-        if self.list[replica].settings.persistence == Persistence::Aof {
-            self.list[replica].disk.aof = data;
+        self.append_to_file(replica);
+    }
+
+    /// Brings a server's append-only file up to date, unless it is being rewritten.
+    fn append_to_file(&mut self, server: usize) {
+        let (now, host) = (self.now, &mut self.list[server]);
+        let has_aof = host.settings.persistence == Persistence::Aof;
+        if let Some(process) = host
+            .process
+            .as_ref()
+            .filter(|process| has_aof && now >= process.rewriting_until)
+        {
+            host.disk.aof = process.data;
         }
     }
 
@@ -342,6 +351,8 @@ impl Servers {
             keys_loaded: if from_snapshot { self.history.keys(data) } else { 0 },
             paused_until: 0,
             paused_since: 0,
+            fenced_until: 0,
+            rewriting_until: 0,
             paused_by: None,
             rewrite_at: None,
             disk_full: false,
@@ -492,6 +503,12 @@ impl Servers {
     }
 
     fn persist(&mut self, server: usize) {
+        if self
+            .process(server)
+            .is_some_and(|process| process.rewriting_until > process.synced_at)
+        {
+            self.append_to_file(server);
+        }
         let now = self.now;
         let host = &mut self.list[server];
         let Some(process) = host.process.as_mut() else {
@@ -660,8 +677,12 @@ impl Servers {
         let alive = self
             .process(upstream.master)
             .is_some_and(|p| p.run == copying.run);
-        let keys = self.history.keys(content.data);
+        let (keys, rewrite) = (
+            self.history.keys(content.data),
+            self.list[replica].settings.rewrite,
+        );
         if let Some(process) = self.process_mut(replica) {
+            process.rewriting_until = now + rewrite;
             process.data = content.data;
             (process.id, process.offset, process.former) = (id, offset, None);
             process.backlog = Some(offset + 1);
@@ -672,7 +693,7 @@ impl Servers {
                 upstream.link = Link::Up;
             }
         }
-        self.list[replica].disk.aof = content.data;
+        self.append_to_file(replica);
         if !alive {
             self.link_lost(replica);
         }

@@ -235,6 +235,8 @@ pub(crate) struct Schedule {
     pub(crate) park: bool,
     /// `fence-isolated-master`, or `trust-aof` under `sync`.
     pub(crate) has_safeguard: bool,
+    /// In a scenario, the server that must be the master at its end.
+    pub(crate) winner: Option<Target>,
     /// `data-grace`, if not the default.
     pub(crate) data_grace: Option<u64>,
     pub(crate) durability: super::Durability,
@@ -311,6 +313,7 @@ impl Schedule {
             test_kill_from: None,
             park: false,
             has_safeguard: false,
+            winner: None,
             snapshots: false,
             clients: vec![write_interval, write_interval * 3],
             expiry: if rng.chance(2_000) { 300 } else { 0 },

@@ -40,6 +40,7 @@ pub(crate) fn parse(text: &str) -> Result<Schedule, String> {
         test_kill_from: None,
         park: false,
         has_safeguard: false,
+        winner: None,
         snapshots: false,
         clients: Vec::new(),
         expiry: 0,
@@ -105,6 +106,7 @@ fn read(schedule: &mut Schedule, first: &str, rest: &[&str]) -> Result<(), Strin
             schedule.enable_safeguard();
             Ok(())
         }
+        "winner" => server(&rest.concat()).map(|server| schedule.winner = Some(server)),
         "log" if rest == ["is", "late"] => {
             schedule.network.log_faults = 3_000;
             Ok(())
@@ -166,6 +168,7 @@ fn setting(schedule: &mut Schedule, server: usize, words: &[&str]) -> Result<(),
             ["lag", value] => settings.lag = ms(value)?,
             ["save-every", value] => settings.save_every = ms(value)?,
             ["sync-delay", value] => settings.sync_delay = ms(value)?,
+            ["rewrite", value] => settings.rewrite = ms(value)?,
             ["load", value] => settings.load = ms(value)?,
             ["min-replicas-to-write", value] => settings.min_replicas = number(value)?,
             ["without", "config"] => {
@@ -209,6 +212,13 @@ fn fault(words: &[&str]) -> Result<Fault, String> {
         ["start", at] => Fault::Start { at: server(at)? },
         ["power", "off"] => Fault::Power {
             servers: u32::MAX,
+            down_ms: 0,
+        },
+        ["power", "off", at] => Fault::Power {
+            servers: match server(at)? {
+                Target::Server(number) => 1 << number,
+                Target::Master => return Err("name the server".to_owned()),
+            },
             down_ms: 0,
         },
         ["hang", at, "for", lasts] => Fault::Hang {
@@ -337,6 +347,9 @@ impl Fault {
             Self::Kill { at, down_ms } => format!("kill {} for {down_ms}ms", at.label()),
             Self::Stop { at, .. } => format!("stop {}", at.label()),
             Self::Start { at } => format!("start {}", at.label()),
+            Self::Power { servers, .. } if servers.is_power_of_two() => {
+                format!("power off r{}", servers.ilog2() + 1)
+            }
             Self::Power { .. } => "power off".to_owned(),
             Self::Hang { at, lasts } => format!("hang {} for {lasts}ms", at.label()),
             Self::Busy { at, lasts } => format!("busy {} for {lasts}ms", at.label()),

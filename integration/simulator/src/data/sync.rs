@@ -60,11 +60,11 @@ impl World {
         if self.is_enabling() {
             self.enable_sync();
         }
+        (0..self.nodes.len()).for_each(|node| self.survey(node));
         if !self.is_sync() {
             return;
         }
         self.store_sync();
-        (0..self.nodes.len()).for_each(|node| self.survey(node));
         self.drive_test_kill();
         self.check_chosen_is_proven();
         if self.schedule.overrides && !self.is_after_test_kill() {
@@ -159,10 +159,7 @@ impl World {
             _ => SURVEY_MS.0,
         };
         let is_due = sentinel.runs(self.now) && (self.now + node as u64 * 700) % period == 0;
-        let Some(group) = self
-            .group_at(node)
-            .filter(|group| is_due && group.ledger.is_some())
-        else {
+        let Some(group) = self.group_at(node).filter(|_| is_due) else {
             return;
         };
         let surveyed = |server: usize| {
@@ -180,7 +177,10 @@ impl World {
             }
         };
         let servers: Vec<_> = (0..self.servers.list.len()).map(surveyed).collect();
-        let (found, command) = requests::review_sync(&self.log.states[sentinel.applied], group, &servers);
+        let (found, command) = match group.ledger {
+            Some(_) => requests::review_sync(&self.log.states[sentinel.applied], group, &servers),
+            None => (Vec::new(), None),
+        };
         let input = GroupsInput::Surveyed(self.master.clone(), Survey::of(group, &servers, found));
         self.inbox.push_back((node, Inbound::Groups(input)));
         if let Some(command) = command {

@@ -569,6 +569,11 @@ impl World {
                 self.reassign(node);
             }
             GroupsEffect::Event(event) => self.event(node, &event),
+            GroupsEffect::PauseWrites(_, server, ms) => {
+                if let Some(server) = self.servers.number_of(&server) {
+                    self.pause_on_probe_link(node, server, ms);
+                }
+            }
             GroupsEffect::Tilt(since) => {
                 if let Some(memory) = self.nodes[node].memory.as_mut() {
                     memory.in_tilt = since.is_some();
@@ -702,6 +707,7 @@ impl World {
             fresh_until: None,
             peers: BTreeSet::new(),
             peers_reported: false,
+            silent: BTreeSet::new(),
             pending_failovers: BTreeMap::new(),
             is_holding: false,
         }));
@@ -750,7 +756,9 @@ fn first_state(
     options.replica_witness = schedule.replica_witness;
     options.is_sync = schedule.durability.is_sync();
     options.data_park = schedule.park;
-    options.fences_master = schedule.has_safeguard && !options.is_sync;
+    if schedule.has_safeguard && !options.is_sync {
+        options.fence = sentinel_core::commit::Fence::Yes;
+    }
     options.trusts_aof = schedule.has_safeguard && options.is_sync;
     options.data_grace_ms = schedule.data_grace.unwrap_or(options.data_grace_ms);
     if let Some(mutant) = mutant {

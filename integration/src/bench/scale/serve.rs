@@ -440,6 +440,12 @@ impl Session {
                 }
                 _ => Frame::OK,
             },
+            // The defaults of Redis 7.
+            "CONFIG" if word(1) == "GET" => Frame::Array(
+                ["repl-diskless-sync", "yes", "repl-diskless-sync-delay", "5"]
+                    .map(Frame::bulk)
+                    .into(),
+            ),
             "CONFIG" | "AUTH" | "SCRIPT" => Frame::OK,
             other => Frame::error(format!("ERR unknown command '{other}'")),
         }

@@ -103,11 +103,8 @@ fn run(plan: &Plan, program: &Program, calm: Duration, timeout: Duration) -> Res
         site.deployment.nodes[**sentinel].logged("because of SENTINEL simulate-failure") > 0
     });
     Ok(RunResult {
-        has_recovered: site
-            .deployment
-            .nodes
-            .iter()
-            .any(|node| node.logged("automatic recovery: ") > 0),
+        has_recovered: (site.deployment.nodes.iter()).any(|node| node.logged("automatic recovery: ") > 0),
+        pauses: site.pauses(),
         has_crashed_majority: crashed.count() * 2 > plan.setup.sentinels,
         outage: since.map(|since| since.saturating_duration_since(killed_at)),
         lost,

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use super::changes::Template;
 use super::clients::{self, Habit, SharedDirectory, SmallClient, named_by};
 use super::plan::{Mistake, Setup};
-use crate::harness::conditions::SlowDisks;
+use crate::harness::conditions::{SlowDisks, compile_library};
 use crate::harness::hosts::Hosts;
 use crate::harness::redis;
 use crate::harness::resp::{Client, Credentials};
@@ -30,7 +30,12 @@ const DISKS: usize = 20;
 /// The settings in which the kinds of search differ.
 #[derive(Debug, Clone)]
 pub(super) struct Profile {
-    pub(super) servers: usize,
+    /// The `replica-priority` of each server. They differ by default, so that both implementations promote the same one.
+    pub(super) priorities: Vec<usize>,
+    /// `None` is the default server.
+    pub(super) server_program: Option<PathBuf>,
+    /// The libraries in `integration/conditions` that the servers load.
+    pub(super) server_libraries: Vec<&'static str>,
     /// Further lines for each server's file.
     pub(super) server_lines: String,
     pub(super) down_after_ms: u64,
@@ -42,7 +47,9 @@ pub(super) struct Profile {
 impl Default for Profile {
     fn default() -> Self {
         Self {
-            servers: 3,
+            priorities: vec![100, 101, 102],
+            server_program: None,
+            server_libraries: Vec::new(),
             server_lines: "save \"\"\nrepl-diskless-sync-delay 0\n".to_owned(),
             down_after_ms: 3_000,
             failover_timeout_ms: Some(10_000),
@@ -111,6 +118,8 @@ pub struct Site {
     pub(super) program: Program,
     pub(super) template: Template,
     profile: Profile,
+    /// The servers' `LD_PRELOAD`.
+    preload: String,
     directory: SharedDirectory,
 }
 
@@ -124,6 +133,12 @@ impl Site {
     /// Starts the servers, and prepares the sentinels.
     pub(super) fn with_profile(setup: Setup, profile: Profile, program: &Program) -> Result<Self> {
         let deployment = Deployment::new()?;
+        let compile = |name: &&str| Ok(compile_library(name, deployment.base())?.display().to_string());
+        let libraries: Vec<String> = profile
+            .server_libraries
+            .iter()
+            .map(compile)
+            .collect::<Result<_>>()?;
         let mut site = Self {
             client: Writer::default(),
             setup,
@@ -138,9 +153,10 @@ impl Site {
             program: program.clone(),
             template: Template::new(setup, profile.down_after_ms, profile.failover_timeout_ms),
             profile,
+            preload: libraries.join(":"),
             directory: Arc::default(),
         };
-        site.roster = site.add_roster(site.profile.servers, setup.sentinels, setup.is_apart)?;
+        site.roster = site.add_roster(site.profile.priorities.len(), setup.sentinels, setup.is_apart)?;
         Ok(site)
     }
 
@@ -177,7 +193,14 @@ impl Site {
             port: self.template.server_port,
             password: self.template.server_password,
         };
-        let daemon = self.daemon(&placement, &redis::program()?)?;
+        let daemon = self.daemon(
+            &placement,
+            &self
+                .profile
+                .server_program
+                .clone()
+                .map_or_else(redis::program, Ok)?,
+        )?;
         self.deployment.servers.push(daemon);
         self.servers.push(placement);
         self.publish_names()?;
@@ -256,7 +279,6 @@ impl Site {
         format!("{} {}", self.address_of(process), process.port)
     }
 
-    /// Each server has its own priority, so that both implementations promote the same one.
     pub fn write_server_file(&self, server: usize, master: Option<usize>) -> Result<()> {
         let daemon = &self.deployment.servers[server];
         let mut text = format!(
@@ -264,7 +286,11 @@ impl Site {
             self.servers[server].port,
             daemon.dir().display(),
             self.profile.server_lines,
-            100 + server
+            self.profile
+                .priorities
+                .get(server)
+                .copied()
+                .unwrap_or(100 + server)
         );
         if self.setup.has_volumes {
             text += "appendonly yes\n";
@@ -289,8 +315,14 @@ impl Site {
     /// Does not wait for the server. The options override its file.
     pub(super) fn launch_server(&mut self, server: usize, options: &[String]) -> Result<()> {
         let (daemon, host) = (&mut self.deployment.servers[server], self.servers[server].host);
-        let args = [&[daemon.file().display().to_string()], options].concat();
-        let args = self.hosts.wrap(host, daemon.program(), &args);
+        let command = [
+            format!("LD_PRELOAD={}", self.preload),
+            daemon.program().display().to_string(),
+            daemon.file().display().to_string(),
+        ];
+        let args = self
+            .hosts
+            .wrap(host, Path::new("env"), &[&command, options].concat());
         daemon.launch_command(Path::new("nsenter"), &args)
     }
 
@@ -399,9 +431,13 @@ impl Site {
     pub fn start(&mut self) -> Result<()> {
         self.start_sentinels(&self.roster.sentinels.clone())?;
         self.publish_names()?;
+        self.start_client();
+        Ok(())
+    }
+
+    pub(super) fn start_client(&mut self) {
         // Every acknowledged write counts, without further confirmation.
         self.client = Writer::through(self.connector(), self.profile.write_every, |_| Ok(true));
-        Ok(())
     }
 
     pub(super) fn connector(&self) -> impl FnMut() -> Result<Client> + Send + use<> {
@@ -421,6 +457,14 @@ impl Site {
     /// The server to which the client last connected, or else the first master.
     pub fn master(&self) -> usize {
         self.directory.borrow().master.unwrap_or(0)
+    }
+
+    /// How often a sentinel has begun to pause an isolated master.
+    pub fn pauses(&self) -> usize {
+        let nodes = self.deployment.nodes.iter();
+        nodes
+            .map(|node| node.logged("#fence-isolated-master pausing"))
+            .sum()
     }
 
     /// The master, then the replicas.

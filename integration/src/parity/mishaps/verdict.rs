@@ -54,6 +54,8 @@ impl Forecast {
 /// How one run ended.
 #[derive(Debug, Clone)]
 pub(super) struct RunResult {
+    /// How often a sentinel paused an isolated master.
+    pub(super) pauses: usize,
     /// From the kill until a master worked; `None` if none did.
     pub(super) outage: Option<Duration>,
     /// Acknowledged writes that this master lacks.
@@ -95,6 +97,9 @@ impl RunResult {
 
 impl fmt::Display for RunResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.pauses > 0 {
+            write!(f, "{} pauses, ", self.pauses)?;
+        }
         match self.outage {
             Some(outage) => {
                 write!(f, "{:.1} s, {} lost", outage.as_secs_f64(), self.lost)?;

@@ -8,8 +8,8 @@ use integration::harness::writer::Writer;
 
 use super::*;
 
-const PROXY_PORT: u16 = 7_000;
-const PARTITION: Duration = Duration::from_secs(20);
+pub(super) const PROXY_PORT: u16 = 7_000;
+pub(super) const PARTITION: Duration = Duration::from_secs(20);
 
 /// Starts the site with this sentinel as its Raft leader. Sentinel 0 shares the master's host.
 fn start(case: &mut Case, raft_leader: usize, is_ours: bool) -> Result<()> {
@@ -37,7 +37,7 @@ fn start(case: &mut Case, raft_leader: usize, is_ours: bool) -> Result<()> {
     Ok(())
 }
 
-fn start_proxy(case: &Case) -> Result<Daemon> {
+pub(super) fn start_proxy(case: &Case) -> Result<Daemon> {
     let program = Program::ours()?;
     let mut proxy = Daemon::prepare(
         "proxy",
@@ -48,7 +48,8 @@ fn start_proxy(case: &Case) -> Result<Daemon> {
     let mut args = ["proxy", GROUP, &PROXY_PORT.to_string(), "--sentinel"]
         .map(str::to_owned)
         .to_vec();
-    args.extend((0..3).map(|host| format!("{}:{SENTINEL_PORT}", Hosts::ip(host))));
+    let hosts = case.site.sentinels.iter().map(|sentinel| sentinel.host);
+    args.extend(hosts.map(|host| format!("{}:{SENTINEL_PORT}", Hosts::ip(host))));
     proxy.launch_command(Path::new("nsenter"), &case.site.hosts.wrap(0, &program, &args))?;
     Ok(proxy)
 }

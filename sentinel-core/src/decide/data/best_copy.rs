@@ -8,6 +8,7 @@ use sentinel_proto::types::HostPort;
 use super::in_sync::stayed_in_sync;
 use super::{GroupView, Loss};
 use crate::model::durability::{Ledger, Receipt, Receipts};
+use crate::model::instance::Start;
 use crate::observe::preflight::sync::Fsync;
 use crate::operation::NoChoice;
 
@@ -30,10 +31,13 @@ pub(super) fn choose(
     let loaded = || servers.iter().filter(|(_, receipt)| !receipt.has_failed_load);
     // Clients may have deleted every key. A position shows that, and so does an AOF whose commands were replayed.
     let has_data = |server: &HostPort, receipt: &Receipt| {
-        let has_replayed = view
-            .snapshot(server)
-            .is_some_and(|snapshot| snapshot.has_aof && snapshot.change.is_some_and(|mark| mark.changes > 0));
-        !receipt.defects.is_empty || ledger.progress(receipt).is_some() || server == master && has_replayed
+        let has_aof = view.snapshot(server).is_some_and(|snapshot| snapshot.has_aof);
+        ledger.progress(receipt).is_some()
+            || match view.start(server) {
+                Some(Start::Empty) => false,
+                Some(Start::WithData) if server == master && has_aof => true,
+                _ => !receipt.defects.is_empty,
+            }
     };
     let survivors = loaded().filter(|(server, receipt)| {
         ledger.is_enrolled(server, &receipt.run_id) && ledger.progress(receipt).is_some()
@@ -75,6 +79,7 @@ pub(super) fn choose(
 fn is_behind_master(view: &GroupView<'_>, survivor: &HostPort) -> Option<bool> {
     let (master, own) = (&view.group.address, view.position(survivor)?);
     let seen = view.snapshot(master)?.memory.predecessor_end.as_deref();
+    let seen = seen.map(|end| &end.position);
     let recorded = view.record(master).and_then(|record| record.position.as_ref());
     if seen
         .into_iter()

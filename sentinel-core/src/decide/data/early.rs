@@ -6,7 +6,7 @@
 
 use std::fmt;
 
-use sentinel_proto::HostPort;
+use sentinel_proto::{EvidenceClass, HostPort};
 
 use super::GroupView;
 use super::in_sync::stayed_in_sync;
@@ -48,7 +48,7 @@ impl fmt::Display for CrashDelay {
             }
             Self::LastCopy(replica) => write!(
                 f,
-                "{replica} is the only current replica, and has no append-only file"
+                "{replica} is the only current replica, and has no finished append-only file"
             ),
         }
     }
@@ -68,7 +68,7 @@ pub(crate) fn crash_delay(view: &GroupView<'_>, reports_since: MonoTime) -> Opti
     if view.group.ledger.is_some() || select(view, criteria).chosen.is_some() {
         return None;
     }
-    if was_silent(view) {
+    if view.replicas().any(|replica| was_silent(view, replica)) {
         return Some(CrashDelay::WasSilent);
     }
     let last_copy = current_replicas(view).find(|replica| !is_eligible(view, replica));
@@ -88,12 +88,15 @@ fn recently_replaced<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     (last.age_ms(view.wall) < REATTACH_WITHIN_MS && !is_attached).then_some(old)
 }
 
-/// Whether this sentinel lost the master well before its crash, and so knows no recent offset.
-fn was_silent(view: &GroupView<'_>) -> bool {
+/// Whether this sentinel lost the master well before its crash, and so knows no recent offset. A firewall can make the port look
+/// closed, and a vanished container closes none, so the end of the replica's link dates the crash too.
+fn was_silent(view: &GroupView<'_>, replica: &HostPort) -> bool {
     view.instances.get(&view.group.address).is_some_and(|facts| {
         let limit_ms = ANSWERING_MS.saturating_add(facts.round_trip_ms.saturating_mul(2));
+        let refused_at = (facts.class == EvidenceClass::Refused).then_some(facts.class_since);
+        let linked_at = view.last_snapshot(replica).and_then(|own| own.memory.linked_at);
         facts.silent_since.is_some_and(|since| {
-            facts.class_since.ms_since(since) > limit_ms
+            refused_at.max(linked_at) > Some(since.plus(limit_ms))
                 || view.now.ms_since(since) >= view.group.options.down_after_ms
         })
     })
@@ -121,7 +124,7 @@ fn is_current(view: &GroupView<'_>, replica: &HostPort) -> bool {
     let master = view
         .instances
         .get(&view.group.address)
-        .filter(|_| !was_silent(view));
+        .filter(|_| !was_silent(view, replica));
     let own = view
         .instances
         .get(replica)

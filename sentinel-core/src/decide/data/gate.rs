@@ -35,6 +35,8 @@ pub(crate) enum RoleChange<'a> {
     },
     StepUp,
     Park,
+    /// Parks a replica whose link is down.
+    Detach,
     Unpark,
     Protect,
 }
@@ -97,6 +99,9 @@ pub(crate) fn build_operation(
         },
         RoleChange::Park => Operation::Park {
             recheck: same_process(),
+        },
+        RoleChange::Detach => Operation::Park {
+            recheck: recheck(snapshot, Condition::Unlinked),
         },
         RoleChange::Unpark | RoleChange::PromoteParked(_) => Operation::Unpark {
             recheck: same_process(),

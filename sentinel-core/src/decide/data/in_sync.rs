@@ -37,7 +37,12 @@ fn is_overwritten(view: &GroupView<'_>, replica: &ServerSnapshot) -> bool {
 /// When the replica last had a link to the master.
 fn linked_until(view: &GroupView<'_>, replica: &HostPort, is_recorded_in_sync: bool) -> Option<MonoTime> {
     let report = view.instances.get(replica)?.report.as_ref()?;
-    let follows_master = report.follows.as_ref() == Some(&view.group.address);
+    // A replica that was detached from a dead master keeps its standing, and Redis keeps the age of its link.
+    let is_detached = is_recorded_in_sync
+        && view.is_parked(replica)
+        && view.group.ledger.is_none()
+        && !view.group.lineage.protected.contains_key(replica);
+    let follows_master = is_detached || report.follows.as_ref() == Some(&view.group.address);
     match (report.link, report.link_down_ms) {
         (ReplicationLink::Up, _) if follows_master => Some(view.now),
         (_, Some(0)) if follows_master => Some(report.at),

@@ -19,7 +19,7 @@ pub(super) fn write_rate(view: &GroupView<'_>) -> Option<u64> {
     rate(&view.group.address).or_else(|| view.replicas().filter_map(rate).min())
 }
 
-/// How far a candidate may trail the best one and still win by priority: half a second of writes.
+/// How far a replica may trail and still count as current: half a second of writes.
 pub(super) fn lag_limit(view: &GroupView<'_>) -> u64 {
     (write_rate(view).unwrap_or(0) / 2).max(MIN_BYTES)
 }

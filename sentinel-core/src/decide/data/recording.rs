@@ -5,10 +5,9 @@ use sentinel_proto::{HostPort, WallTime};
 use super::GroupView;
 use super::lag::lag_limit;
 use super::restart::{Verdict, may_have_lost_data, verdict};
-use super::unrelated::{MAX_CLOCK_SKEW_MS, has_foreign_data, is_unrelated};
+use super::unrelated::{has_foreign_data, is_unrelated};
 use crate::model::history::{Branch, Position, Record};
-use crate::model::instance::ReportedRole;
-use crate::model::instance::{ServerSnapshot, Start};
+use crate::model::instance::{MAX_CLOCK_SKEW_MS, ReportedRole, ServerSnapshot, Start};
 
 /// How often offsets are recorded while clients write.
 const REFRESH_MS: u64 = 30_000;
@@ -88,7 +87,7 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
     let has_restarted = view
         .record(server)
         .is_some_and(|record| record.run_id != snapshot.run_id);
-    let started_empty = has_restarted && snapshot.memory.start == Some(Start::Empty);
+    let started_empty = has_restarted && view.start(server) == Some(Start::Empty);
     let has_lost = started_empty || has_restarted && server == master && may_have_lost_data(snapshot);
     if let Some(recorded) = recorded.filter(|_| has_lost && !view.are_rules_off()) {
         chain.to_mut().insert(Branch::end_of(&recorded.id));
@@ -104,7 +103,10 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
         };
         let former = snapshot.former.as_ref().filter(|former| !is_foreign(&former.id));
         let is_replaced = server == master && has_foreign_data(view, server);
-        let parent = recorded.filter(|_| !started_empty && !is_replaced);
+        let parent = match started_empty {
+            true => view.end(server).and_then(|end| end.empty_at.as_ref()),
+            false => recorded.filter(|_| !is_replaced),
+        };
         chain.to_mut().insert(Branch::assumed(
             former.map_or(&snapshot.id, |former| &former.id),
             parent,
@@ -121,7 +123,7 @@ pub(crate) fn adopt(view: &GroupView<'_>, server: &HostPort, snapshot: &ServerSn
 fn has_overtaken(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
     let recorded = view
         .record(replica)
-        .filter(|record| record.has_aof)?
+        .filter(|record| record.has_finished_aof())?
         .position
         .as_ref()?;
     let own = view.last_position(replica)?;
@@ -140,15 +142,14 @@ fn has_overtaken(view: &GroupView<'_>, replica: &HostPort) -> Option<Position> {
 pub(crate) fn record(view: &GroupView<'_>, snapshot: &ServerSnapshot, role: ReportedRole) -> Record {
     // Another sentinel may have seen this process save.
     let saved = |record: &Record| record.run_id == snapshot.run_id && record.persists && !record.has_aof;
+    let has_saved = snapshot.memory.has_saved || view.group.lineage.servers.values().any(saved);
     Record {
         in_sync: true,
         run_id: snapshot.run_id.clone(),
         position: snapshot.position(),
         keys: snapshot.keys.unwrap_or(0),
-        persists: snapshot.has_aof
-            || snapshot.memory.has_saved
-            || view.group.lineage.servers.values().any(saved),
-        has_aof: snapshot.has_aof,
+        persists: snapshot.has_aof || !snapshot.has_unfinished_aof && has_saved,
+        has_aof: snapshot.has_aof || snapshot.has_unfinished_aof,
         was_master: role == ReportedRole::Master,
         config_file: snapshot.config_file.clone(),
         executable: Default::default(),

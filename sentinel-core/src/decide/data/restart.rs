@@ -1,12 +1,23 @@
 //! Implements data rule 1: a master that restarts with less data than it had is replaced before its replicas copy it.
+//!
+//! Offsets decide if they can be compared. Otherwise the first line that applies does:
+//!
+//! | The restarted master | Winner |
+//! |---|---|
+//! | Was last seen with data, and loaded nothing or an unfinished AOF | A server with data |
+//! | Has an AOF, and either `appendfsync always`, or connections that closed while it was still answering | The master |
+//! | Any other, while a replica has kept running, was linked until the master's end, and has the last offset seen | That replica |
+//! | Any other | The master |
 
-use sentinel_proto::HostPort;
+use sentinel_proto::{EvidenceClass, HostPort};
 
 use super::in_sync::stayed_in_sync;
+use super::lag::lag_limit;
+use super::selection::best;
 use super::unrelated::{has_foreign_data, is_unrelated};
 use super::{GroupView, Loss};
 use crate::model::history::{Position, Record};
-use crate::model::instance::{ReportedRole, ServerSnapshot, Start};
+use crate::model::instance::{ReplicationLink, ReportedRole, ServerSnapshot, Start};
 
 /// How long a verdict waits for the replicas to report what they have.
 const REPORTS_WITHIN_MS: u64 = 1_000;
@@ -95,10 +106,12 @@ pub(crate) fn has_copied_stale_master(view: &GroupView<'_>, replica: &HostPort) 
 }
 
 fn is_candidate(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    // It may have received the deletion of keys that the master has loaded again.
+    let is_drained = || view.has_data(&view.group.address) && stayed_in_sync(view, replica);
     view.instances
         .get(replica)
         .is_some_and(|facts| facts.priority > 0)
-        && view.has_data(replica)
+        && (view.has_data(replica) || is_drained())
         && !is_unrelated(view, replica)
         && !view.group.lineage.protected.contains_key(replica)
 }
@@ -169,16 +182,74 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
         .as_ref()
         .zip(view.position(master))
         .and_then(|(part, at)| view.chain.excess(part, &at, false));
-    match (lacked, snapshot.memory.start) {
-        (Some(lacked), _) => lacked.bytes > 0,
-        (None, _) if !view.has_restarted(master) => part.is_some() && view.chain.knows(&snapshot.id),
-        (None, Some(Start::Empty)) => true,
-        // Redis 6 does not say whether it loaded a snapshot, so the key count breaks the tie.
-        (None, Some(Start::PossiblyEmpty)) => {
-            stayed_in_sync(view, server) && (snapshot.has_aof || own.keys > snapshot.keys)
-        }
-        (None, _) => part.is_some() && has_foreign_data(view, master),
+    match lacked {
+        Some(lacked) => lacked.bytes > 0,
+        None if !view.has_restarted(master) => part.is_some() && view.chain.knows(&snapshot.id),
+        None => wins_without_offsets(view, server, part.is_some()),
     }
+}
+
+/// Applies the table at the top of this file to one server. `has_history`: it shares a position with the recorded master.
+fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bool) -> bool {
+    let master = &view.group.address;
+    let end = view.end(master);
+    let was_emptied_later = || {
+        let both = end
+            .and_then(|end| end.empty_at.as_ref())
+            .zip(view.position(server));
+        both.is_some_and(|(empty_at, own)| view.includes(empty_at, &own))
+    };
+    let has_whole_aof = view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
+        && (view.settings.is_some_and(|settings| settings.syncs_every_write)
+            || end.is_some_and(|end| end.left_whole_aof));
+    // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
+    let has_last_offset = || {
+        let recorded = view.record(master).and_then(|record| record.position.as_ref());
+        let last_seen = end.map(|end| &end.position).or(recorded);
+        last_seen.is_some_and(|last_seen| match view.lacks(server, last_seen) {
+            Loss::None => true,
+            Loss::Bytes(bytes) => bytes <= lag_limit(view),
+            Loss::Unknown => false,
+        })
+    };
+    match view.start(master) {
+        Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
+        Some(Start::PossiblyEmpty) => stayed_in_sync(view, server),
+        _ if has_foreign_data(view, master) => has_history,
+        _ if has_whole_aof => false,
+        _ => !view.has_restarted(server) && stayed_in_sync(view, server) && has_last_offset(),
+    }
+}
+
+/// The replica to detach while the master's process is gone or has not been judged. It would otherwise copy the next process at that
+/// address before any sentinel could act. A replica whose link is up may still be receiving, and is rule 6's witness.
+pub(crate) fn copy_to_detach<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
+    let master = &view.group.address;
+    let (facts, last) = view.instances.get(master).zip(view.last_snapshot(master))?;
+    let has_ended = facts.class == EvidenceClass::Refused
+        || last.memory.has_closed && !facts.connected && facts.silent_since.is_some()
+        || view.has_restarted(master)
+            && last.role == ReportedRole::Master
+            && verdict(view) != Some(Verdict::Keep);
+    let is_off = view.are_rules_off()
+        || view.settings.is_some_and(|settings| settings.delays_full_syncs)
+        || view.group.downtime(master, view.wall).is_some();
+    if !has_ended || is_off {
+        return None;
+    }
+    let has_copy = |replica: &&HostPort| {
+        is_candidate(view, replica) && view.has_data(replica) && view.record(replica).is_some()
+    };
+    best(view, view.replicas().filter(has_copy).collect()).filter(|replica| seeks_master(view, replica))
+}
+
+/// Whether a replica is trying to connect to the master's address.
+pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    let report = view
+        .instances
+        .get(replica)
+        .and_then(|facts| facts.report.as_ref());
+    report.is_some_and(|r| r.follows.as_ref() == Some(&view.group.address) && r.link != ReplicationLink::Up)
 }
 
 /// Whether `data-park` applies to the restarted master: an unreachable server may return with more data within `data-grace`.

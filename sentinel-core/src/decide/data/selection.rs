@@ -2,7 +2,8 @@
 //! (do not promote an empty server while another has data).
 //!
 //! Any reachable, related server of non-zero priority is a candidate. Filters narrow the candidates in steps, and Redis Sentinel's
-//! ranking decides among the rest. With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
+//! ranking decides among the rest. Unless the master is serving, the last filter keeps only the highest offset.
+//! With `data-grace 0` the filters are those of `sentinelSelectSlave` instead.
 
 use std::cmp::Reverse;
 
@@ -296,6 +297,11 @@ pub(crate) fn best<'a>(view: &GroupView<'_>, mut pool: Vec<&'a HostPort>) -> Opt
                 .map(|snapshot| snapshot.defects)
                 .unwrap_or_default()
         };
+        if !view.is_master_serving() {
+            let faults = |x: &HostPort| defects(x).apart_from_keys();
+            narrow(&mut pool, |x, all| all.iter().all(|y| faults(x) <= faults(y)));
+            narrow(&mut pool, |x, all| !all.iter().any(|y| trails_by(view, x, y, 0)));
+        }
         narrow(&mut pool, |x, all| all.iter().all(|y| defects(x) <= defects(y)));
         let is_comparable =
             |x: &&HostPort| stayed_in_sync(view, x) || pool.iter().all(|y| view.loss(x, y) != Loss::Unknown);
@@ -347,8 +353,13 @@ fn narrow(pool: &mut Vec<&HostPort>, passes: impl Fn(&HostPort, &[&HostPort]) ->
     }
 }
 
-/// Whether `x` is more than the lag limit behind `y`. What `y` has beyond a fork of the committed history does not count.
+/// Whether `x` is more than the lag limit behind `y`.
 pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
+    trails_by(view, x, y, lag_limit(view))
+}
+
+/// Whether `x` is more than `bytes` behind `y`. What `y` has beyond a fork of the committed history does not count.
+fn trails_by(view: &GroupView<'_>, x: &HostPort, y: &HostPort, bytes: u64) -> bool {
     let Some((own, other)) = view.position(x).zip(view.position(y)) else {
         return false;
     };
@@ -361,17 +372,17 @@ pub(crate) fn trails(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
     let lacked = view
         .chain
         .excess(&committed.unwrap_or(other), &own, view.is_master(x));
-    lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > lag_limit(view))
+    lacked.is_some_and(|lacked| !lacked.is_exact || lacked.bytes > bytes)
 }
 
 /// Whether `y` has restarted from its AOF, and was recorded before that with all that `x` has, and more.
 fn trails_aof(view: &GroupView<'_>, x: &HostPort, y: &HostPort) -> bool {
     let has_loaded = view
         .snapshot(y)
-        .is_some_and(|own| own.has_aof && own.memory.start != Some(Start::Empty));
+        .is_some_and(|own| own.has_aof && view.start(y) != Some(Start::Empty));
     let record = view
         .record(y)
-        .filter(|record| record.has_aof && has_loaded && view.position(y).is_none());
+        .filter(|record| record.has_finished_aof() && has_loaded && view.position(y).is_none());
     let both = record
         .and_then(|record| record.position.as_ref())
         .zip(view.position(x));
@@ -397,7 +408,7 @@ pub(crate) fn is_late_and_ahead(view: &GroupView<'_>, late: &HostPort, candidate
     };
     let is_ahead = match view.last_position(late).map(|at| view.lacks(candidate, &at)) {
         Some(Loss::None) | None => false,
-        Some(Loss::Bytes(bytes)) => snapshot.is_linked || bytes > lag_limit(view),
+        Some(Loss::Bytes(_)) => true,
         Some(Loss::Unknown) => !snapshot.is_empty && !stayed_in_sync(view, candidate),
     };
     is_ahead
@@ -423,7 +434,7 @@ pub(crate) fn should_restore_master(view: &GroupView<'_>, selection: &Selection)
     };
     let has_more = match view.loss(chosen, master) {
         Loss::None => false,
-        Loss::Bytes(_) => trails(view, chosen, master),
+        Loss::Bytes(_) => trails_by(view, chosen, master, 0),
         Loss::Unknown => !stayed_in_sync(view, chosen) && verdict(view) == Some(Verdict::WrongRole),
     };
     has_more && view.has_data(master) && successor(view).is_none()

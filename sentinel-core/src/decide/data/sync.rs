@@ -112,7 +112,7 @@ pub(crate) fn automatic(
                     .is_some_and(|(snapshot, receipt)| {
                         snapshot.run_id == receipt.run_id
                             && snapshot.has_aof
-                            && snapshot.memory.start == Some(Start::WithData)
+                            && view.start(master) == Some(Start::WithData)
                     });
             let resumed = ledger
                 .resumed(servers, master)

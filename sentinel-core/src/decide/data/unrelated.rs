@@ -5,10 +5,7 @@ use sentinel_proto::HostPort;
 
 use super::GroupView;
 use crate::model::history::Record;
-use crate::model::instance::{ReportedRole, ServerSnapshot};
-
-/// How far the clocks of two sentinels may differ.
-pub(super) const MAX_CLOCK_SKEW_MS: u64 = 120_000;
+use crate::model::instance::{MAX_CLOCK_SKEW_MS, ReportedRole, ServerSnapshot};
 
 /// Whether the last process seen at an address is unrelated to the group.
 pub(crate) fn is_unrelated(view: &GroupView<'_>, server: &HostPort) -> bool {
@@ -91,7 +88,9 @@ pub(super) fn has_foreign_data(view: &GroupView<'_>, server: &HostPort) -> bool 
         .predecessor_had_backlog
         .unwrap_or_else(|| !record.is_some_and(was_alone));
     let predates = |record: &Record| {
-        snapshot.uptime_ms(view.now) > view.wall.ms_since(record.seen).saturating_add(MAX_CLOCK_SKEW_MS)
+        !snapshot.memory.was_loading
+            && snapshot.uptime_ms(view.now)
+                > view.wall.ms_since(record.seen).saturating_add(MAX_CLOCK_SKEW_MS)
     };
     snapshot.loaded_snapshot && had_backlog && !is_at_failover_offset(view, server, snapshot)
         || snapshot.memory.overlapped

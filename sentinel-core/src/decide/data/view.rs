@@ -16,7 +16,8 @@ use smol_str::SmolStr;
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
-use crate::model::instance::{Instances, ReportedRole, ServerSnapshot, Start};
+use crate::model::instance::{Instances, MasterEnd, ReportedRole, ServerSnapshot, Start};
+use crate::observe::preflight::master::MasterSettings;
 use crate::time::MonoTime;
 
 /// A server that leaves a probe unanswered for longer is unreachable.
@@ -49,6 +50,8 @@ pub struct GroupView<'a> {
     /// The committed history, plus the forks that the servers show.
     pub(super) chain: Cow<'a, IdChain>,
     pub(super) redis_sentinel: Option<&'a RedisSentinel>,
+    /// The master's settings; `None` until it has been surveyed.
+    pub(super) settings: Option<MasterSettings>,
     /// How much of `data-grace` has been spent waiting for unreachable servers.
     waited_ms: u64,
     pub(super) now: MonoTime,
@@ -73,6 +76,7 @@ impl<'a> GroupView<'a> {
             instances,
             chain,
             redis_sentinel: None,
+            settings: None,
             waited_ms: group.lineage.held_ms,
             now,
             wall,
@@ -85,6 +89,10 @@ impl<'a> GroupView<'a> {
             redis_sentinel,
             ..self
         }
+    }
+
+    pub(crate) fn with_settings(self, settings: Option<MasterSettings>) -> Self {
+        Self { settings, ..self }
     }
 
     /// What `discard` has and `keep` lacks.
@@ -118,7 +126,7 @@ impl<'a> GroupView<'a> {
             .snapshot(server)
             .filter(|snapshot| !(snapshot.is_unsynced && snapshot.is_empty))?;
         // After a restart, only a snapshot or a new sync restores a position; an AOF does not.
-        let has_history = match self.has_restarted(server) && !snapshot.memory.was_linked {
+        let has_history = match self.has_restarted(server) && snapshot.memory.linked_at.is_none() {
             true => !snapshot.has_aof && (snapshot.offset > Some(0) || self.chain.knows(&snapshot.id)),
             false => true,
         };
@@ -209,6 +217,31 @@ impl<'a> GroupView<'a> {
         !self.has_restarted(server) && (self.snapshot(server).is_some() || self.record(server).is_none())
     }
 
+    /// What a server's process loaded. The log knows of an unfinished AOF even if this sentinel did not see it.
+    pub(super) fn start(&self, server: &HostPort) -> Option<Start> {
+        let snapshot = self.last_snapshot(server)?;
+        let is_outdated = self.has_restarted(server)
+            && snapshot.has_aof
+            && snapshot.memory.linked_at.is_none()
+            && self.record(server).is_some_and(|r| r.has_aof && !r.persists)
+            && !self.end(server).is_some_and(|end| end.left_whole_aof);
+        is_outdated.then_some(Start::Empty).or(snapshot.memory.start)
+    }
+
+    /// What this sentinel saw of the end of the master process that is recorded at an address.
+    pub(super) fn end(&self, server: &HostPort) -> Option<&'a MasterEnd> {
+        let end = self.last_snapshot(server)?.memory.predecessor_end.as_deref()?;
+        (end.position.id == self.record(server)?.position.as_ref()?.id).then_some(end)
+    }
+
+    /// Whether the recorded master process answers as a master. A failover is then a planned one.
+    pub(super) fn is_master_serving(&self) -> bool {
+        let master = &self.group.address;
+        self.instances.get(master).is_some_and(|facts| facts.is_healthy())
+            && self.is_master(master)
+            && !self.has_restarted(master)
+    }
+
     /// Whether a server has data of the group. Writes made since an empty restart do not count, nor do copies of them.
     pub(crate) fn has_data(&self, server: &HostPort) -> bool {
         let Some(snapshot) = self.snapshot(server) else {
@@ -216,7 +249,7 @@ impl<'a> GroupView<'a> {
         };
         let started_empty = |other: &HostPort| {
             self.last_snapshot(other)
-                .is_some_and(|source| match source.memory.start {
+                .is_some_and(|source| match self.start(other) {
                     Some(Start::Empty) => source.id == snapshot.id && self.has_restarted(other),
                     _ => source.memory.emptied_id.as_ref() == Some(&snapshot.id),
                 })

@@ -57,7 +57,9 @@ impl Candidate {
 impl GroupObservations {
     /// The input of the data rules, from this node's observations of the servers and of any Redis Sentinels.
     pub(crate) fn view<'a>(&'a self, group: &'a Group, now: MonoTime, wall: WallTime) -> GroupView<'a> {
-        GroupView::new(group, &self.instances, now, wall).with_redis_sentinel(self.redis_sentinel.as_deref())
+        GroupView::new(group, &self.instances, now, wall)
+            .with_redis_sentinel(self.redis_sentinel.as_deref())
+            .with_settings(self.surveyed.master)
     }
 
     pub(crate) fn replicas(&self, group: &Group) -> Vec<&InstanceFacts> {

@@ -25,6 +25,8 @@ pub struct GroupsCore {
     pub(crate) raft_leader: Option<NodeId>,
     pub(crate) has_majority: bool,
     pub(crate) connected: BTreeSet<NodeId>,
+    /// Most voters have fallen silent.
+    pub(crate) is_cut_off: bool,
     pub(crate) infrastructure: crate::observe::infrastructure::Infrastructure,
     /// Since when all expected sentinels have been connected.
     pub(crate) presence: Presence,

@@ -33,7 +33,7 @@ pub struct GroupObservations {
     pub instances: Instances,
     /// A master's address, and the replicas that it lists.
     pub(crate) listed: Option<(HostPort, Listing)>,
-    /// The last regular check of the servers under `durability sync`.
+    /// The last regular check of the servers' settings.
     pub surveyed: Survey,
     /// The last opinion of each sentinel, including this one.
     pub opinions: Opinions,
@@ -55,6 +55,8 @@ pub struct GroupObservations {
     pub(crate) proposing: Proposing,
     pub(crate) published: PublishedEvents,
     pub(crate) own_plan: OwnPlan,
+    /// This node pauses the master's writes, because both are cut off.
+    pub(crate) is_master_paused: bool,
     /// What this node saw of recent failovers.
     pub timeline: Timeline,
 }
@@ -168,7 +170,7 @@ impl GroupObservations {
         self.odown.master_changed();
         self.published.master_changed();
         (self.delay, self.grace_clock, self.listed, self.redis_sentinel) = Default::default();
-        self.surveyed.master_fsync = None;
+        (self.surveyed.master_fsync, self.surveyed.master) = (None, None);
         self.surveyed
             .findings
             .retain(|finding| ![DEGRADED, UNCONFIRMED].contains(&finding.code));

@@ -37,6 +37,12 @@ impl PublishedEvents {
         self.durability.replace(level).unwrap_or("async") != level
     }
 
+    pub(crate) fn has_write_fence(&self) -> bool {
+        self.safeguards
+            .as_ref()
+            .is_some_and(|last| last.write_fence.is_some())
+    }
+
     pub(crate) fn note_write_fence(&mut self, state: Option<&'static str>) -> bool {
         self.safeguards_for(state)
             .is_some_and(|last| std::mem::replace(&mut last.write_fence, state) != state)

@@ -48,6 +48,8 @@ pub enum GroupsInput {
     },
     /// Sentinels that this node is connected to.
     Peers(BTreeSet<NodeId>),
+    /// Whether most voters have fallen silent. See [`crate::reconcile::is_cut_off`].
+    CutOff(bool),
     /// New measurements of the sentinels' links and disks.
     Infrastructure(crate::observe::infrastructure::Infrastructure),
     /// The result of a proposal: its log index, or `None` if it was refused or lost.
@@ -72,7 +74,7 @@ pub enum GroupsInput {
     },
     /// The proxies have drained for the [`GroupsEffect::ProxyHold`] with this failover epoch.
     Drained(MasterName, u64),
-    /// The latest preflight survey of a `durability sync` group.
+    /// The latest survey of a group's settings.
     Surveyed(MasterName, crate::observe::preflight::sync::Survey),
     /// Replaces the crashes armed by `SENTINEL SIMULATE-FAILURE`.
     Arm(BTreeSet<Crash>),
@@ -132,6 +134,8 @@ pub enum GroupsEffect {
         /// What must hold when it is sent.
         guard: Guard,
     },
+    /// Send `CLIENT PAUSE WRITE` for this many milliseconds on the server's probe link, even if that is silent. Nothing answers it.
+    PauseWrites(MasterName, HostPort, u64),
     /// Set a replica's `reconf_sent`, `reconf_inprog` or `reconf_done` flag, or clear it if `None`.
     ReplicaFlag(MasterName, HostPort, Option<Reconf>),
     /// The answer to [`GroupsInput::Ask`].

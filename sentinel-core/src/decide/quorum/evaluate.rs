@@ -111,7 +111,7 @@ impl GroupsCore {
         super::unrelated::warn(group, observations, (now, wall), effects);
         if monitors {
             super::sync::announce(&self.state, group, observations, (now, wall), effects);
-            super::safeguard::announce(&self.state, group, observations, effects);
+            super::safeguard::announce(&self.state, group, observations, wall, effects);
         }
         super::discovery::discover(self, name, group, now, wall, effects);
         recording::record(self, name, group, (now, wall), effects);

@@ -57,7 +57,7 @@ pub(super) fn own_opinion(
             (_, true) => EvidenceClass::Foreign,
             _ if is_cut_off => EvidenceClass::Unreachable,
             // The write fence is lowered only while most sentinels reach the master, and a change of class is sent at once.
-            _ if group.options.fences_master && is_alive && facts.silent_since.is_some() => {
+            _ if group.options.fences_master() && is_alive && facts.silent_since.is_some() => {
                 EvidenceClass::Hung
             }
             _ => facts.class,

@@ -19,7 +19,7 @@ pub struct Record {
     pub keys: u64,
     /// Its data would survive a restart.
     pub persists: bool,
-    /// It has an append-only file.
+    /// It has an append-only file. That is unfinished unless `persists` is set too.
     pub has_aof: bool,
     /// It was the master, or did not reply to a promotion.
     pub was_master: bool,
@@ -32,6 +32,11 @@ pub struct Record {
 }
 
 impl Record {
+    /// Whether it would restart from its AOF with at least the recorded data.
+    pub(crate) fn has_finished_aof(&self) -> bool {
+        self.has_aof && self.persists
+    }
+
     /// Whether it may restart with data: it is persistent, or is a replica and has the snapshot of its last full sync.
     pub(crate) fn may_have_file(&self) -> bool {
         self.persists || !self.was_master

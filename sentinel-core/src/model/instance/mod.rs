@@ -14,6 +14,7 @@ use crate::time::MonoTime;
 mod snapshot;
 
 pub use snapshot::{ChangeMark, Memory, ServerSnapshot, Start};
+pub(crate) use snapshot::{MAX_CLOCK_SKEW_MS, MasterEnd};
 
 /// State of a replica's link to its master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -147,16 +148,6 @@ pub struct InstanceFacts {
 }
 
 impl InstanceFacts {
-    /// Whether a process that now reports `role` is a master that was seen as a replica.
-    #[must_use]
-    pub fn was_promoted(&self, role: ReportedRole) -> bool {
-        role == ReportedRole::Master
-            && self
-                .snapshot
-                .as_ref()
-                .is_some_and(|snapshot| snapshot.memory.followed.is_some())
-    }
-
     /// The facts of a server that has not been probed yet.
     #[must_use]
     pub fn new(address: HostPort, now: MonoTime) -> Self {
@@ -230,6 +221,7 @@ impl InstanceFacts {
                     s.is_empty,
                     s.is_handing_over,
                     s.memory.has_saved,
+                    s.has_aof,
                 )
             })
         }

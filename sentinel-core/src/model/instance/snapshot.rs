@@ -9,6 +9,8 @@ use crate::time::MonoTime;
 
 /// Redis counts uptime in whole seconds of a cached clock, so it can overstate it by this much.
 const UPTIME_ERROR_MS: u64 = 1_100;
+/// How far two clocks may differ, and how far one may be stepped.
+pub(crate) const MAX_CLOCK_SKEW_MS: u64 = 120_000;
 /// Writes come in bursts, so the mean rate is taken over this long.
 const MEAN_OVER_MS: u64 = 5_000;
 
@@ -63,8 +65,10 @@ pub struct ServerSnapshot {
     pub change: Option<ChangeMark>,
     /// It has no AOF and loaded keys from a snapshot. Only Redis 7.0 and later report this.
     pub loaded_snapshot: bool,
-    /// `aof_enabled`.
+    /// It has an AOF, and would restart with its present data.
     pub has_aof: bool,
+    /// Its AOF still has the data from before a full sync, because the rewrite that follows has not succeeded yet.
+    pub has_unfinished_aof: bool,
     /// `config_file`, for the admin API.
     pub config_file: SmolStr,
     /// `uptime_in_seconds`.
@@ -81,15 +85,44 @@ pub struct ServerSnapshot {
     pub memory: Memory,
 }
 
-/// What a process had when it started.
+/// What a process loaded when it started. A server without keys may have loaded data: queues drain, and keys expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// Nothing.
+    /// Nothing, or an unfinished AOF.
     Empty,
     /// Clients wrote to it before the first `INFO`, and nothing shows that it loaded anything.
     PossiblyEmpty,
     /// Data from its disk, or from a master since.
     WithData,
+}
+
+/// How a master process ended, as far as this sentinel saw.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MasterEnd {
+    /// Its last seen ID and offset.
+    pub(crate) position: Position,
+    /// Its position when its keys were last counted, if it had none.
+    pub(crate) empty_at: Option<Position>,
+    /// It had an AOF, and its connections closed while it was still answering. Its host was therefore running, and the file
+    /// lacks no write.
+    pub(crate) left_whole_aof: bool,
+}
+
+impl MasterEnd {
+    fn of(process: &ServerSnapshot) -> Option<Self> {
+        let last = process
+            .position()
+            .filter(|_| process.role == ReportedRole::Master && !process.is_loading)?;
+        let at = |offset| Position {
+            offset,
+            ..last.clone()
+        };
+        Some(Self {
+            position: at(last.offset.max(process.memory.answered_offset)),
+            empty_at: process.full_info_offset.filter(|_| process.is_empty).map(at),
+            left_whole_aof: process.has_aof && process.memory.has_closed,
+        })
+    }
 }
 
 /// Earlier observations of a process, and of its predecessor at the same address.
@@ -105,7 +138,12 @@ pub struct Memory {
     pub(crate) had_data: bool,
     /// It was seen to save a snapshot, or started from one.
     pub(crate) has_saved: bool,
-    pub(crate) was_linked: bool,
+    /// When its replication link was last seen up.
+    pub(crate) linked_at: Option<MonoTime>,
+    /// It has had no AOF, or may have had a full sync, since it was last seen with no rewrite pending.
+    pub(crate) awaits_rewrite: bool,
+    /// It has closed this sentinel's connection while it was still answering. A host that has rebooted resets it instead.
+    pub(crate) has_closed: bool,
     /// The master that it last had, linked or not.
     pub(crate) followed: Option<HostPort>,
     /// The write counter when it was last seen as a replica or at its fork.
@@ -114,8 +152,10 @@ pub struct Memory {
     pub(crate) answered_at: MonoTime,
     /// Its offset in that reply.
     pub(crate) answered_offset: u64,
-    /// The last seen position of the last master that ran at this address before it.
-    pub(crate) predecessor_end: Option<Box<Position>>,
+    /// The end of the last master that ran at this address before it.
+    pub(crate) predecessor_end: Option<Box<MasterEnd>>,
+    /// Its predecessor left an unfinished AOF.
+    has_outdated_aof: bool,
     /// A process that loaded its predecessor's AOF, and shows no base file, has replayed at least this many changes.
     pub(crate) min_replayed: u64,
     /// When the previous process at this address last answered.
@@ -138,13 +178,13 @@ impl Memory {
         // A restart must not make an unrelated server look like one of the group.
         let is_doubtful =
             predecessor.loaded_snapshot || predecessor.is_loading || predecessor.memory.overlapped;
-        let end = predecessor
-            .position()
-            .filter(|_| predecessor.role == ReportedRole::Master);
-        let end = end.map(|end| {
-            let offset = end.offset.max(predecessor.memory.answered_offset);
-            Box::new(Position { offset, ..end })
-        });
+        // Uptime follows the wall clock, which is often stepped after a boot.
+        let uptime_error_ms = match info.config_file.as_ref() {
+            _ if info.loading == Some(true) => u64::MAX,
+            Some(file) if !file.is_empty() && *file == predecessor.config_file => MAX_CLOCK_SKEW_MS,
+            _ => UPTIME_ERROR_MS,
+        };
+        let end = MasterEnd::of(predecessor).map(Box::new);
         let min_replayed = match predecessor.memory.start {
             _ if !predecessor.has_aof => 0,
             // Its AOF had a base file.
@@ -154,33 +194,38 @@ impl Memory {
         };
         Self {
             min_replayed,
+            has_outdated_aof: predecessor.has_unfinished_aof
+                || predecessor.memory.start.is_none() && predecessor.memory.has_outdated_aof,
             predecessor_seen: Some(seen),
             predecessor_end: end.or_else(|| predecessor.memory.predecessor_end.clone()),
             predecessor_had_backlog: match predecessor.has_backlog {
-                Some(false) if is_doubtful && !predecessor.memory.was_linked => {
+                Some(false) if is_doubtful && predecessor.memory.linked_at.is_none() => {
                     predecessor.memory.predecessor_had_backlog
                 }
                 has_backlog => has_backlog,
             },
-            overlapped: uptime_ms > now.ms_since(seen).saturating_add(UPTIME_ERROR_MS),
+            overlapped: uptime_ms > now.ms_since(seen).saturating_add(uptime_error_ms),
             ..Self::default()
         }
     }
 }
 
 impl Start {
-    fn of(info: &InstanceReport, min_replayed: u64) -> Self {
+    fn of(info: &InstanceReport, memory: &Memory) -> Self {
         let has_aof = info.aof_enabled == Some(true);
         // Without `aof-use-rdb-preamble`, an AOF that was never rewritten has an empty base file too.
         let has_no_base = has_aof && info.aof_base_size == Some(0);
         match info.rdb_last_load_keys_loaded {
-            _ if info.is_empty() => Self::Empty,
+            _ if has_aof && memory.has_outdated_aof => Self::Empty,
             Some(1..) => Self::WithData,
+            // Replayed commands count as changes.
+            _ if has_aof && !has_no_base && info.rdb_changes_since_last_save > Some(0) => Self::WithData,
+            _ if info.is_empty() => Self::Empty,
             Some(0) if !has_aof && info.libraries.unwrap_or(0) == 0 => Self::Empty,
             _ if has_no_base
                 && info
                     .rdb_changes_since_last_save
-                    .is_some_and(|changes| changes < min_replayed) =>
+                    .is_some_and(|changes| changes < memory.min_replayed) =>
             {
                 Self::Empty
             }
@@ -205,12 +250,12 @@ impl ServerSnapshot {
     ) -> Option<Self> {
         let run_id = info.run_id.clone().unwrap_or_default();
         let same = before.filter(|before| before.run_id == run_id);
-        let has_aof = info.aof_enabled == Some(true);
+        let is_aof_on = info.aof_enabled == Some(true);
         let mut snapshot = Self {
             run_id,
             role: info.role?,
             follows: None,
-            is_linked: false,
+            is_linked: same.is_some_and(|same| same.is_linked),
             id: same.map(|same| same.id.clone()).unwrap_or_default(),
             offset: same.and_then(|same| same.offset),
             former: None,
@@ -222,8 +267,9 @@ impl ServerSnapshot {
             is_empty: info.is_empty(),
             defects: crate::model::fitness::Defects::of(info),
             change: ChangeMark::of(info),
-            loaded_snapshot: !has_aof && info.rdb_last_load_keys_loaded > Some(0),
-            has_aof,
+            loaded_snapshot: !is_aof_on && info.rdb_last_load_keys_loaded > Some(0),
+            has_aof: false,
+            has_unfinished_aof: false,
             config_file: info.config_file.clone().unwrap_or_default(),
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
@@ -238,16 +284,21 @@ impl ServerSnapshot {
         };
         let memory = &mut snapshot.memory;
         if memory.start.is_none() {
-            memory.start = (!snapshot.is_loading).then(|| Start::of(info, memory.min_replayed));
+            memory.start = (!snapshot.is_loading).then(|| Start::of(info, memory));
             memory.ready_at = now;
             memory.was_loading |= snapshot.is_loading;
             memory.has_saved = snapshot.loaded_snapshot && info.master_link_up != Some(true);
         }
         memory.had_data |= !snapshot.is_empty;
+        memory.has_closed = false;
         let marks = same.and_then(|same| same.change).zip(snapshot.change);
         memory.has_saved |= marks.is_some_and(|(before, mark)| before.saved_at != mark.saved_at);
         snapshot.update(info, follows, now);
         snapshot.full_info_offset = snapshot.offset;
+        let is_unfinished = snapshot.memory.awaits_rewrite && info.has_unfinished_aof_rewrite;
+        snapshot.memory.awaits_rewrite = is_unfinished || !is_aof_on;
+        snapshot.has_aof = is_aof_on && !is_unfinished;
+        snapshot.has_unfinished_aof = is_aof_on && is_unfinished;
         if snapshot.role == ReportedRole::Replica || snapshot.is_at_fork() {
             snapshot.memory.unwritten = snapshot.change;
         }
@@ -262,6 +313,7 @@ impl ServerSnapshot {
         let offset = info
             .master_repl_offset
             .and_then(|offset| u64::try_from(offset).ok());
+        let was_on_this_stream = self.is_linked && id == self.id;
         self.measure_rate(id == self.id, offset.unwrap_or(0), now);
         (self.role, self.id, self.offset, self.at) = (role, id, offset, now);
         self.follows = follows.filter(|_| is_replica);
@@ -280,7 +332,8 @@ impl ServerSnapshot {
             self.memory.emptied_id = Some(self.id.clone());
         }
         if self.is_linked {
-            (self.memory.was_linked, self.memory.start) = (true, Some(Start::WithData));
+            (self.memory.linked_at, self.memory.start) = (Some(now), Some(Start::WithData));
+            self.memory.awaits_rewrite |= !was_on_this_stream;
         }
     }
 
@@ -343,12 +396,13 @@ impl ServerSnapshot {
         self.offset != self.full_info_offset
     }
 
-    /// The age of the process.
+    /// The age of the process. However its clock was stepped, it is younger than its predecessor's last reply.
     pub(crate) fn uptime_ms(&self, now: MonoTime) -> u64 {
-        self.uptime_s
-            .unwrap_or(0)
-            .saturating_mul(1_000)
+        let reported_ms = self.uptime_s.unwrap_or(0).saturating_mul(1_000);
+        let earliest = self.memory.predecessor_seen.filter(|_| !self.memory.overlapped);
+        reported_ms
             .saturating_add(now.ms_since(self.full_info_at))
+            .min(earliest.map_or(u64::MAX, |seen| now.ms_since(seen)))
     }
 }
 

@@ -114,6 +114,9 @@ impl MonitorCore {
             }
             MonitorInput::Renamed => self.schedule.start_over(now),
             MonitorInput::LinkFailed { generation, failure } if generation == self.link.generation() => {
+                if failure == LinkFailure::Closed && self.link.is_up() {
+                    server.note_close();
+                }
                 self.link.announce_failure(server, failure, effects);
                 self.link.update_crash_evidence(
                     server,

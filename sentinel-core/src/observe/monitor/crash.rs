@@ -63,7 +63,7 @@ impl CrashEvidence {
             // A hung handshake or a rejected login shows a running process, and a local fault shows nothing.
             (Self::None, _) | (_, F::HandshakeTimeout | F::Auth | F::OurFault) => Self::None,
             // A dying process may accept one last connection, so the time starts again.
-            (_, F::Closed | F::Protocol) => Self::Closed,
+            (_, F::Closed | F::Reset | F::Protocol) => Self::Closed,
             (Self::Unaccepted(since), _) if limit.left_ms(now.ms_since(since)) == 0 => Self::Complete,
             (unchanged, F::Refused | F::Unreachable | F::ConnectTimeout) => unchanged,
         };

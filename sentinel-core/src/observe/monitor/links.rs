@@ -224,7 +224,9 @@ impl Link {
         let has_replicas = server.facts.role() == Some(ReportedRole::Master) && lists_replicas;
         if !self.is_up() {
             self.crash.failed(failure, crash_limit(server), now);
-        } else if failure == LinkFailure::Closed && has_replicas && server.assignment.crash_down_after_ms > 0
+        } else if matches!(failure, LinkFailure::Closed | LinkFailure::Reset)
+            && has_replicas
+            && server.assignment.crash_down_after_ms > 0
         {
             self.crash = CrashEvidence::Closed;
         }
@@ -243,7 +245,7 @@ impl Link {
         self.failures = self.failures.saturating_add(1);
         let pause = match failure {
             // The first attempt after a loss is immediate, so that a closed link costs no detection time.
-            LinkFailure::Closed if self.is_up() && self.failures <= 1 => 0,
+            LinkFailure::Closed | LinkFailure::Reset if self.is_up() && self.failures <= 1 => 0,
             LinkFailure::Auth => RECONNECT_AUTH_MS,
             _ => reconnect_ms(server, now),
         };

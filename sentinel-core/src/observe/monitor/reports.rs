@@ -222,7 +222,7 @@ impl Reports {
                 server.facts.rebooting_since = tracks_reboot.then_some(now);
             }
             server.facts.run_id.clone_from(run_id);
-            schedule.process_changed(server, now);
+            schedule.shorten_info_period(server, now);
         }
         match info.role {
             Some(ReportedRole::Master) => {
@@ -368,14 +368,18 @@ impl Reports {
             server.facts.snapshot =
                 ServerSnapshot::of(info, server.facts.snapshot.as_deref(), follows, now).map(Arc::new);
             server.facts.has_current_snapshot = server.facts.snapshot.is_some();
+            if server.has_unfinished_aof() {
+                schedule.shorten_info_period(server, now);
+            }
         } else if let Some(snapshot) = server
             .facts
             .snapshot
             .as_mut()
             .filter(|_| server.facts.has_current_snapshot)
         {
-            // After a full sync, the key count is out of date.
-            if info.replid.as_ref().is_some_and(|id| *id != snapshot.id) {
+            // After a full sync, the key count and the state of the AOF are out of date.
+            let has_connected = info.master_link_up == Some(true) && !snapshot.is_linked;
+            if has_connected || info.replid.as_ref().is_some_and(|id| *id != snapshot.id) {
                 schedule.want_full_info();
             }
             Arc::make_mut(snapshot).update(info, follows, now);

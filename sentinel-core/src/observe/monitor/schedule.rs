@@ -87,7 +87,7 @@ impl Schedule {
         self.next_info = self.next_info.min(at);
     }
 
-    pub(super) fn process_changed(&mut self, server: &Server, now: MonoTime) {
+    pub(super) fn shorten_info_period(&mut self, server: &Server, now: MonoTime) {
         self.next_info = self.next_info.min(now.plus(self.info_period_ms(server)));
     }
 
@@ -171,6 +171,7 @@ impl Schedule {
             || !server.facts.is_identified()
             || server.is_new_master()
             || server.is_about_to_change_its_id()
+            || server.has_unfinished_aof()
         {
             FAST_INFO_PERIOD_MS
         } else if server.assignment.conditions.is_throttled {

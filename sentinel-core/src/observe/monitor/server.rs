@@ -54,6 +54,11 @@ impl Server {
         self.assignment.role == ReportedRole::Master && has_none && self.assignment.group.len() > 1
     }
 
+    pub(super) fn has_unfinished_aof(&self) -> bool {
+        let snapshot = self.facts.snapshot.as_ref();
+        snapshot.is_some_and(|snapshot| snapshot.has_unfinished_aof)
+    }
+
     /// A server is never judged by what was seen of it in another role or config epoch.
     pub(super) fn reset_evidence(&mut self, now: MonoTime) {
         let facts = &mut self.facts;
@@ -63,6 +68,14 @@ impl Server {
         (facts.script_kill_sent, facts.is_unkillable) = (false, false);
         if let Some(report) = &mut facts.report {
             report.role_since = now;
+        }
+    }
+
+    /// The server's side has closed the probe link.
+    pub(super) fn note_close(&mut self) {
+        let was_answering = self.facts.has_current_snapshot && self.facts.silent_since.is_none();
+        if let Some(snapshot) = self.facts.snapshot.as_mut().filter(|_| was_answering) {
+            Arc::make_mut(snapshot).memory.has_closed = true;
         }
     }
 

@@ -85,7 +85,7 @@ impl Silence {
         }
         self.end_local_fault(facts, now);
         match failure {
-            LinkFailure::Closed if was_up => self.last_sign = now,
+            LinkFailure::Closed | LinkFailure::Reset if was_up => self.last_sign = now,
             LinkFailure::Auth => self.replied(facts, failure.class(), now),
             _ => self.observe(facts, failure.class(), now),
         }

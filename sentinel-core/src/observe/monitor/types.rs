@@ -101,8 +101,10 @@ pub enum LinkFailure {
     Auth,
     /// Answered with something that is not RESP, or with an error to the handshake.
     Protocol,
-    /// An established link ended.
+    /// The other side closed an established link.
     Closed,
+    /// An established link was reset, or broke in another way.
+    Reset,
 }
 
 impl LinkFailure {
@@ -113,7 +115,7 @@ impl LinkFailure {
             Self::Refused => EvidenceClass::Refused,
             Self::Unreachable => EvidenceClass::Unreachable,
             Self::OurFault => EvidenceClass::OurFault,
-            Self::ConnectTimeout | Self::Closed => EvidenceClass::Silent,
+            Self::ConnectTimeout | Self::Closed | Self::Reset => EvidenceClass::Silent,
             Self::HandshakeTimeout => EvidenceClass::Hung,
             Self::Auth => EvidenceClass::Auth,
             Self::Protocol => EvidenceClass::ErrorReply,
@@ -249,7 +251,7 @@ pub enum MonitorEffect {
         /// Deadline for the TCP connection, in milliseconds.
         timeout_ms: u64,
     },
-    /// Close the probe link.
+    /// Stop using the probe link. One with an unanswered probe stays open for [`crate::decide::groups::GroupsEffect::PauseWrites`].
     Disconnect,
     /// Send PING and, when `with_role`, ROLE. This cancels any attempt to replace the link.
     SendProbe {

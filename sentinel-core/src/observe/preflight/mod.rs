@@ -8,6 +8,7 @@
 
 mod deployment;
 pub mod files;
+pub mod master;
 mod secrets;
 mod sentinels;
 mod servers;
@@ -106,9 +107,13 @@ impl Surveyed {
 
     /// Whether it is Kvrocks, or a Redis before 6.2. Neither has `CLIENT PAUSE WRITE` or `FAILOVER`.
     fn is_limited(&self) -> bool {
-        let mut numbers = self.version.split('.').map(str::parse::<u32>);
-        let is_old = matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < (6, 2));
-        is_old || self.report.kvrocks_version.is_some()
+        self.is_older_than([6, 2, 0]) || self.report.kvrocks_version.is_some()
+    }
+
+    /// An unknown version is not older.
+    fn is_older_than(&self, version: [u32; 3]) -> bool {
+        let numbers: Result<Vec<u32>, _> = self.version.split('.').map(str::parse).collect();
+        numbers.is_ok_and(|numbers| numbers.as_slice() < version.as_slice())
     }
 
     fn has_config(&self, option: &str, value: &str) -> bool {

@@ -252,7 +252,7 @@ fn stops_writes(group: &Group, server: &Surveyed, _: &[Surveyed]) -> Option<Find
     let needed = server.number("min-replicas-to-write")?;
     // After a failover, the old master is down and one replica has been promoted.
     let left = u64::try_from(group.replicas.len().saturating_sub(1)).unwrap_or(u64::MAX);
-    let is_on = !server.has_config("min-replicas-max-lag", "0") && !group.options.fences_master;
+    let is_on = !server.has_config("min-replicas-max-lag", "0") && !group.options.fences_master();
     (is_on && needed > left && needed > 0).then(|| {
         Finding::new(
             "min-replicas",

@@ -8,6 +8,7 @@ use crate::commit::Group;
 use crate::model::durability::{Ledger, Receipt, Receipts};
 use crate::model::fitness::Defects;
 
+use super::master::MasterSettings;
 use super::{Access, Finding, Surveyed};
 
 const REQUIRED_COMMANDS: [&str; 6] = [
@@ -50,6 +51,8 @@ pub struct Survey {
     pub findings: Vec<Finding>,
     /// The master's setting, when it last reported one.
     pub master_fsync: Option<Fsync>,
+    /// The master's settings, when it last answered.
+    pub master: Option<MasterSettings>,
     /// Why the master's AOF cannot be trusted.
     pub aof_doubt: Option<super::trusted_aof::AofDoubt>,
 }
@@ -62,6 +65,7 @@ impl Survey {
             was_in_force: group.ledger.is_some(),
             findings,
             master_fsync: Fsync::of_master(group, servers),
+            master: MasterSettings::of(group, servers),
             aof_doubt: super::trusted_aof::AofDoubt::of_master(group, servers),
         }
     }
@@ -69,6 +73,7 @@ impl Survey {
     pub(crate) fn update(&mut self, later: Self) {
         *self = Self {
             master_fsync: later.master_fsync.or(self.master_fsync),
+            master: later.master.or(self.master),
             ..later
         };
     }

@@ -1,17 +1,16 @@
 //! Repairs the master's role between failovers.
 //!
 //! Under `data-park`, a restarted master and the replicas that might copy it are parked: pointed at an unreachable master, so that
-//! they keep their data and accept no writes. A master that wrongly reports the replica role is made writable again.
+//! they keep their data and accept no writes. The best replica of a master whose process has ended is parked in any case. A master that wrongly reports the replica role is made writable again.
 
 use sentinel_proto::info::ReportedRole;
 use sentinel_proto::types::HostPort;
 
 use super::send_throttled;
 use crate::decide::data::gate::RoleChange;
-use crate::decide::data::restart::{Verdict, verdict};
+use crate::decide::data::restart::{Verdict, copy_to_detach, seeks_master, verdict};
 use crate::decide::data::selection::should_restore_master;
 use crate::decide::data::unrelated::is_unrelated;
-use crate::model::instance::ReplicationLink;
 use crate::reconcile::context::Context;
 use crate::time::MonoTime;
 
@@ -23,8 +22,8 @@ pub(super) fn step(cx: &mut Context<'_>) {
         let again = send_throttled(cx, &cx.group.address, change);
         cx.wake_at(again);
     }
-    for replica in replicas_at_risk(cx) {
-        send_throttled(cx, replica, RoleChange::Park);
+    for replica in copy_to_detach(&cx.view()).into_iter().chain(replicas_at_risk(cx)) {
+        send_throttled(cx, replica, RoleChange::Detach);
     }
 }
 
@@ -85,13 +84,9 @@ fn replicas_at_risk<'a>(cx: &Context<'a>) -> Vec<&'a HostPort> {
     }
     let (view, master) = (cx.view(), &cx.group.address);
     let is_master_gone = view.snapshot(master).is_none() || is_unrelated(&view, master);
-    let seeks_master = |replica: &&HostPort| {
-        let report = cx.facts(replica).and_then(|facts| facts.report.as_ref());
-        is_master_gone
-            && view.has_data(replica)
-            && report.is_some_and(|r| r.follows.as_ref() == Some(master) && r.link == ReplicationLink::Down)
-    };
-    let at_risk: Vec<&HostPort> = cx.group.replicas.keys().filter(seeks_master).collect();
+    let is_at_risk =
+        |replica: &&HostPort| is_master_gone && view.has_data(replica) && seeks_master(&view, replica);
+    let at_risk: Vec<&HostPort> = cx.group.replicas.keys().filter(is_at_risk).collect();
     if at_risk.is_empty() || cx.select(&[], cx.now).awaited.is_empty() {
         Vec::new()
     } else {

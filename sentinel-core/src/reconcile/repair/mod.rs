@@ -3,6 +3,7 @@
 //! One sentinel, the repairer, does this. It is the Raft leader, or another sentinel if the leader does not monitor or reach the
 //! master ([`crate::observe::delegation`]). The other sentinels step in if a replica stays misconfigured.
 
+pub(super) mod isolation;
 pub(super) mod loss;
 mod master;
 pub(super) mod need;
@@ -42,6 +43,7 @@ pub(super) struct Repairs {
     unrecorded_loss: Option<(u64, u64)>,
     /// The last master that this node demoted, while some sentinel may still name it.
     demoted: Option<Box<stragglers::Demoted>>,
+    pub(super) pauses: Option<Box<isolation::Pauses>>,
     /// Present while this node manages the fence of `fence-isolated-master`.
     write_fences: Option<Box<write_fence::WriteFences>>,
 }
@@ -107,6 +109,7 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
     sync::on_reply(cx, reply);
     stragglers::on_reply(cx, reply);
     write_fence::on_reply(cx, reply);
+    isolation::on_reply(cx, reply);
     if matches!(reply.command.operation, Operation::Follow { .. }) {
         loss::count(cx, reply);
         replicas::on_reply(cx, reply);

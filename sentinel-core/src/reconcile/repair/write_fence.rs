@@ -42,21 +42,20 @@ pub(crate) struct WriteFences {
 
 pub(crate) fn step(cx: &mut Context<'_>) {
     let (node, group) = (cx.node, cx.group);
-    let has_work = group.options.fences_master || group.servers_to_unfence().next().is_some();
     let may_act = || {
         node.has_majority
             && node.state.may_act(&group.name)
             && monitors_here(&node.state, node.me, &group.name)
     };
     let kept = cx.work.repairs.write_fences.take();
-    if !has_work || !may_act() || group.is_replacing_master() {
+    if !group.may_have_fence() || !may_act() || group.is_replacing_master() {
         return;
     }
     let mut fences = kept
         .filter(|fences| fences.config_epoch == group.config_epoch)
         .unwrap_or_default();
     fences.config_epoch = group.config_epoch;
-    if group.options.fences_master {
+    if group.options.fences_master() {
         fences.unfenced.clear();
         // The replicas are busy with the plan until it is closed.
         let servers = group
@@ -190,7 +189,7 @@ pub(super) fn on_reply(cx: &mut Context<'_>, reply: &Reply<'_>) {
         return;
     };
     let delay_ms = match (reply.parts(), reply.report()) {
-        ((Operation::ReadWriteFence, _), Some(report)) if cx.group.options.fences_master => {
+        ((Operation::ReadWriteFence, _), Some(report)) if cx.group.options.fences_master() => {
             Some(fences.correct(cx, reply.server, report))
         }
         ((Operation::RemoveWriteFence, result), _) if result.has_removed_fence() => {

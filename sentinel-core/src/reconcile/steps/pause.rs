@@ -92,7 +92,16 @@ impl Pause {
         super::hold::step(cx)?;
         match next(self.earlier, longest_ms, cx.now) {
             Next::PauseFor(ms) => {
-                if cx.send(&cx.group.address, Operation::PauseWrites { ms, disk_test }) {
+                let lifts_fence =
+                    cx.group.options.fences_master() && cx.observations.surveyed.findings.is_empty();
+                if cx.send(
+                    &cx.group.address,
+                    Operation::PauseWrites {
+                        ms,
+                        disk_test,
+                        lifts_fence,
+                    },
+                ) {
                     (self.count, self.until) = (self.count.saturating_add(1), Some(cx.now.plus(ms)));
                 }
             }

@@ -135,6 +135,19 @@ fn safeguards(page: &mut Page, all: &[Explanation]) {
             );
         }
     }
+    page.family(
+        "master_writes_paused",
+        "gauge",
+        "Whether this sentinel pauses the master's writes, because both are cut off.",
+    );
+    for why in all {
+        let is_paused = why.safeguards.iter().any(|safeguard| safeguard.is_pausing());
+        page.sample(
+            "master_writes_paused",
+            &[("master", why.master.as_str())],
+            u8::from(is_paused),
+        );
+    }
 }
 
 /// Writes 1 if there is no `reason`, and otherwise 0 with the reason as a label.

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use sentinel_core::commit::Fence;
 use sentinel_core::commit::limits::MAX_GROUPS;
 use sentinel_core::commit::options::{QUORUM, ValueKind, option_named};
 use sentinel_core::commit::{GroupOptions, OptionChange};
@@ -274,6 +275,10 @@ fn option(master: &mut MasterConfig, line: &Line, sub: &str, args: &[String]) ->
             "sync" => change(true),
             "async" => change(false),
             _ => return Err(line.error("durability must be 'sync' or 'async'.")),
+        },
+        Some(ValueKind::AutoYesNo(change)) => match Fence::named(value) {
+            Some(fence) => change(fence),
+            None => return Err(line.error(format!("{sub} must be 'auto', 'yes' or 'no'."))),
         },
         Some(ValueKind::YesNo(change)) => change(yes_no(line, value, &format!("{sub} option"))?),
         Some(ValueKind::Text(change) | ValueKind::Secret(change) | ValueKind::Script(change)) => {

@@ -235,9 +235,11 @@ fn option_line(name: &str, change: &OptionChange) -> Option<String> {
     let row = change.row().filter(|row| row.name != QUORUM)?;
     let value = match row.kind {
         ValueKind::Text(_) | ValueKind::Secret(_) | ValueKind::Script(_) => quoted(&change.value()),
-        ValueKind::Ms(..) | ValueKind::Count(_) | ValueKind::YesNo(_) | ValueKind::SyncAsync(_) => {
-            change.value()
-        }
+        ValueKind::Ms(..)
+        | ValueKind::Count(_)
+        | ValueKind::YesNo(_)
+        | ValueKind::AutoYesNo(_)
+        | ValueKind::SyncAsync(_) => change.value(),
     };
     Some(format!("sentinel {} {name} {value}\n", row.name))
 }

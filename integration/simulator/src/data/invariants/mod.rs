@@ -13,6 +13,7 @@ mod excluded;
 mod failover_leaders;
 mod heals;
 mod healthy;
+mod isolated;
 mod never_held;
 mod paused;
 mod planned_loss;
@@ -20,6 +21,7 @@ mod reach;
 mod reads;
 mod resources;
 mod unanswered;
+mod winner;
 mod write_fence;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,11 +78,15 @@ pub enum Kind {
     BestCopy,
     /// An isolated master keeps its write fence.
     Fenced,
+    /// The copy that a scenario names is the one that survives.
+    Winner,
+    /// A master that is cut off with a sentinel is paused, and no other rightful master is.
+    Isolated,
 }
 
 impl Kind {
     /// All invariants, with their names.
-    pub const ALL: [(&'static str, Self); 19] = [
+    pub const ALL: [(&'static str, Self); 21] = [
         ("executors", Self::FailoverLeaders),
         ("addresses", Self::Addresses),
         ("permit", Self::Permit),
@@ -100,6 +106,8 @@ impl Kind {
         ("heals", Self::Heals),
         ("best-copy", Self::BestCopy),
         ("fenced", Self::Fenced),
+        ("winner", Self::Winner),
+        ("isolated", Self::Isolated),
     ];
 
     /// Looks up an invariant by name.
@@ -139,6 +147,10 @@ pub(crate) struct Invariants {
     reachable_since: BTreeMap<(usize, usize), u64>,
     /// Since when most sentinels have had no route to each server.
     isolated_since: BTreeMap<usize, u64>,
+    /// The master that is cleanly cut off with a sentinel, and since when.
+    cut_off: Option<(usize, u64)>,
+    /// The last time at which the sentinels were not all running and connected, or stopped.
+    sentinels_silent_at: Option<u64>,
     /// The epochs of planned failovers whose leader could reach the old master when it last proposed the switch.
     revocable: BTreeSet<u64>,
     /// The replicas that an operator has promoted since a switch was last proposed, and their data then. A proposal cannot be recalled.
@@ -197,6 +209,7 @@ fn changes_state(operation: &Operation) -> bool {
         operation,
         Operation::CutConnections { .. }
             | Operation::KillScript
+            | Operation::ConfirmMaster
             | Operation::CloseClients
             | Operation::SetWriteFence(_)
             | Operation::RemoveWriteFence
@@ -282,6 +295,8 @@ impl World {
         self.sample_last_io();
         self.sample_copies();
         self.check_pauses();
+        self.check_isolated_master();
+        self.check_winner();
         self.check_starved();
         self.check_never_delayed();
         self.check_reads();

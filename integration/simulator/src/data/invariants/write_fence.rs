@@ -16,7 +16,7 @@ impl World {
             .last()
             .groups
             .get(&self.master)
-            .is_some_and(|group| group.options.fences_master)
+            .is_some_and(|group| group.options.fences_master())
     }
 
     pub(super) fn sample_isolation(&mut self) {

@@ -7,7 +7,7 @@ const SYNCED: &str = "Synchronization with replica";
 
 /// The part of the log that each process wrote.
 fn processes(log: &str) -> Vec<&str> {
-    log.split("Redis is starting").skip(1).collect()
+    log.split(" is starting oO0").skip(1).collect()
 }
 
 /// The processes that have ended.

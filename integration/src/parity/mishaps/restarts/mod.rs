@@ -1,6 +1,8 @@
 //! Compares `sentinel-node` with Redis Sentinel while servers and hosts restart under a writing client. Redis Sentinel often keeps
-//! data by doing nothing, so this searches for writes that only our faster failover loses.
+//! data by doing nothing, so this searches for writes that only our faster failover loses. A second verdict needs no comparison: see
+//! `confirmed.rs`.
 
+mod confirmed;
 mod logs;
 pub mod plan;
 mod timeline;
@@ -13,15 +15,17 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::site::{Profile, Site};
 use super::working_since;
-use crate::harness::sample;
 use crate::harness::sentinel::{GROUP, Program};
 use crate::harness::time::now;
 use crate::harness::wait::wait_for_every;
+use crate::harness::writer::{Write, Written};
+use crate::harness::{redis, sample};
 use crate::parity::MAX_EXTRA_OUTAGE;
-use plan::Persistence;
 pub use plan::Plan;
+use plan::{Event, Exit, Persistence};
+pub use verdict::RunResult;
 pub use verdict::{Comparison, Limit, compare};
-use verdict::{Fate, RunResult};
+use verdict::{Fate, LostWrite};
 
 const POLL: Duration = Duration::from_millis(200);
 const FORMING: Duration = Duration::from_secs(60);
@@ -40,9 +44,27 @@ fn profile(plan: &Plan) -> Result<Profile> {
     } else {
         ""
     };
+    let program = if plan.has_redis_6 {
+        redis::installed("redis-6.2")?
+    } else {
+        redis::program()?
+    };
+    let debug = if redis::is_redis_6(&program)? {
+        ""
+    } else {
+        "enable-debug-command yes\n"
+    };
+    let has_power_cut = (plan.events.iter())
+        .any(|(_, event)| matches!(event, Event::Outage(outage) if outage.exit == Exit::PowerCut));
+    let libraries = [(has_power_cut, "synced_sizes"), (plan.steps_clocks, "clock_step")];
     Ok(Profile {
-        servers: plan.replicas.len() + 1,
-        server_lines: format!("{persistence}{sync_delay}enable-debug-command yes\n"),
+        priorities: plan.priorities[..=plan.replicas.len()].into(),
+        server_program: Some(program),
+        server_libraries: libraries
+            .into_iter()
+            .filter_map(|(is_needed, name)| is_needed.then_some(name))
+            .collect(),
+        server_lines: format!("{persistence}{sync_delay}{debug}"),
         down_after_ms: plan
             .down_after_ms
             .map_or_else(|| sample::value(sample::DOWN_AFTER), Ok)?,
@@ -60,32 +82,12 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
     wait_for_every(POLL, "the sentinels are ready", FORMING, || is_ready(&site))
         .and_then(|()| site.client.wait_more(200, FORMING))
         .with_context(|| site.deployment.tails(20))?;
-    let history = timeline::play(&mut site, plan, down_after_ms)?;
+    let (history, confirmer) = timeline::play(&mut site, plan, down_after_ms)?;
 
-    let (returned, timeout) = (
-        now(),
-        if program.is_ours() {
-            TIMEOUT + MAX_EXTRA_OUTAGE
-        } else {
-            TIMEOUT
-        },
-    );
-    let recovery = wait_for_every(POLL, "the group works", timeout, || {
-        working_since(&site, returned)?;
-        // Redis Sentinel attaches a stray replica after `failover-timeout`, which is too long to wait for.
-        if program.is_ours() {
-            is_attached(&site)
-        } else {
-            Ok(())
-        }
-    });
-    let (written, master) = (site.client.finish()?, site.master());
-    let lacking = |server: usize| -> BTreeSet<u64> {
-        let lost =
-            (site.deployment.servers[server].client()).and_then(|mut client| written.lost(&mut client));
-        let lost = lost.unwrap_or_else(|_| written.acknowledged.clone());
-        lost.iter().map(|write| write.number).collect()
-    };
+    let recovery = await_recovery(&site);
+    let (confirmed, written, master) = (confirmer.finish()?, site.client.finish()?, site.master());
+    let lacking =
+        |server| BTreeSet::from_iter(lost(&site, &written, server).iter().map(|write| write.number));
     let lacking: Vec<_> = (0..site.servers.len()).map(lacking).collect();
     let fate = |number| match lacking[master].contains(number) {
         false => Fate::Kept,
@@ -93,6 +95,18 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         true => Fate::Held,
     };
     let writes = written.acknowledged.iter();
+    let wrongly_lost = lost(&site, &confirmed.written, master)
+        .into_iter()
+        .filter_map(|write| {
+            let decided = writes
+                .clone()
+                .find(|later| later.at > write.at && fate(&later.number) == Fate::Kept)?
+                .at;
+            let mut holders = confirmed.holders(&write, decided);
+            holders.retain(|server| plan.priorities[*server] > 0);
+            let (at, decided) = (history.ms(write.at), history.ms(decided));
+            (!holders.is_empty()).then_some(LostWrite { at, decided, holders })
+        });
     let logs: Vec<String> = site
         .deployment
         .servers
@@ -100,6 +114,10 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         .map(|server| server.log())
         .collect();
     Ok(RunResult {
+        confirmed: confirmed.written.acknowledged.len(),
+        wrongly_lost: wrongly_lost.collect(),
+        master,
+        pauses: site.pauses(),
         writes: writes
             .map(|write| (history.ms(write.at), fate(&write.number)))
             .collect(),
@@ -114,6 +132,26 @@ pub fn run(plan: &Plan, program: &Program) -> Result<RunResult> {
         history,
         folder: site.deployment.base().to_owned(),
     })
+}
+
+fn await_recovery(site: &Site) -> Result<()> {
+    let (returned, is_ours) = (now(), site.program.is_ours());
+    let timeout = if is_ours {
+        TIMEOUT + MAX_EXTRA_OUTAGE
+    } else {
+        TIMEOUT
+    };
+    wait_for_every(POLL, "the group works", timeout, || {
+        working_since(site, returned)?;
+        // Redis Sentinel attaches a stray replica after `failover-timeout`, which is too long to wait for.
+        if is_ours { is_attached(site) } else { Ok(()) }
+    })
+}
+
+/// The acknowledged writes that a server lacks; all of them if it cannot be asked.
+fn lost(site: &Site, written: &Written, server: usize) -> Vec<Write> {
+    let lost = (site.deployment.servers[server].client()).and_then(|mut client| written.lost(&mut client));
+    lost.unwrap_or_else(|_| written.acknowledged.clone())
 }
 
 fn is_ready(site: &Site) -> Result<()> {

@@ -23,6 +23,10 @@ pub enum Replica {
     Current,
     /// It is megabytes behind on a slow link.
     Behind,
+    /// It was cut off from the master's host a moment ago, and stays so for a second.
+    JustBehind,
+    /// It has had a full sync, and its AOF is still being rewritten.
+    Rewriting,
     /// It receives a full copy over a slow link.
     Syncing,
     /// It stopped this long before the first event, and starts again this long after it.
@@ -38,6 +42,8 @@ pub enum Replica {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     Kill,
+    /// Its host loses power. Unsynced bytes of the AOF are lost, and no connection is closed.
+    PowerCut,
     /// `SIGTERM`.
     Stop,
     /// `SIGSTOP`, so the same process continues later.
@@ -79,6 +85,13 @@ pub enum Event {
     Failover,
 }
 
+/// How the data comes to have no keys shortly before the first event. Clients then rest until that is over.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Drain {
+    Deleted,
+    Expired,
+}
+
 /// A set-up with its restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
@@ -90,12 +103,71 @@ pub struct Plan {
     pub persistence: Persistence,
     /// `repl-diskless-sync-delay 0`, instead of Redis's 5 seconds.
     pub syncs_at_once: bool,
+    /// Redis 6.2 instead of the default server.
+    pub has_redis_6: bool,
+    /// Each server's clock is stepped forward while it starts.
+    pub steps_clocks: bool,
+    pub drain: Option<Drain>,
+    /// The `replica-priority` of each server.
+    pub priorities: [usize; 3],
     pub replicas: Vec<Replica>,
     /// Each event, and the milliseconds that pass before it.
     pub events: Vec<(i64, Event)>,
 }
 
+/// A server goes away, and returns with its files. Only a power cut takes its host along.
+#[must_use]
+pub fn away(exit: Exit, server: usize, for_ms: i64) -> Event {
+    let host = Scope::Host {
+        boot_ms: 0,
+        is_replaced: false,
+    };
+    Event::Outage(Outage {
+        server,
+        exit,
+        scope: if exit == Exit::PowerCut {
+            host
+        } else {
+            Scope::Server
+        },
+        for_ms,
+        returns_empty: false,
+    })
+}
+
 impl Dice {
+    /// Begins a plan with a restart after which the copies are hard to compare.
+    fn add_close_call(&mut self, plan: &mut Plan) {
+        let briefly_ms = self.pick(&[200, 800, 2_000]);
+        let events = match self.below(4) {
+            // A replica still has the keys that the master has dropped.
+            0 => {
+                plan.drain = Some(self.pick(&[Drain::Deleted, Drain::Expired]));
+                plan.replicas[0] = Replica::Stopped {
+                    since_ms: 5_000,
+                    until_ms: briefly_ms + 2_000,
+                };
+                vec![(0, away(self.pick(&[Exit::Stop, Exit::Kill]), 0, briefly_ms))]
+            }
+            1 => vec![(0, away(Exit::PowerCut, 0, self.pick(&[800, 2_000, 3_000])))],
+            2 => {
+                plan.replicas = vec![Replica::JustBehind, Replica::Current];
+                vec![(0, away(Exit::PowerCut, 0, 9_000))]
+            }
+            _ => {
+                plan.replicas[0] = Replica::Rewriting;
+                vec![(0, Event::Failover), (1_500, away(Exit::Kill, 1, briefly_ms))]
+            }
+        };
+        plan.persistence = self.pick(&[
+            Persistence::AofEverysec,
+            Persistence::AofEverysec,
+            plan.persistence,
+        ]);
+        plan.events.splice(..1, events);
+        plan.events.truncate(4);
+    }
+
     /// A gap or an absence. Half of them are under a second, where the races are.
     fn span_ms(&mut self) -> i64 {
         match self.is_heads() {
@@ -107,11 +179,13 @@ impl Dice {
     }
 
     fn replica(&mut self) -> Replica {
-        match self.below(12) {
+        match self.below(14) {
             0..5 => Replica::Current,
-            5..8 => Replica::Behind,
-            8 => Replica::Syncing,
-            9 => Replica::Unlinked,
+            5..7 => Replica::Behind,
+            7 | 8 => Replica::JustBehind,
+            9 => Replica::Rewriting,
+            10 => Replica::Syncing,
+            11 => Replica::Unlinked,
             _ => Replica::Stopped {
                 since_ms: self.pick(&[1_000, 5_000, 12_000]),
                 until_ms: self.span_ms(),
@@ -121,15 +195,6 @@ impl Dice {
 
     /// Begins a plan with one of the races that an even draw rarely produces.
     fn add_race(&mut self, plan: &mut Plan) {
-        let away = |exit, server, for_ms| {
-            Event::Outage(Outage {
-                server,
-                exit,
-                scope: Scope::Server,
-                for_ms,
-                returns_empty: false,
-            })
-        };
         let (exit, briefly_ms) = (
             self.pick(&[Exit::Kill, Exit::Stop]),
             self.pick(&[800, 2_000, 4_000]),
@@ -185,8 +250,9 @@ impl Dice {
     }
 
     fn event(&mut self, server: usize) -> Event {
-        let exit = match self.below(12) {
+        let exit = match self.below(14) {
             0..4 => Exit::Kill,
+            12 | 13 => Exit::PowerCut,
             4..7 => Exit::Stop,
             7 | 8 => Exit::Stall,
             9 => return Event::Failover,
@@ -198,12 +264,12 @@ impl Dice {
             }
         };
         let for_ms = self.span_ms();
-        let scope = match self.below(4) {
-            0 => Scope::Host {
+        let scope = match self.below(4) == 0 || exit == Exit::PowerCut {
+            true => Scope::Host {
                 boot_ms: self.pick(&[0, 2_000, 4_000]),
                 is_replaced: exit != Exit::Stall && for_ms >= 6_000 && self.is_heads(),
             },
-            _ => Scope::Server,
+            false => Scope::Server,
         };
         Event::Outage(Outage {
             server,
@@ -252,11 +318,31 @@ impl Plan {
             has_boot_role: dice.below(3) == 0,
             persistence: dice.pick(&[P::None, P::Snapshots, P::AofEverysec, P::AofAlways]),
             syncs_at_once: dice.below(4) == 0,
+            has_redis_6: dice.below(4) == 0,
+            steps_clocks: dice.below(5) == 0,
+            drain: (dice.below(8) == 0).then(|| dice.pick(&[Drain::Deleted, Drain::Expired])),
+            priorities: dice.pick(&[
+                [100, 101, 102],
+                [100, 101, 102],
+                [100, 100, 100],
+                [100, 102, 101],
+                [100, 101, 0],
+            ]),
             replicas,
             events,
         };
-        if dice.below(3) == 0 {
-            dice.add_race(&mut plan);
+        match dice.below(4) {
+            0 => dice.add_race(&mut plan),
+            1 => dice.add_close_call(&mut plan),
+            _ => {}
+        }
+        // Odd seeds have the default settings.
+        if seed % 2 == 1 {
+            (
+                plan.setup.has_crash_detection,
+                plan.has_boot_role,
+                plan.syncs_at_once,
+            ) = (false, false, false);
         }
         plan
     }
@@ -284,10 +370,19 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let boot_role = if self.has_boot_role { ", boot-role" } else { "" };
         let syncs = if self.syncs_at_once { ", no sync delay" } else { "" };
+        let version = if self.has_redis_6 { ", Redis 6.2" } else { "" };
+        let clocks = if self.steps_clocks { ", clock steps" } else { "" };
+        let drain = self
+            .drain
+            .map(|drain| format!(", keys {drain:?}"))
+            .unwrap_or_default();
         write!(
             f,
-            "{}{boot_role}{syncs}, {:?}, {:?}",
-            self.setup, self.persistence, self.replicas
+            "{}{boot_role}{syncs}{version}{clocks}{drain}, {:?}, {:?} with priorities {:?}",
+            self.setup,
+            self.persistence,
+            self.replicas,
+            &self.priorities[1..=self.replicas.len()]
         )?;
         let mut events = self.events.iter();
         events.try_for_each(|(after_ms, event)| write!(f, "; +{after_ms} ms: {event}"))

@@ -11,7 +11,9 @@ use anyhow::{Context as _, Result};
 use rand::distr::{Alphanumeric, SampleString as _};
 use rustix::process::Signal;
 
-use super::plan::{Event, Exit, Outage, Plan, Replica, Scope};
+use super::confirmed::Confirmer;
+use super::plan::{Drain, Event, Exit, Outage, Plan, Replica, Scope};
+use crate::harness::conditions::discard_unsynced;
 use crate::harness::process::Process;
 use crate::harness::resp::Client;
 use crate::harness::sentinel::GROUP;
@@ -19,6 +21,8 @@ use crate::harness::time::{now, pause_ms};
 use crate::harness::wait::wait_for;
 use crate::parity::mishaps::site::{PASSWORD, SERVER_PORT, Site};
 
+/// The confirming client writes for this long before the first event.
+const LEAD_MS: u64 = 2_000;
 const SLOW_LINK_MBIT: u64 = 8;
 /// A burst is 4 MB, which takes the slow link four seconds and overflows the replication backlog.
 const BURST: (usize, usize) = (40, 100_000);
@@ -36,12 +40,19 @@ enum Action {
     Event(Event),
     SetBandwidth(usize, Option<u64>),
     Burst,
+    /// Stops the clients, and removes all keys.
+    Drain(Drain),
+    StartClients,
+    /// `rdb-key-save-delay`, in microseconds.
+    DelaySaves(usize, u64),
+    CutOff(usize),
+    EndCuts,
     BreakLink(usize),
     RepairLink(usize),
     Thaw(usize, Scope),
     ReplaceSentinel(usize),
     /// The host of this server is connected again, and its sentinel starts.
-    Boot(usize),
+    Boot(usize, Exit),
     Start {
         server: usize,
         is_empty: bool,
@@ -80,14 +91,20 @@ struct Timeline<'a> {
     /// The clients that send crashing requests. Each returns how many of its attempts struck.
     requests: Vec<JoinHandle<usize>>,
     history: History,
+    confirmer: Option<Confirmer>,
 }
 
 /// Returns when every server has been started again and every link is repaired, or `boot-role` has waited for too long.
-pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<History> {
+pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<(History, Confirmer)> {
     let due = schedule(plan, i64::try_from(down_after_ms)?);
-    let lead_ms = due.keys().next().map_or(0, |first| first.unsigned_abs());
+    let lead_ms = due
+        .keys()
+        .next()
+        .map_or(0, |first| first.unsigned_abs())
+        .max(LEAD_MS);
     let mut timeline = Timeline {
         servers: site.servers.iter().map(|_| State::Up).collect(),
+        confirmer: plan.drain.is_none().then(|| Confirmer::start(site)),
         site,
         plan,
         due,
@@ -106,14 +123,18 @@ pub(super) fn play(site: &mut Site, plan: &Plan, down_after_ms: u64) -> Result<H
         match replica {
             Replica::Behind | Replica::Syncing => timeline.apply(Action::SetBandwidth(server, None))?,
             Replica::Unlinked => timeline.apply(Action::RepairLink(server))?,
-            Replica::Current | Replica::Stopped { .. } => {}
+            Replica::Current | Replica::JustBehind | Replica::Rewriting | Replica::Stopped { .. } => {}
         }
     }
     let crashes = timeline.requests.into_iter().flat_map(JoinHandle::join);
-    Ok(History {
+    let history = History {
         most_crashes: crashes.max().unwrap_or(0),
         ..timeline.history
-    })
+    };
+    Ok((
+        history,
+        timeline.confirmer.context("the clients were not started")?,
+    ))
 }
 
 fn schedule(plan: &Plan, down_after_ms: i64) -> BTreeMap<i64, Vec<Action>> {
@@ -127,6 +148,15 @@ fn schedule(plan: &Plan, down_after_ms: i64) -> BTreeMap<i64, Vec<Action>> {
                 (-3_000, slow_down),
                 (-2_500, Action::Burst),
                 (-2_000, Action::Burst),
+            ]),
+            Replica::JustBehind => actions.extend([(-150, Action::CutOff(server)), (1_000, Action::EndCuts)]),
+            // The rewrite keeps its delay, and takes 20 s for the keys of the burst.
+            Replica::Rewriting => actions.extend([
+                (-9_500, Action::BreakLink(server)),
+                (-9_400, Action::DelaySaves(server, 500_000)),
+                (-9_300, Action::Burst),
+                (-9_000, Action::RepairLink(server)),
+                (-300, Action::DelaySaves(server, 0)),
             ]),
             Replica::Syncing => actions.extend([
                 (sync_at - 500, Action::BreakLink(server)),
@@ -146,6 +176,16 @@ fn schedule(plan: &Plan, down_after_ms: i64) -> BTreeMap<i64, Vec<Action>> {
             }
             Replica::Unlinked => actions.push((-10 * down_after_ms - 3_000, Action::BreakLink(server))),
         }
+    }
+    if let Some(drain) = plan.drain {
+        let away_ms = match plan.events.first() {
+            Some((_, Event::Outage(outage))) => outage.for_ms,
+            _ => 0,
+        };
+        actions.extend([
+            (-1_500, Action::Drain(drain)),
+            (away_ms + 700, Action::StartClients),
+        ]);
     }
     let mut at = 0;
     for (after_ms, event) in &plan.events {
@@ -260,15 +300,23 @@ impl Timeline<'_> {
                 .site
                 .hosts
                 .set_bandwidth(self.site.servers[server].host, mbit)?,
-            Action::Burst => {
-                let mut master = self.site.deployment.servers[0].client()?;
-                let value = Alphanumeric.sample_string(&mut rand::rng(), BURST.1);
-                (0..BURST.0).try_for_each(|key| {
-                    master
-                        .command(&["SET", &format!("burst-{key}"), &value])
-                        .map(drop)
-                })?;
+            Action::Burst => self.burst()?,
+            Action::Drain(drain) => self.drain(drain)?,
+            Action::StartClients => {
+                self.site.start_client();
+                self.confirmer = Some(Confirmer::start(self.site));
             }
+            Action::DelaySaves(server, us) => self.site.deployment.servers[server].expect_ok(&[
+                "CONFIG",
+                "SET",
+                "rdb-key-save-delay",
+                &us.to_string(),
+            ])?,
+            Action::CutOff(server) => self
+                .site
+                .hosts
+                .cut(self.site.servers[0].host, self.site.servers[server].host)?,
+            Action::EndCuts => self.site.hosts.open_all()?,
             Action::BreakLink(server) => {
                 let replica = &self.site.deployment.servers[server];
                 replica.expect_ok(&["CONFIG", "SET", "masterauth", "mistyped"])?;
@@ -289,13 +337,12 @@ impl Timeline<'_> {
                 self.servers[server] = State::Up;
             }
             Action::ReplaceSentinel(slot) => self.replace_sentinel(slot)?,
-            Action::Boot(server) if self.site.deployment.nodes[server].is_running() => self.after(20, action),
-            Action::Boot(server) => {
-                self.site
-                    .hosts
-                    .set_plugged(self.site.servers[server].host, true)?;
-                self.site.start_sentinel(server)?;
+            Action::Boot(server, _) if self.site.deployment.nodes[server].is_running() => {
+                self.after(20, action)
             }
+            Action::Boot(server, exit) => self.boot(server, exit)?,
+            // After a power cut, the host's boot comes first.
+            Action::Start { server, .. } if self.awaits_boot(server) => self.after(20, action),
             // A clean stop may outlast the planned absence, and Redis refuses one while it writes its first AOF.
             Action::Start { server, .. } if self.site.deployment.servers[server].is_running() => {
                 self.signal(server, Scope::Server, Signal::TERM);
@@ -304,6 +351,44 @@ impl Timeline<'_> {
             Action::Start { server, is_empty } => self.start(server, is_empty)?,
         }
         Ok(())
+    }
+
+    fn awaits_boot(&self, server: usize) -> bool {
+        let mut due = self.due.values().flatten();
+        due.any(|action| matches!(action, Action::Boot(host, Exit::PowerCut) if *host == server))
+    }
+
+    fn burst(&self) -> Result<()> {
+        let mut master = self.site.deployment.servers[0].client()?;
+        let value = Alphanumeric.sample_string(&mut rand::rng(), BURST.1);
+        (0..BURST.0).try_for_each(|key| {
+            master
+                .command(&["SET", &format!("burst-{key}"), &value])
+                .map(drop)
+        })
+    }
+
+    fn drain(&mut self, drain: Drain) -> Result<()> {
+        self.site.client.finish()?;
+        let mut master = self.site.deployment.servers[0].client()?;
+        for key in master.command(&["KEYS", "*"])?.array()? {
+            match drain {
+                Drain::Deleted => master.command(&["DEL", &key.text()?])?,
+                Drain::Expired => master.command(&["PEXPIRE", &key.text()?, "100"])?,
+            };
+        }
+        Ok(())
+    }
+
+    fn boot(&mut self, server: usize, exit: Exit) -> Result<()> {
+        let host = self.site.servers[server].host;
+        if exit == Exit::PowerCut {
+            self.site.deployment.servers[server].discard();
+            discard_unsynced(self.site.deployment.servers[server].dir())?;
+            self.site.hosts.reboot(host)?;
+        }
+        self.site.hosts.set_plugged(host, true)?;
+        self.site.start_sentinel(server)
     }
 
     /// The first sentinels share the hosts of the servers with the same indices.
@@ -333,7 +418,7 @@ impl Timeline<'_> {
             self.after(for_ms, Action::Thaw(server, scope));
             return Ok(());
         }
-        if exit == Exit::Kill && scope != Scope::Server {
+        if exit != Exit::Stop && scope != Scope::Server {
             self.site
                 .hosts
                 .set_plugged(self.site.servers[server].host, false)?;
@@ -341,17 +426,17 @@ impl Timeline<'_> {
         self.signal(
             server,
             scope,
-            if exit == Exit::Kill {
-                Signal::KILL
-            } else {
+            if exit == Exit::Stop {
                 Signal::TERM
+            } else {
+                Signal::KILL
             },
         );
         self.history.exits.push((self.now_ms(), server));
         let mut start_ms = for_ms;
         if let Scope::Host { boot_ms, is_replaced } = scope {
             start_ms += boot_ms;
-            self.after(for_ms, Action::Boot(server));
+            self.after(for_ms, Action::Boot(server, exit));
             if is_replaced {
                 self.after(REPLACED_AFTER_MS, Action::ReplaceSentinel(server));
             }
@@ -423,7 +508,9 @@ impl Timeline<'_> {
         let dir = daemon.dir().to_owned();
         if is_empty {
             daemon.wipe()?;
-            let _ = std::fs::remove_file(dir.join("dump.rdb"));
+            for file in ["dump.rdb", "appendonly.aof"] {
+                let _ = std::fs::remove_file(dir.join(file));
+            }
         }
         if !(self.plan.has_boot_role && self.site.program.is_ours()) {
             return self.launch(server, &[]);

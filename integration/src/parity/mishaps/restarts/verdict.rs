@@ -37,11 +37,28 @@ pub(super) enum Fate {
     Destroyed,
 }
 
+/// A confirmed write that the last master lacks, although the sentinels could have kept it. Times are as in [`History`].
+#[derive(Debug, Clone)]
+pub(super) struct LostWrite {
+    pub(super) at: i64,
+    pub(super) decided: i64,
+    /// The reachable, promotable servers that had it then.
+    pub(super) holders: Vec<usize>,
+}
+
 /// How one run ended.
 #[derive(Debug, Clone)]
 pub struct RunResult {
     /// Each acknowledged write, with its time in [`History`].
     pub(super) writes: Vec<(i64, Fate)>,
+    /// How many writes of the second client were confirmed.
+    pub confirmed: usize,
+    /// A sample of those that should not have been lost.
+    pub(super) wrongly_lost: Vec<LostWrite>,
+    /// The last master.
+    pub master: usize,
+    /// How often a sentinel paused an isolated master.
+    pub pauses: usize,
     /// Why the group did not recover by itself.
     pub trouble: Option<String>,
     /// A failover went ahead after `data-grace`, without a server that it had waited for.
@@ -59,6 +76,21 @@ pub struct RunResult {
 impl RunResult {
     pub fn lost(&self) -> usize {
         self.writes.iter().filter(|(_, fate)| *fate != Fate::Kept).count()
+    }
+
+    /// How many of the sampled confirmed writes are lost, although a reachable server had them.
+    pub fn wrongly_lost(&self) -> usize {
+        self.wrongly_lost.len()
+    }
+
+    /// Whether the master and every server that had this write had restarted since, so that none had an offset.
+    fn was_incomparable(&self, write: &LostWrite) -> bool {
+        let has_restarted = |server: &usize| {
+            let mut exits = self.history.exits.iter();
+            exits
+                .any(|(at, exited)| exited == server && (write.at - SAME_TIME_MS..write.decided).contains(at))
+        };
+        write.holders.iter().chain([&self.master]).all(has_restarted)
     }
 
     /// Whether writes were acknowledged between these times, and the last master has all of them.
@@ -94,6 +126,12 @@ impl RunResult {
 impl fmt::Display for RunResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} lost", self.lost())?;
+        if self.wrongly_lost() > 0 {
+            write!(f, ", {} confirmed", self.wrongly_lost())?;
+        }
+        if self.pauses > 0 {
+            write!(f, ", {} pauses", self.pauses)?;
+        }
         f.write_str(if self.trouble.is_some() { ", operator" } else { "" })
     }
 }
@@ -113,17 +151,20 @@ pub enum Limit {
     LastCopy,
     /// Without an AOF, the successor of a restarted master has the only copy until the first full sync.
     LoneSuccessor,
+    /// Servers that have all restarted without an offset cannot be compared.
+    NoOffsets,
 }
 
 impl Limit {
     /// Every limit.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::EarlyFailover,
         Self::RestartedMaster,
         Self::ImmediateSync,
         Self::LateReturn,
         Self::LastCopy,
         Self::LoneSuccessor,
+        Self::NoOffsets,
     ];
 
     /// The limit, if any, under which the write of this time may be destroyed.
@@ -185,6 +226,7 @@ impl fmt::Display for Limit {
             Self::LateReturn => "A server that returns after data-grace needs an operator",
             Self::LastCopy => "A retried crash leaves one copy without an AOF, and that server failed too",
             Self::LoneSuccessor => "A restarted master's successor fails before its first full sync",
+            Self::NoOffsets => "The master and every server with the write restarted without an offset",
         })
     }
 }
@@ -194,6 +236,8 @@ impl fmt::Display for Limit {
 enum Verdict {
     /// We did as well as Redis Sentinel, apart from these limits.
     Ok(BTreeSet<Limit>),
+    /// We lost this many confirmed writes that a reachable server had. One such run fails the seed.
+    LosesConfirmed(usize),
     /// We destroyed this many writes that Redis Sentinel keeps.
     Destroys(usize),
     /// Only Redis Sentinel kept everything unattended.
@@ -203,6 +247,15 @@ enum Verdict {
 }
 
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
+    let has_offsets =
+        !plan.has_redis_6 && matches!(plan.persistence, Persistence::None | Persistence::Snapshots);
+    let avoidable = ours
+        .wrongly_lost
+        .iter()
+        .filter(|write| has_offsets || !ours.was_incomparable(write));
+    if let count @ 1.. = avoidable.count() {
+        return Verdict::LosesConfirmed(count);
+    }
     let is_lossier = stock.trouble.is_none() && ours.destroyed().count() > stock.lost() + IN_FLIGHT;
     let excess = ours
         .destroyed()
@@ -222,6 +275,7 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
         .copied()
         .filter(|_| excess.len() > IN_FLIGHT)
         .collect();
+    limits.extend((ours.wrongly_lost() > 0).then_some(Limit::NoOffsets));
     if ours.trouble.is_some() && stock.trouble.is_none() && stock.lost() <= IN_FLIGHT {
         if !ours.has_outwaited_a_server {
             return Verdict::NeedsOperator;
@@ -239,14 +293,18 @@ impl Comparison {
     fn differences(&self) -> impl Iterator<Item = &(RunResult, RunResult, Verdict)> {
         self.0
             .iter()
-            .filter(|(.., verdict)| matches!(verdict, Verdict::Destroys(_) | Verdict::NeedsOperator))
+            .filter(|(.., verdict)| !matches!(verdict, Verdict::Ok(_) | Verdict::Incomparable))
+    }
+
+    fn loses_confirmed(&self) -> bool {
+        (self.0.iter()).any(|(.., verdict)| matches!(verdict, Verdict::LosesConfirmed(_)))
     }
 
     /// Whether the seed passes. It cannot pass without one comparable pair that agrees.
     #[must_use]
     pub fn is_acceptable(&self) -> bool {
         let has_agreed = (self.0.iter()).any(|(.., verdict)| matches!(verdict, Verdict::Ok(_)));
-        has_agreed && self.differences().count() < DIFFERENCES
+        has_agreed && !self.loses_confirmed() && self.differences().count() < DIFFERENCES
     }
 
     /// The limits that any of the runs relied on.
@@ -263,9 +321,10 @@ impl Comparison {
     pub fn details(&self) -> String {
         let describe = |(ours, stock, verdict): &(RunResult, RunResult, Verdict)| {
             format!(
-                "\n{verdict:?}: destroyed from {:?} to {:?} ms; {}\nours in {}, Redis Sentinel in {}",
+                "\n{verdict:?}: destroyed from {:?} to {:?} ms; first wrongly lost: {:?}; {}\nours in {}, Redis Sentinel in {}",
                 ours.destroyed().next(),
                 ours.destroyed().last(),
+                ours.wrongly_lost.first(),
                 ours.trouble.as_deref().unwrap_or("the group recovered"),
                 ours.folder.display(),
                 stock.folder.display()
@@ -309,7 +368,7 @@ pub fn compare(plan: &Plan, program: &Program) -> Result<Comparison> {
         let is_incomparable = verdict == Verdict::Incomparable;
         comparison.0.push((ours, stock, verdict));
         let is_open = is_incomparable || (1..DIFFERENCES).contains(&comparison.differences().count());
-        if !is_open || comparison.0.len() == REPEATS {
+        if !is_open || comparison.loses_confirmed() || comparison.0.len() == REPEATS {
             return Ok(comparison);
         }
     }

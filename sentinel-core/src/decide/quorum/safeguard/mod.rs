@@ -1,16 +1,19 @@
 //! Reports, in `why`, `check` and an event, whether an option that depends on the servers is in force. Each option has a module.
 
 mod trusted_aof;
-mod write_fence;
+pub(crate) mod write_fence;
 
+use sentinel_proto::WallTime;
 use sentinel_proto::event::{Event, InstanceRef};
 
-use crate::commit::{Group, State};
+use crate::commit::{Fence, Group, State};
 use crate::decide::groups::{GroupObservations, GroupsEffect};
 use crate::observe::preflight::Finding;
 use crate::observe::preflight::write_fence::FENCE_UNSUITABLE;
 
 const IN_FORCE: &str = "in-force";
+const PAUSING: &str = "pausing";
+const CANNOT_PAUSE: &str = "cannot-pause";
 const NO_MASTER: &str = "no-master";
 const OFF: &str = "off";
 
@@ -19,7 +22,7 @@ const OFF: &str = "off";
 pub struct Safeguard {
     /// The option's name.
     pub option: &'static str,
-    /// `in-force`, or a stable code for why it is not.
+    /// `in-force`, `pausing`, or a stable code for why it is not in force.
     pub state: &'static str,
     /// What it does now, or why it does nothing.
     pub text: String,
@@ -40,12 +43,33 @@ impl Safeguard {
     /// Whether the option protects the group now.
     #[must_use]
     pub fn is_in_force(&self) -> bool {
-        self.state == IN_FORCE
+        self.state == IN_FORCE || self.is_pausing()
+    }
+
+    /// Whether this sentinel is pausing the master's writes.
+    #[must_use]
+    pub fn is_pausing(&self) -> bool {
+        self.state == PAUSING
     }
 
     /// What `check` says about it, unless it is in force.
     #[must_use]
     pub fn finding(&self, group: &Group) -> Option<Finding> {
+        if self.is_pausing() {
+            let remedy = "repair the network. If the other hosts are really down, restart this sentinel";
+            return Some(Finding::new(
+                "isolated-master",
+                &group.name,
+                &self.text,
+                "its clients wait",
+                remedy,
+            ));
+        }
+        // The other states of the default follow from what an operator has asked for.
+        let is_default = self.option == write_fence::OPTION && group.options.fence == Fence::Auto;
+        if is_default && ![CANNOT_PAUSE, "ending"].contains(&self.state) {
+            return None;
+        }
         let code = if self.state == "unsuitable" {
             FENCE_UNSUITABLE
         } else {
@@ -65,7 +89,7 @@ impl Safeguard {
 }
 
 /// A state's code, description and remedy.
-type Cause = (&'static str, String, String);
+pub(crate) type Cause = (&'static str, String, String);
 
 fn cause(code: &'static str, text: impl ToString, remedy: impl ToString) -> Cause {
     (code, text.to_string(), remedy.to_string())
@@ -85,11 +109,16 @@ fn not_enabled(state: &State, group: &Group) -> Option<Cause> {
 }
 
 /// The options that are on, or whose end is incomplete.
-pub(crate) fn safeguards(state: &State, group: &Group, observations: &GroupObservations) -> Vec<Safeguard> {
+pub(crate) fn safeguards(
+    state: &State,
+    group: &Group,
+    observations: &GroupObservations,
+    wall: WallTime,
+) -> Vec<Safeguard> {
     [
         (
             write_fence::OPTION,
-            write_fence::state(state, group, observations),
+            write_fence::state(state, group, observations, wall),
         ),
         (
             trusted_aof::OPTION,
@@ -106,6 +135,7 @@ pub(crate) fn announce(
     state: &State,
     group: &Group,
     observations: &mut GroupObservations,
+    wall: WallTime,
     effects: &mut Vec<GroupsEffect>,
 ) {
     let code = |cause: &Option<Cause>| cause.as_ref().map(|(code, ..)| *code);
@@ -114,7 +144,11 @@ pub(crate) fn announce(
         let master = InstanceRef::master(&group.name, &group.address);
         effects.push(GroupsEffect::Event(Event::safeguard(&master, option, &text)));
     };
-    let fence = write_fence::state(state, group, observations);
+    let is_followed =
+        observations.published.has_write_fence() || write_fence::is_notable(group, observations);
+    let fence = is_followed
+        .then(|| write_fence::state(state, group, observations, wall))
+        .flatten();
     // `+sdown` reports a missing master, which is also the state before the first probe.
     if code(&fence) != Some(NO_MASTER) && observations.published.note_write_fence(code(&fence)) {
         publish(write_fence::OPTION, fence);

@@ -1,0 +1,118 @@
+//! The absolute verdict: a write that `WAIT 1` confirmed is on the last master, if a promotable server that had it was reachable
+//! when the sentinels decided.
+//!
+//! A second client confirms each of its writes, and one thread per server keeps asking which of them it has. The sentinels have
+//! decided against a write once a client gets its next acknowledgement from the history that survives.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, anyhow};
+
+use crate::harness::resp::{Client, Value};
+use crate::harness::time::now;
+use crate::harness::writer::{Write, Writer, Written};
+use crate::parity::mishaps::site::{Placement, Site};
+
+const WRITE_EVERY: Duration = Duration::from_millis(10);
+const SAMPLE_EVERY: Duration = Duration::from_millis(100);
+const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
+/// A sample covers this many of the latest writes, and one in this many of the others.
+const SAMPLED: usize = 50;
+/// A server that has answered for this long is known to the sentinels.
+const REACHABLE_FOR: Duration = Duration::from_secs(1);
+
+/// When a server was asked, and which writes it had; `None` if it did not answer.
+type Sample = (Instant, Option<BTreeSet<u64>>);
+
+/// The running client and samplers.
+#[derive(Debug)]
+pub(super) struct Confirmer {
+    writer: Arc<Writer>,
+    samplers: Vec<(Sender<()>, JoinHandle<Vec<Sample>>)>,
+}
+
+/// The confirmed writes, and the samples of each server.
+#[derive(Debug, Default)]
+pub(super) struct Confirmed {
+    pub(super) written: Written,
+    samples: Vec<Vec<Sample>>,
+}
+
+impl Confirmer {
+    pub(super) fn start(site: &Site) -> Self {
+        let confirm =
+            |master: &mut Client| Ok(matches!(master.command(&["WAIT", "1", "200"])?, Value::Int(1..)));
+        let writer = Arc::new(Writer::through(site.connector(), WRITE_EVERY, confirm));
+        let start_sampler = |server: &Placement| {
+            let ((running, stopped), server, writer) = (channel(), server.clone(), Arc::clone(&writer));
+            let thread = std::thread::spawn(move || {
+                let (mut connection, mut samples) = (None, Vec::new());
+                while stopped.recv_timeout(SAMPLE_EVERY) == Err(RecvTimeoutError::Timeout) {
+                    let writes = writer.written().acknowledged;
+                    // A role change closes the connection, so a failure counts only on a new one.
+                    samples.push((
+                        now(),
+                        (0..2).find_map(|_| sample(&server, &mut connection, &writes).ok()),
+                    ));
+                }
+                samples
+            });
+            (running, thread)
+        };
+        let samplers = site.servers.iter().map(start_sampler).collect();
+        Self { writer, samplers }
+    }
+
+    pub(super) fn finish(self) -> Result<Confirmed> {
+        let threads: Vec<_> = self.samplers.into_iter().map(|(_, thread)| thread).collect();
+        let samples = threads
+            .into_iter()
+            .map(|thread| thread.join().map_err(|_| anyhow!("a sampler panicked")));
+        Ok(Confirmed {
+            samples: samples.collect::<Result<_>>()?,
+            written: self.writer.written(),
+        })
+    }
+}
+
+fn sample(server: &Placement, connection: &mut Option<Client>, writes: &[Write]) -> Result<BTreeSet<u64>> {
+    let mut client = connection
+        .take()
+        .map_or_else(|| server.connect(REPLY_TIMEOUT), Ok)?;
+    let asked = writes
+        .iter()
+        .rev()
+        .take(SAMPLED)
+        .chain(writes.iter().step_by(SAMPLED));
+    let held = Written::present(&mut client, &Vec::from_iter(asked.map(|write| write.number)))?;
+    *connection = Some(client);
+    Ok(held)
+}
+
+impl Confirmed {
+    /// The servers that had a write, and were reachable, when the sentinels decided against it at `decided`.
+    pub(super) fn holders(&self, write: &Write, decided: Instant) -> Vec<usize> {
+        let had_it = |samples: &[Sample]| {
+            let first = samples
+                .partition_point(|(at, _)| *at + REACHABLE_FOR < decided)
+                .checked_sub(1)?;
+            let next = samples.partition_point(|(at, _)| *at < decided);
+            let has_answered = samples.get(first..=next)?.iter().all(|(_, held)| held.is_some());
+            Some(
+                has_answered
+                    && samples
+                        .get(next.checked_sub(1)?)?
+                        .1
+                        .as_ref()?
+                        .contains(&write.number),
+            )
+        };
+        (0..self.samples.len())
+            .filter(|server| had_it(&self.samples[*server]) == Some(true))
+            .collect()
+    }
+}

@@ -1,0 +1,124 @@
+//! Tests that the right copy wins under the default settings. `REDIS_SERVER` selects the server.
+
+use integration::parity::mishaps::restarts::RunResult;
+use integration::parity::mishaps::restarts::plan::Drain;
+
+use super::*;
+
+fn default_plan(persistence: Persistence, replicas: &[Replica], events: &[(i64, Event)]) -> Plan {
+    let mut plan = plan(persistence, replicas, events);
+    plan.setup.has_crash_detection = false;
+    plan
+}
+
+/// Runs the plans side by side. Each must recover, keep every confirmed write that it can, and pass `check`.
+fn run_all(plans: &[Plan], check: impl Fn(&RunResult) -> bool + Sync) -> Result<()> {
+    let program = Program::from_environment()?;
+    let passes = |plan: &Plan| {
+        let result = run(plan, &program)?;
+        ensure!(
+            result.confirmed > 0 && result.wrongly_lost() == 0 && result.trouble.is_none() && check(&result),
+            "{plan}: {result}, master {}, in {}: {:?}",
+            result.master,
+            result.folder.display(),
+            result.trouble
+        );
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let runs: Vec<_> = plans.iter().map(|plan| scope.spawn(|| passes(plan))).collect();
+        runs.into_iter().try_for_each(|run| run.join().unwrap())
+    })
+}
+
+fn keeps_the_master(result: &RunResult) -> bool {
+    result.master == 0 && result.lost() == 0
+}
+
+mod needs_root {
+    use super::*;
+
+    #[test]
+    fn a_master_whose_keys_were_drained_is_not_replaced_by_a_replica_that_has_them() -> Result<()> {
+        let stale = Replica::Stopped {
+            since_ms: 5_000,
+            until_ms: 3_000,
+        };
+        let plans = [Drain::Deleted, Drain::Expired].map(|drain| Plan {
+            drain: Some(drain),
+            ..default_plan(
+                Persistence::AofEverysec,
+                &[stale, Replica::Current],
+                &[(0, away(Exit::Stop, 0, 800))],
+            )
+        });
+        run_all(&plans, keeps_the_master)
+    }
+
+    #[test]
+    fn a_replica_replaces_a_master_that_returns_from_a_power_cut() -> Result<()> {
+        let events = [(0, away(Exit::PowerCut, 0, 2_000))];
+        let plan = default_plan(Persistence::AofEverysec, &[Replica::Current; 2], &events);
+        run_all(&with_and_without_boot_role(plan), |result| result.master != 0)
+    }
+
+    #[test]
+    fn a_master_whose_aof_is_whole_stays() -> Result<()> {
+        let plans = [
+            (Persistence::AofAlways, Exit::PowerCut),
+            (Persistence::AofEverysec, Exit::Kill),
+        ]
+        .map(|(persistence, exit)| {
+            default_plan(persistence, &[Replica::Current; 2], &[(0, away(exit, 0, 2_000))])
+        });
+        run_all(&plans, keeps_the_master)
+    }
+
+    #[test]
+    fn replicas_without_a_sync_delay_do_not_all_copy_an_emptied_master() -> Result<()> {
+        let plans = [1_000, 2_000].map(|for_ms| Plan {
+            syncs_at_once: true,
+            ..default_plan(
+                Persistence::None,
+                &[Replica::Current; 2],
+                &[(0, away(Exit::Kill, 0, for_ms))],
+            )
+        });
+        run_all(&plans, |result| result.keeps_writes_between(-2_000, -500))
+    }
+
+    #[test]
+    fn a_higher_offset_beats_a_better_priority() -> Result<()> {
+        let replicas = [Replica::JustBehind, Replica::Current];
+        let plan = default_plan(
+            Persistence::AofEverysec,
+            &replicas,
+            &[(0, away(Exit::PowerCut, 0, 9_000))],
+        );
+        run_all(&[plan], |result| result.master == 2)
+    }
+
+    #[test]
+    fn a_master_that_restarts_from_an_unfinished_aof_is_not_copied() -> Result<()> {
+        let events = [(0, Event::Failover), (2_500, away(Exit::Kill, 1, 800))];
+        let plan = default_plan(
+            Persistence::AofEverysec,
+            &[Replica::Rewriting, Replica::Current],
+            &events,
+        );
+        run_all(&[plan], |result| result.keeps_writes_between(-8_000, 2_000))
+    }
+
+    #[test]
+    fn a_replaced_master_whose_clock_is_stepped_is_demoted() -> Result<()> {
+        let plan = Plan {
+            steps_clocks: true,
+            ..default_plan(
+                Persistence::AofEverysec,
+                &[Replica::Current; 2],
+                &[(0, away(Exit::Kill, 0, 9_000))],
+            )
+        };
+        run_all(&[plan], |result| result.master != 0)
+    }
+}
