@@ -225,3 +225,32 @@ fn scripts_and_overridden_lines_are_not_recorded() {
         [OptionChange::OdownQuorum(2), DownAfterMs(2)]
     );
 }
+
+#[test]
+fn a_fence_that_was_turned_off_under_log_version_13_stays_off() {
+    use crate::commit::Fence;
+    let (unset, off) = (
+        OptionChange::FenceMaster(Fence::Auto),
+        OptionChange::FenceMaster(Fence::No),
+    );
+    for (is_in_files, is_set, expected) in [
+        (true, false, Fence::No),
+        (false, true, Fence::No),
+        (false, false, Fence::Auto),
+    ] {
+        let mut cluster = Cluster::new(&Vec::from_iter(is_in_files.then(|| unset.clone())));
+        cluster.state.log_version = 13;
+        if is_set {
+            let set = |change: &OptionChange| Command::SetOptions {
+                master: name(),
+                changes: vec![change.clone()],
+            };
+            let mut command = set(&off);
+            command.adapt_to(&cluster.state);
+            assert_eq!(command, set(&unset));
+            cluster.commit(command);
+        }
+        cluster.commit(Command::RaiseLogVersion { version: 14 });
+        assert_eq!(cluster.state.groups[&name()].options.fence, expected);
+    }
+}

@@ -345,7 +345,9 @@ async fn ends_unanswered(world: &mut World, silent: bool) {
     peer.expect(&["HELLO", "3"]).await;
     if silent {
         world.request(ProbeRequest::Disconnect).await;
-        assert_eq!(peer.next().await, None);
+        // It stays open for a pause.
+        world.request(ProbeRequest::PauseWrites(5)).await;
+        peer.expect(&["CLIENT", "PAUSE", "5", "WRITE"]).await;
     } else {
         drop(peer);
         assert_eq!(world.failed().await, LinkFailure::Closed);

@@ -17,6 +17,8 @@ use crate::model::instance::{InstanceFacts, Instances, ReplicationLink, Report, 
 use crate::operation::Unfit;
 use crate::time::MonoTime;
 
+mod winner;
+
 const MASTER: u16 = 6379;
 const ONE: u16 = 6380;
 const TWO: u16 = 6381;
@@ -188,17 +190,6 @@ fn a_restarted_master_is_replaced_only_on_evidence() {
         ),
         (&[SNAPSHOT, PROMOTED, "second_repl_offset:5001"], Verdict::Stale),
         (&[SNAPSHOT, PROMOTED], Verdict::Keep),
-        (
-            &[NO_HISTORY, "keys:3 aof_enabled:1 aof_base_size:89"],
-            Verdict::Keep,
-        ),
-        (
-            &[
-                NO_HISTORY,
-                "rdb_last_load_keys_loaded: rdb_changes_since_last_save:0",
-            ],
-            Verdict::Keep,
-        ),
         (&[NO_HISTORY, SNAPSHOT], Verdict::Usurper),
         (
             &[NO_HISTORY, "aof_enabled:1 uptime_in_seconds:5"],
@@ -311,7 +302,8 @@ fn only_persistent_servers_are_waited_for_and_only_without_an_in_sync_candidate(
 #[test]
 fn priority_counts_only_among_candidates_that_have_the_data() {
     for (fields, expected) in [
-        (&[CUT_OFF, "master_repl_offset:8900"][..], ONE),
+        (&[CUT_OFF][..], ONE),
+        (&[CUT_OFF, "master_repl_offset:8999"], TWO),
         (&[CUT_OFF, "master_repl_offset:1000"], TWO),
         (&[CUT_OFF, "keys:0 slave_repl_offset:1"], TWO),
         (&[RESTARTED, NO_HISTORY, "keys:0"], TWO),

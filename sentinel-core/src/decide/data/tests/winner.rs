@@ -1,0 +1,262 @@
+//! Tests which copy wins: each line of the table in `restart.rs`, the order of candidates, and the replica that is detached.
+
+use super::super::early::{CrashDelay, crash_delay};
+use super::super::restart::copy_to_detach;
+use super::*;
+use crate::observe::preflight::master::MasterSettings;
+
+const AOF: &str = "aof_enabled:1 aof_base_size:89";
+const REWRITING: &str = "aof_rewrite_in_progress:1";
+const BEHIND: &str = "master_repl_offset:1000";
+/// A snapshot on Redis 6.2, which restores no offset and reports no load.
+const OLD_SNAPSHOT: &str = "rdb_last_load_keys_loaded: rdb_changes_since_last_save:0";
+const SETTINGS: MasterSettings = MasterSettings {
+    syncs_every_write: false,
+    delays_full_syncs: false,
+    can_pause: true,
+    fences_scripts: true,
+};
+
+impl World {
+    fn with_aof() -> Self {
+        let mut world = Self::new();
+        world
+            .see(MASTER, &[AOF])
+            .see(ONE, &[LINKED, AOF])
+            .see(TWO, &[LINKED, AOF])
+            .record();
+        world
+    }
+
+    fn master_closes(&mut self) -> &mut Self {
+        let facts = self.instances.get_mut(&at(MASTER)).unwrap();
+        Arc::make_mut(facts.snapshot.as_mut().unwrap()).memory.has_closed = true;
+        self
+    }
+
+    /// The verdict after a restart without an offset, while the replicas report `replicas`.
+    fn judge(&mut self, master: &[&str], replicas: &[&str]) -> Option<Verdict> {
+        let replicas = [&[CUT_OFF], replicas].concat();
+        self.see(MASTER, &[&[RESTARTED, NO_HISTORY], master].concat())
+            .see(ONE, &replicas)
+            .see(TWO, &replicas);
+        verdict(&self.view())
+    }
+}
+
+#[test]
+fn any_server_with_data_beats_a_master_that_loaded_nothing() {
+    for nothing in [
+        "keys:0 aof_enabled:1 aof_base_size:0",
+        "keys:0 aof_enabled:1 aof_base_size:89 rdb_changes_since_last_save:0",
+    ] {
+        let verdict = World::with_aof().master_closes().judge(&[nothing], &[BEHIND]);
+        assert_eq!(verdict, Some(Verdict::Stale), "{nothing}");
+    }
+}
+
+#[test]
+fn no_keys_is_not_nothing_loaded() {
+    for drained in ["rdb_changes_since_last_save:200", "rdb_last_load_keys_loaded:10"] {
+        let verdict = World::with_aof()
+            .master_closes()
+            .judge(&[AOF, "keys:0", drained], &[BEHIND]);
+        assert_eq!(verdict, Some(Verdict::Keep), "{drained}");
+    }
+}
+
+#[test]
+fn a_master_that_was_last_seen_without_keys_loses_only_to_later_writes() {
+    for (offset, expected) in [
+        (BEHIND, Verdict::Keep),
+        ("master_repl_offset:9100", Verdict::Stale),
+    ] {
+        let mut world = World::new();
+        assert_eq!(
+            world.see(MASTER, &["keys:0"]).judge(&["keys:0"], &[offset]),
+            Some(expected)
+        );
+        if expected == Verdict::Keep {
+            assert_eq!(verdict(&world.record().view()), None);
+            assert_eq!(world.overwrite(ONE), Overwrite::Allowed);
+        }
+    }
+}
+
+#[test]
+fn an_aof_is_unfinished_only_after_a_full_sync() {
+    for (before, expected) in [(AOF, Verdict::Keep), ("aof_enabled:0", Verdict::Stale)] {
+        for is_witnessed in [true, false] {
+            let mut world = World::with_aof();
+            world
+                .see(MASTER, &[before])
+                .see(MASTER, &[AOF, REWRITING])
+                .record()
+                .master_closes();
+            if !is_witnessed {
+                world.instances.remove(&at(MASTER));
+            }
+            assert_eq!(
+                world.judge(&[AOF], &[BEHIND]),
+                Some(expected),
+                "{before} {is_witnessed}"
+            );
+        }
+    }
+    let mut world = World::with_aof();
+    let has_aof = |world: &mut World| world.view().snapshot(&at(ONE)).unwrap().has_aof;
+    assert!(has_aof(world.see(ONE, &[LINKED, AOF, REWRITING])));
+    assert!(!has_aof(
+        world
+            .see(ONE, &[CUT_OFF, AOF])
+            .see(ONE, &[LINKED, AOF, REWRITING])
+    ));
+    assert!(!has_aof(
+        world.see(ONE, &[PROMOTED, AOF, "aof_last_bgrewrite_status:err"])
+    ));
+    assert!(has_aof(world.see(ONE, &[PROMOTED, AOF])));
+}
+
+#[test]
+fn a_whole_aof_beats_a_current_replica() {
+    assert_eq!(
+        World::with_aof().master_closes().judge(&[AOF], &[]),
+        Some(Verdict::Keep)
+    );
+    let mut world = World::with_aof();
+    assert_eq!(world.judge(&[AOF], &[]), Some(Verdict::Stale));
+    let always = MasterSettings {
+        syncs_every_write: true,
+        ..SETTINGS
+    };
+    assert_eq!(
+        verdict(&world.view().with_settings(Some(always))),
+        Some(Verdict::Keep)
+    );
+}
+
+#[test]
+fn a_clean_end_of_a_later_process_does_not_hide_a_power_cut() {
+    let mut world = World::with_aof();
+    world.judge(&[AOF], &[]);
+    assert_eq!(
+        world
+            .master_closes()
+            .judge(&[AOF, "run_id:third master_replid:y"], &[]),
+        Some(Verdict::Stale)
+    );
+}
+
+#[test]
+fn otherwise_only_a_current_survivor_beats_the_master() {
+    for master in [AOF, OLD_SNAPSHOT] {
+        for (replicas, expected) in [
+            ("", Verdict::Stale),
+            ("keys:0", Verdict::Stale),
+            (BEHIND, Verdict::Keep),
+            ("master_link_down_since_seconds:30", Verdict::Keep),
+            (
+                "run_id:other aof_enabled:1 master_link_down_since_seconds:-1",
+                Verdict::Keep,
+            ),
+        ] {
+            assert_eq!(
+                World::with_aof().judge(&[master], &[replicas]),
+                Some(expected),
+                "{master} {replicas}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_clock_step_does_not_make_a_restarted_server_unrelated() {
+    for (fields, expected) in [
+        ("config_file:/a uptime_in_seconds:60", Verdict::Keep),
+        ("config_file:/b uptime_in_seconds:60", Verdict::Usurper),
+        ("config_file:/a uptime_in_seconds:9000", Verdict::Usurper),
+    ] {
+        let mut world = World::with_aof();
+        world.see(MASTER, &[AOF, "config_file:/a"]).master_closes();
+        assert_eq!(world.judge(&[AOF, fields], &[]), Some(expected), "{fields}");
+    }
+    let mut world = World::with_aof();
+    world
+        .master_closes()
+        .judge(&["loading:1 uptime_in_seconds:9000"], &[]);
+    assert_eq!(
+        world.judge(&[AOF, "uptime_in_seconds:9001"], &[]),
+        Some(Verdict::Keep)
+    );
+}
+
+#[test]
+fn the_highest_offset_wins_unless_the_failover_is_planned_or_that_replica_has_a_defect() {
+    let preferred = [LINKED, "slave_priority:1 master_repl_offset:8900"];
+    for (other, is_master_down, expected) in [
+        ("", true, TWO),
+        ("keys:0", true, TWO),
+        ("", false, ONE),
+        ("rdb_last_bgsave_status:err", true, ONE),
+        ("unexpected_error_replies:1", true, ONE),
+        ("unexpected_error_replies:1 master_repl_offset:20000", true, TWO),
+    ] {
+        let mut world = World::new();
+        world.see(ONE, &preferred).see(TWO, &[LINKED, other]);
+        if is_master_down {
+            world.kill(MASTER);
+        }
+        assert_eq!(
+            world.select().chosen,
+            Some(at(expected)),
+            "{other} {is_master_down}"
+        );
+    }
+}
+
+#[test]
+fn the_best_replica_is_detached_once_its_link_is_down() {
+    let detached = |world: &World, settings| copy_to_detach(&world.view().with_settings(settings)).cloned();
+    let mut world = World::new();
+    world.see(ONE, &[CUT_OFF, "master_repl_offset:8900"]);
+    assert_eq!(detached(&world, None), None);
+    assert_eq!(detached(world.kill(MASTER), None), None);
+    assert_eq!(detached(world.see(TWO, &[CUT_OFF]), None), Some(at(TWO)));
+    let delays = MasterSettings {
+        delays_full_syncs: true,
+        ..SETTINGS
+    };
+    assert_eq!(detached(&world, Some(delays)), None);
+    world.group.options.data_grace_ms = 0;
+    assert_eq!(detached(&world, None), None);
+}
+
+#[test]
+fn the_end_of_the_replicas_links_dates_a_crash() {
+    // The class, and how long after the sentinel lost the master that class began and the replicas were still linked.
+    for (class, class_ms, linked_ms, expected) in [
+        (EvidenceClass::Refused, 0, 0, None),
+        (EvidenceClass::Refused, 0, 3_000, Some(CrashDelay::WasSilent)),
+        (EvidenceClass::Refused, 3_000, 0, Some(CrashDelay::WasSilent)),
+        (EvidenceClass::Silent, 2_000, 0, None),
+    ] {
+        let mut world = World::with_aof();
+        let lost_at = world.now;
+        world.group.options.down_after_ms = 30_000;
+        world.now = lost_at.plus(linked_ms);
+        world.see(ONE, &[LINKED, AOF]).see(TWO, &[LINKED, AOF]);
+        world.now = lost_at.plus(3_100);
+        world
+            .see(ONE, &[CUT_OFF, AOF])
+            .see(TWO, &[CUT_OFF, AOF])
+            .kill(MASTER);
+        let master = world.instances.get_mut(&at(MASTER)).unwrap();
+        (master.class, master.class_since, master.silent_since) =
+            (class, lost_at.plus(class_ms), Some(lost_at));
+        assert_eq!(
+            crash_delay(&world.view(), MonoTime(0)),
+            expected,
+            "{class:?} {class_ms} {linked_ms}"
+        );
+    }
+}
