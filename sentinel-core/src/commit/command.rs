@@ -413,9 +413,7 @@ pub enum Rejection {
     #[error("the cluster was dissolved")]
     Dissolved,
     /// Removing a parked master would leave it read-only forever.
-    #[error(
-        "the master is parked: run SENTINEL SET <name> data-park no first, or fail over to a server with more data"
-    )]
+    #[error("the master is parked: release it first, as 'sentinelctl why' describes")]
     Parked,
     /// A size limit would be exceeded. See [`super::limits`].
     #[error("{0}")]

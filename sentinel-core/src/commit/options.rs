@@ -318,7 +318,7 @@ pub const OPTIONS: [OptionRow; 18] = [
     ),
     extension(
         "data-park",
-        "Make a restarted master read-only while an unreachable server may have more data",
+        "Make a restarted master read-only while an unreachable server may have more data, even if it is not empty",
         ValueKind::YesNo(C::DataPark),
         |o| C::DataPark(o.data_park),
     ),

@@ -5,6 +5,7 @@ use sentinel_proto::types::{HostPort, MasterName, WallTime};
 
 use crate::commit::Group;
 use crate::decide::data::protection::{Overwrite, overwrite};
+use crate::decide::data::restart::awaits_lost_data;
 use crate::decide::data::selection::better_than_master;
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::GroupObservations;
@@ -24,6 +25,8 @@ enum NoteKind {
     /// The master is parked. The field is a reachable server with more data, if any. `data-park no` then does not release the
     /// master, because its new writes would be lost when that server is promoted.
     Parked(Option<HostPort>),
+    /// The master is parked because it has restarted empty, whatever `data-park` says.
+    ParkedEmpty,
     /// Holds the reason, as `+data-held` words it.
     Protected(&'static str),
     /// A `FAILOVER` command on the master blocks its writes.
@@ -78,7 +81,10 @@ pub(super) fn server_notes(
     let view = observations.view(group, now, wall);
     let parked = group.lineage.parked.as_ref().map(|_| ServerNote {
         server: group.address.clone(),
-        kind: NoteKind::Parked(better_than_master(&view).cloned()),
+        kind: match better_than_master(&view) {
+            None if awaits_lost_data(&view) => NoteKind::ParkedEmpty,
+            better => NoteKind::Parked(better.cloned()),
+        },
     });
     let was_master = |server| {
         group
@@ -140,7 +146,7 @@ impl ServerNote {
     #[must_use]
     pub fn name(&self) -> &'static str {
         match self.kind {
-            NoteKind::Parked(_) => "data-parked",
+            NoteKind::Parked(_) | NoteKind::ParkedEmpty => "data-parked",
             NoteKind::Protected(_) => "data-held",
             NoteKind::HandingOver => "master-failover-state",
             NoteKind::Foreign | NoteKind::ForeignMaster | NoteKind::RestartedMaster => "foreign-instance",
@@ -155,7 +161,7 @@ impl ServerNote {
     pub fn text(&self) -> String {
         let server = &self.server;
         match &self.kind {
-            NoteKind::Parked(None) => {
+            NoteKind::Parked(None) | NoteKind::ParkedEmpty => {
                 format!("{server} is read-only because unreachable servers may have more data")
             }
             NoteKind::Parked(Some(better)) => format!("{server} is read-only because {better} has more data"),
@@ -194,6 +200,9 @@ impl ServerNote {
                     "start the unreachable servers, or accept this server's data: sentinelctl set {master} data-park=no"
                 )
             }
+            NoteKind::ParkedEmpty => format!(
+                "start the unreachable servers, or wait for data-grace to pass. To end the wait, lower it: sentinelctl set {master} data-grace=1"
+            ),
             NoteKind::Parked(Some(better)) => format!(
                 "start the unreachable servers, or give up their data: sentinelctl failover {master} --to {better}"
             ),

@@ -1,6 +1,7 @@
 //! Tests that, by default, an isolated or replaced master stops taking writes, and that the rightful master does not.
 
 use integration::harness::resp::Client;
+use integration::harness::scenario::runs;
 use integration::harness::writer::{Writer, Written};
 
 use super::fence::{PARTITION, PROXY_PORT, start_proxy};
@@ -215,6 +216,28 @@ mod needs_root {
                 case.await_ready()?;
             }
             is_never_paused(case)
+        })
+    }
+
+    #[test]
+    fn planned_failovers_pause_nothing() -> Result<()> {
+        running(PLAIN, |case| {
+            for _ in 0..runs(2, 20) {
+                let old = case.site.master();
+                wait("the failover is accepted", || {
+                    case.sentinel_command(0, &format!("FAILOVER {GROUP}"))
+                })?;
+                wait("the client writes to another master", || {
+                    ensure!(case.site.master() != old, "not yet");
+                    Ok(())
+                })?;
+                case.site.deployment.wait_attached(case.site.master(), 2)?;
+                case.await_ready()?;
+            }
+            is_never_paused(case)?;
+            let lost = case.lost()?;
+            ensure!(lost == 0, "{lost} writes were lost");
+            Ok(())
         })
     }
 

@@ -109,6 +109,53 @@ mod needs_root {
         run_all(&[plan], |result| result.keeps_writes_between(-8_000, 2_000))
     }
 
+    /// The child that rewrites its AOF keeps the sentinels' connections open.
+    #[test]
+    fn the_restart_of_a_master_that_was_promoted_during_a_fork_is_noticed() -> Result<()> {
+        let events = [(0, Event::Failover), (2_500, away(Exit::Kill, 1, 200))];
+        let plan = Plan {
+            down_after_ms: Some(30_000),
+            ..default_plan(
+                Persistence::AofEverysec,
+                &[Replica::Rewriting, Replica::Current],
+                &events,
+            )
+        };
+        run_all(&[plan], |result| result.keeps_writes_between(-8_000, 2_000))
+    }
+
+    #[test]
+    fn an_emptied_master_takes_no_writes_that_a_returning_replica_would_discard() -> Result<()> {
+        let emptied = Event::Outage(Outage {
+            server: 0,
+            exit: Exit::Stop,
+            scope: Scope::Server,
+            for_ms: 200,
+            returns_empty: true,
+        });
+        let plans = [
+            (Persistence::AofEverysec, Exit::Kill),
+            (Persistence::None, Exit::Stall),
+        ]
+        .map(|(persistence, exit)| {
+            let events = [(0, away(exit, 1, 9_000)), (100, emptied)];
+            default_plan(persistence, &[Replica::Current], &events)
+        });
+        run_all(&plans, |result| {
+            result.keeps_writes_between(-2_000, -500) && !result.has_writes_between(4_000, 8_000)
+        })
+    }
+
+    #[test]
+    fn a_replica_that_restarts_empty_does_not_replace_a_stalled_master() -> Result<()> {
+        let events = [
+            (0, away(Exit::Stall, 0, 9_000)),
+            (1_000, away(Exit::Kill, 1, 200)),
+        ];
+        let plan = default_plan(Persistence::None, &[Replica::Current], &events);
+        run_all(&[plan], keeps_the_master)
+    }
+
     #[test]
     fn a_replaced_master_whose_clock_is_stepped_is_demoted() -> Result<()> {
         let plan = Plan {

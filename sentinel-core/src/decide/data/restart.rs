@@ -29,7 +29,7 @@ pub(crate) enum Verdict {
     Keep,
     /// Some replicas have not reported yet.
     Wait,
-    /// `data-park` parks it, because an unreachable server may have more.
+    /// It is parked, because an unreachable server may have more.
     Park,
     /// A candidate has data that it lost.
     Stale,
@@ -87,7 +87,7 @@ pub(crate) fn verdict(view: &GroupView<'_>) -> Option<Verdict> {
         Verdict::WrongRole
     } else if is_stale() {
         Verdict::Stale
-    } else if should_park(view, snapshot) {
+    } else if !view.is_grace_over() && (awaits_lost_data(view) || is_parked_by_option(view, snapshot)) {
         Verdict::Park
     } else if view.now.ms_since(snapshot.memory.ready_at) < REPORTS_WITHIN_MS
         && view.replicas().any(lacks_report)
@@ -252,8 +252,24 @@ pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
     report.is_some_and(|r| r.follows.as_ref() == Some(&view.group.address) && r.link != ReplicationLink::Up)
 }
 
-/// Whether `data-park` applies to the restarted master: an unreachable server may return with more data within `data-grace`.
-fn should_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
+/// Whether the master has restarted empty, and an unreachable replica may still have its data. That replica would replace it on
+/// returning, and so discard every write that it takes meanwhile.
+pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
+    let master = &view.group.address;
+    let has_data = |(server, record): (&HostPort, &Record)| {
+        let is_empty = view.last_snapshot(server).map(|last| last.is_empty);
+        !is_empty.unwrap_or(record.keys == 0)
+            && view.instances.get(server).is_some_and(|facts| facts.priority > 0)
+            && (view.persists(server) || view.may_be_running(server))
+    };
+    view.has_restarted(master)
+        && view.start(master) == Some(Start::Empty)
+        && view.end(master).is_none_or(|end| end.empty_at.is_none())
+        && view.missing().any(has_data)
+}
+
+/// Whether `data-park` applies to the restarted master: an unreachable server may return with more data.
+fn is_parked_by_option(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
     let master = &view.group.address;
     let has_survivor = || {
         view.replicas()
@@ -271,7 +287,6 @@ fn should_park(view: &GroupView<'_>, snapshot: &ServerSnapshot) -> bool {
             || !snapshot.has_aof && !has_survivor()
     };
     view.group.options.data_park
-        && !view.is_grace_over()
         && view
             .missing()
             .any(|(_, record)| record.may_have_file() && may_have_more(record))

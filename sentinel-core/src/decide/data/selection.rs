@@ -252,8 +252,17 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     if view.are_rules_off() || candidates.is_empty() || candidates.iter().any(is_successor) {
         return Vec::new();
     }
-    // A replica that Redis Sentinel refuses is a last resort: even without persistence, the master may only be stalled.
-    let is_last_resort = candidates.iter().all(|x| is_link_down_too_long(view, x))
+    // A replica that Redis Sentinel refuses, or that has restarted empty, is a last resort: even without persistence, the master
+    // may only be stalled.
+    let has_lost_everything = |x| {
+        view.start(x) == Some(Start::Empty)
+            && view.has_restarted(x)
+            && view.snapshot(master).is_none()
+            && view.may_be_running(master)
+            && view.last_snapshot(master).is_some_and(|last| !last.is_empty)
+    };
+    let is_last_resort = (candidates.iter())
+        .all(|x| is_link_down_too_long(view, x) || has_lost_everything(x))
         && (view.snapshot(master).is_none() || view.is_master(master) && verdict(view).is_none());
     if !is_last_resort && candidates.iter().any(|x| stayed_in_sync(view, x)) {
         return Vec::new();
@@ -262,13 +271,9 @@ fn awaited(view: &GroupView<'_>, candidates: &[&HostPort]) -> Vec<HostPort> {
     let all_persist = candidates
         .iter()
         .any(|x| view.has_restarted(x) && view.has_data(x));
-    let has_saved = |server| {
-        view.last_snapshot(server)
-            .is_some_and(|snapshot| snapshot.memory.has_saved)
-    };
     let persistent = view
         .missing()
-        .filter(|(server, record)| all_persist || record.persists || has_saved(*server));
+        .filter(|(server, _)| all_persist || view.persists(server));
     let mut awaited: Vec<HostPort> = persistent.map(|(server, _)| server.clone()).collect();
     awaited.extend(is_last_resort.then(|| master.clone()));
     awaited.sort();

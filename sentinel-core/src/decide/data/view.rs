@@ -11,12 +11,12 @@
 
 use std::borrow::Cow;
 
-use sentinel_proto::{HostPort, WallTime};
+use sentinel_proto::{EvidenceClass, HostPort, WallTime};
 use smol_str::SmolStr;
 
 use crate::commit::{Group, Phase, Plan};
 use crate::model::history::{IdChain, Position, Record};
-use crate::model::instance::{Instances, MasterEnd, ReportedRole, ServerSnapshot, Start};
+use crate::model::instance::{InstanceFacts, Instances, MasterEnd, ReportedRole, ServerSnapshot, Start};
 use crate::observe::preflight::master::MasterSettings;
 use crate::time::MonoTime;
 
@@ -271,6 +271,23 @@ impl<'a> GroupView<'a> {
                 .filter(|record| record.in_sync || *server == self.group.address)?;
             self.snapshot(server).is_none().then_some((server, record))
         })
+    }
+
+    /// Whether an unreachable server may still be running: its process was not seen to end.
+    pub(super) fn may_be_running(&self, server: &HostPort) -> bool {
+        let is_refused = |facts: &InstanceFacts| facts.class == EvidenceClass::Refused;
+        !self.instances.get(server).is_some_and(is_refused)
+            && self
+                .last_snapshot(server)
+                .is_some_and(|snapshot| !snapshot.memory.has_closed)
+    }
+
+    /// Whether a server would restart with its data.
+    pub(super) fn persists(&self, server: &HostPort) -> bool {
+        self.record(server).is_some_and(|record| record.persists)
+            || self
+                .last_snapshot(server)
+                .is_some_and(|snapshot| snapshot.memory.has_saved)
     }
 
     /// Whether rules 1 to 4 are off: `data-grace` is 0, or the servers report no replication IDs.

@@ -1,5 +1,5 @@
-//! Implements `data-park yes`: a restarted master is parked (made read-only and impossible to copy) while an unreachable server may
-//! have more data. Parking and release are both committed, so any later Raft leader releases a master once the reason is gone.
+//! Parks a restarted master (makes it read-only and impossible to copy) while an unreachable server may have more data: if it is
+//! empty, or under `data-park yes`. Parking and release are both committed, so any later Raft leader releases a master once the reason is gone.
 
 use sentinel_proto::types::{MasterName, WallTime};
 use smol_str::SmolStr;
@@ -18,14 +18,16 @@ pub(super) fn decide(
     (now, wall): (MonoTime, WallTime),
     effects: &mut Vec<GroupsEffect>,
 ) {
-    let applies = group.options.data_park || group.lineage.parked.is_some();
     // Only the node that records this group's server reports proposes parking.
-    if !applies || group.plan.is_some() || !core.is_recorder(name) || !core.state.may_act(name) {
+    if group.plan.is_some() || !core.is_recorder(name) || !core.state.may_act(name) {
         return;
     }
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
+    if group.lineage.parked.is_none() && !may_need_parking(group, observations) {
+        return;
+    }
     let run_id = match wanted(group, observations, now, wall) {
         Wanted::Parked(run_id) => Some(run_id),
         Wanted::Released => None,
@@ -41,6 +43,13 @@ pub(super) fn decide(
         branches: Vec::new(),
     };
     observations.propose(name, command, now, effects);
+}
+
+/// Most evaluations end here, without a view of the group.
+fn may_need_parking(group: &Group, observations: &GroupObservations) -> bool {
+    let master = &group.address;
+    let both = (observations.instances.get(master)).zip(group.lineage.servers.get(master));
+    group.options.data_park || both.is_some_and(|(facts, record)| facts.run_id != record.run_id)
 }
 
 /// What should become of the master.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sentinel_proto::EvidenceClass;
 use sentinel_proto::event::{Event, EventName};
-use sentinel_proto::info::InstanceReport;
+use sentinel_proto::info::{InstanceReport, ReportedRole};
 use sentinel_proto::role::RoleReport;
 use sentinel_proto::types::HostPort;
 
@@ -22,6 +22,9 @@ use super::types::{Assignment, LinkFailure, MonitorEffect, MonitorInput, PingAns
 use crate::model::hostnames::Hostnames;
 use crate::model::instance::InstanceFacts;
 use crate::time::MonoTime;
+
+/// How long the first probe of a new master may take on the link that was opened before its promotion.
+const NEW_MASTER_ANSWERS_MS: u64 = 500;
 
 /// Monitors one server.
 #[derive(Debug)]
@@ -252,13 +255,13 @@ impl MonitorCore {
 
     /// Reconnects, probes and asks for `INFO`, as far as each is due.
     fn act(&mut self, now: MonoTime, effects: &mut Vec<MonitorEffect>) {
-        let overdue_ms = self.overdue_after_ms();
-        if self.link.give_up_if_overdue(overdue_ms, now) {
+        if self.link.give_up_if_overdue(self.give_up_after_ms(), now) {
             self.silence
                 .observe(&mut self.server.facts, EvidenceClass::Hung, now);
             self.server.facts.connected = false;
         }
         if !self.link.is_up() {
+            let overdue_ms = self.overdue_after_ms();
             return self.link.connect_if_due(&self.server, overdue_ms, now, effects);
         }
         if self.link.in_flight().is_none() && self.schedule.next_probe() <= now {
@@ -325,6 +328,19 @@ impl MonitorCore {
             .saturating_add(self.stalls.own_delay_ms(&self.server))
     }
 
+    /// When a second link is tried. A promotion closes the first, but a forked child of the server can keep it open and silent.
+    fn give_up_after_ms(&self) -> u64 {
+        let is_new_master = self.assignment().role == ReportedRole::Master && self.answered_probe().is_none();
+        match is_new_master {
+            true => self.overdue_after_ms().min(
+                NEW_MASTER_ANSWERS_MS
+                    .saturating_add(self.facts().round_trip_ms)
+                    .saturating_add(self.stalls.own_delay_ms(&self.server)),
+            ),
+            false => self.overdue_after_ms(),
+        }
+    }
+
     /// Whether a reply is late. An overloaded process finds its timer and the reply at the same moment, so the caller must read
     /// what has arrived before it runs the timer.
     #[must_use]
@@ -341,7 +357,7 @@ impl MonitorCore {
     pub fn poll_timeout(&self, now: MonoTime) -> Option<MonoTime> {
         let link = self
             .link
-            .due_at(self.schedule.next_probe(), self.overdue_after_ms(), now);
+            .due_at(self.schedule.next_probe(), self.give_up_after_ms(), now);
         let info = self.link.is_up().then_some(self.schedule.next_info());
         let suspicion = self
             .silence_start()

@@ -101,6 +101,11 @@ impl RunResult {
         fates.peek().is_some() && fates.all(|fate| fate == Fate::Kept)
     }
 
+    /// Whether any write was acknowledged between these times.
+    pub fn has_writes_between(&self, from_ms: i64, to_ms: i64) -> bool {
+        self.writes.iter().any(|(at, _)| (from_ms..to_ms).contains(at))
+    }
+
     fn destroyed(&self) -> impl Iterator<Item = i64> {
         let destroyed = self.writes.iter().filter(|(_, fate)| *fate == Fate::Destroyed);
         destroyed.map(|(at, _)| *at)
