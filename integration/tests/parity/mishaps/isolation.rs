@@ -116,6 +116,20 @@ fn is_never_paused(case: &Case) -> Result<()> {
     case.site.client.wait_more(20, TIMEOUT)
 }
 
+/// Waits until the first server holds writes back, and checks that for longer than one pause lasts.
+fn stays_paused() -> Result<()> {
+    let is_paused = || {
+        let mut client = Client::connect_to(&Hosts::ip(0), SERVER_PORT, Duration::from_millis(500))?;
+        ensure!(
+            client.command(&["SET", "key", "1"]).is_err(),
+            "the write was answered"
+        );
+        Ok(())
+    };
+    wait("it is paused", is_paused)?;
+    holds_for("it stays paused", Duration::from_secs(4), is_paused)
+}
+
 mod needs_root {
     use super::*;
 
@@ -325,18 +339,32 @@ mod needs_root {
             })?;
             case.site.deployment.servers[0].process()?.thaw()?;
             let old = &case.site.deployment.servers[0];
-            let is_paused = || {
-                let mut client = Client::connect_to(&Hosts::ip(0), SERVER_PORT, Duration::from_millis(500))?;
-                ensure!(
-                    client.command(&["SET", "key", "1"]).is_err(),
-                    "the write was answered"
-                );
-                Ok(())
-            };
-            wait("it is paused", is_paused)?;
-            holds_for("it stays paused", Duration::from_secs(4), is_paused)?;
+            stays_paused()?;
             old.expect_ok(&["ACL", "SETUSER", "default", "+slaveof"])?;
             wait("it is demoted", || contains(old.role()?, "slave"))
+        })
+    }
+
+    #[test]
+    fn a_master_that_restarts_empty_is_paused_until_it_is_replaced() -> Result<()> {
+        prepared(PLAIN, |case| {
+            start(case, 1)?;
+            let set_replicas = |case: &Case, command: &[&str]| {
+                let mut replicas = case.site.deployment.servers[1..].iter();
+                replicas.try_for_each(|replica| replica.expect_ok(command))
+            };
+            // The replicas can neither be promoted nor copy the new process.
+            set_replicas(case, &["ACL", "SETUSER", "default", "-slaveof"])?;
+            set_replicas(case, &["CONFIG", "SET", "masteruser", "nobody"])?;
+            set_replicas(case, &["CONFIG", "SET", "masterauth", "mistyped"])?;
+            case.site.deployment.servers[0].discard();
+            case.site.deployment.servers[0].wipe()?;
+            case.site.start_server(0)?;
+            stays_paused()?;
+            set_replicas(case, &["ACL", "SETUSER", "default", "+slaveof"])?;
+            wait("it is demoted", || {
+                contains(case.site.deployment.servers[0].role()?, "slave")
+            })
         })
     }
 

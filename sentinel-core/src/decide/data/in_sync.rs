@@ -11,8 +11,7 @@ const LINK_DOWN_ERROR_MS: u64 = 1_000;
 
 /// Whether one process replicated from the master until that failed, or still does.
 pub(super) fn stayed_in_sync(view: &GroupView<'_>, replica: &HostPort) -> bool {
-    let is_recorded_in_sync =
-        !view.has_restarted(replica) && view.record(replica).is_some_and(|record| record.in_sync);
+    let is_recorded_in_sync = is_recorded_in_sync(view, replica);
     let is_intact = view
         .snapshot(replica)
         .is_some_and(|snapshot| !is_overwritten(view, snapshot));
@@ -28,6 +27,17 @@ pub(super) fn stayed_in_sync(view: &GroupView<'_>, replica: &HostPort) -> bool {
         }
 }
 
+/// Whether the log has this process as in sync. It stays so across a failover, and for a moment after its link has broken.
+pub(super) fn is_recorded_in_sync(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    !view.has_restarted(replica) && view.record(replica).is_some_and(|record| record.in_sync)
+}
+
+/// Whether this sentinel has seen the running process replicate. The log may not know it yet.
+pub(super) fn was_linked(view: &GroupView<'_>, replica: &HostPort) -> bool {
+    view.snapshot(replica)
+        .is_some_and(|snapshot| snapshot.memory.linked_at.is_some())
+}
+
 /// Whether a load has emptied the replica, or it has already copied the restarted master.
 fn is_overwritten(view: &GroupView<'_>, replica: &ServerSnapshot) -> bool {
     let is_its_source = |master: &ServerSnapshot| master.id == replica.id && master.follows.is_none();
@@ -38,7 +48,7 @@ fn is_overwritten(view: &GroupView<'_>, replica: &ServerSnapshot) -> bool {
 fn linked_until(view: &GroupView<'_>, replica: &HostPort, is_recorded_in_sync: bool) -> Option<MonoTime> {
     let report = view.instances.get(replica)?.report.as_ref()?;
     // A replica that was detached from a dead master keeps its standing, and Redis keeps the age of its link.
-    let is_detached = is_recorded_in_sync
+    let is_detached = (is_recorded_in_sync || was_linked(view, replica))
         && view.is_parked(replica)
         && view.group.ledger.is_none()
         && !view.group.lineage.protected.contains_key(replica);

@@ -11,7 +11,7 @@
 
 use sentinel_proto::{EvidenceClass, HostPort};
 
-use super::in_sync::stayed_in_sync;
+use super::in_sync::{is_recorded_in_sync, stayed_in_sync, was_linked};
 use super::lag::lag_limit;
 use super::selection::best;
 use super::unrelated::{has_foreign_data, is_unrelated};
@@ -212,12 +212,13 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
             Loss::Unknown => false,
         })
     };
+    let has_kept_running = !view.has_restarted(server) || was_linked(view, server);
     match view.start(master) {
         Some(Start::Empty) => view.has_data(server) && !was_emptied_later(),
-        Some(Start::PossiblyEmpty) => stayed_in_sync(view, server),
+        Some(Start::PossiblyEmpty) => stayed_in_sync(view, server) || is_recorded_in_sync(view, server),
         _ if has_foreign_data(view, master) => has_history,
         _ if has_whole_aof => false,
-        _ => !view.has_restarted(server) && stayed_in_sync(view, server) && has_last_offset(),
+        _ => has_kept_running && stayed_in_sync(view, server) && has_last_offset(),
     }
 }
 

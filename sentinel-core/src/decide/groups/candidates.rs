@@ -62,6 +62,13 @@ impl GroupObservations {
             .with_settings(self.surveyed.master)
     }
 
+    /// Whether another process than the recorded one has answered at the master's address. This is cheaper than a view.
+    pub(crate) fn has_unrecorded_master(&self, group: &Group) -> bool {
+        let master = &group.address;
+        let both = self.instances.get(master).zip(group.lineage.servers.get(master));
+        both.is_some_and(|(facts, record)| facts.run_id != record.run_id)
+    }
+
     pub(crate) fn replicas(&self, group: &Group) -> Vec<&InstanceFacts> {
         let replicas = group.replicas.keys();
         replicas.filter_map(|r| self.instances.get(r)).collect()

@@ -25,7 +25,8 @@ pub(super) fn decide(
     let Some(observations) = core.groups.get_mut(name) else {
         return;
     };
-    if group.lineage.parked.is_none() && !may_need_parking(group, observations) {
+    let applies = group.options.data_park || observations.has_unrecorded_master(group);
+    if !applies && group.lineage.parked.is_none() {
         return;
     }
     let run_id = match wanted(group, observations, now, wall) {
@@ -43,13 +44,6 @@ pub(super) fn decide(
         branches: Vec::new(),
     };
     observations.propose(name, command, now, effects);
-}
-
-/// Most evaluations end here, without a view of the group.
-fn may_need_parking(group: &Group, observations: &GroupObservations) -> bool {
-    let master = &group.address;
-    let both = (observations.instances.get(master)).zip(group.lineage.servers.get(master));
-    group.options.data_park || both.is_some_and(|(facts, record)| facts.run_id != record.run_id)
 }
 
 /// What should become of the master.

@@ -5,8 +5,9 @@
 //! | Cut off with this sentinel | When most voters and a promotable replica have fallen silent | That replica acknowledges again, or a majority confirms the master |
 //! | Replaced while it was silent | Once, on the connection that is still open | It wakes, and the pause expires |
 //! | Replaced, and answering as a master | At once | It is demoted |
+//! | Restarted with less data than a replica | At once, if this sentinel has a majority | It is parked or replaced |
 //!
-//! Every sentinel does this on its own, and needs no majority. A pause changes no setting and is short, so it ends by itself unless
+//! Every sentinel does this on its own, and commits nothing. A pause changes no setting and is short, so it ends by itself unless
 //! it is renewed. `CLIENT UNPAUSE` is never sent, because it would also end somebody else's pause.
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use sentinel_proto::types::{HostPort, NodeId};
 
 use crate::commit::{Group, Phase};
 use crate::deadlines::ROUND_TRIPS_TO_ASK;
+use crate::decide::data::restart::{Verdict, verdict};
 use crate::decide::data::unrelated::is_unrelated;
 use crate::decide::groups::GroupsEffect;
 use crate::decide::quorum::safeguard::write_fence::{is_pause_on, pause_exception};
@@ -61,7 +63,8 @@ pub(crate) fn step(cx: &mut Context<'_>) {
     let kept = cx.work.repairs.pauses.take();
     let is_isolated = node.is_cut_off && !node.has_majority;
     let has_replaced = group.replicas.keys().any(|server| is_replaced(group, server));
-    if !(is_isolated || has_replaced || kept.is_some())
+    let is_new = cx.observations.has_unrecorded_master(group);
+    if !(is_isolated || has_replaced || is_new || kept.is_some())
         || !is_pause_on(&node.state, group)
         || !monitors_here(&node.state, node.me, &group.name)
     {
@@ -74,7 +77,8 @@ pub(crate) fn step(cx: &mut Context<'_>) {
     let may_be_replaced = pause_exception(group, cx.wall).is_none();
     pauses.silent.retain(|_| may_be_replaced);
     let watches_master = pauses.is_master_paused() || is_isolated && may_be_replaced;
-    let replaced = replaced_masters_to_pause(cx);
+    let mut replaced = replaced_masters_to_pause(cx);
+    replaced.extend((is_new && may_be_replaced && is_about_to_be_replaced(cx)).then_some(&group.address));
     if !watches_master && replaced.is_empty() {
         return;
     }
@@ -95,6 +99,15 @@ pub(crate) fn step(cx: &mut Context<'_>) {
     }
     cx.wake_at(pauses.renew_at);
     cx.work.repairs.pauses = Some(pauses);
+}
+
+/// Whether the restarted master takes writes that a failover under data rule 1 would discard.
+fn is_about_to_be_replaced(cx: &Context<'_>) -> bool {
+    let view = cx.view();
+    cx.node.has_majority
+        && !cx.node.tilt.is_on()
+        && view.is_master(&cx.group.address)
+        && matches!(verdict(&view), Some(Verdict::Stale | Verdict::Park))
 }
 
 /// Whether a server was a master, and has not been seen to replicate since.

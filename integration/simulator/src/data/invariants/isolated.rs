@@ -1,11 +1,12 @@
 //! Invariant: a master that is cut off with one sentinel stops taking writes, and the committed master is paused only if most
-//! sentinels have been silent.
+//! sentinels have been silent, or it has just restarted or has not been accepted since.
 //!
 //! Source: docs/FAILOVER.md.
 
 use sentinel_core::commit::Fence;
 
 use super::Kind;
+use crate::data::redis::hex_id;
 use crate::data::world::World;
 
 /// The master stops within this time, on a local network.
@@ -62,9 +63,16 @@ impl World {
     }
 
     pub(crate) fn check_pause_is_justified(&mut self, node: usize, server: usize) {
-        let is_master_here = self
-            .group_at(node)
-            .is_some_and(|group| group.address == self.servers.list[server].address);
+        let address = &self.servers.list[server].address;
+        let is_master_here = self.group_at(node).is_some_and(|group| {
+            let both = group
+                .lineage
+                .servers
+                .get(address)
+                .zip(self.servers.process(server));
+            group.address == *address
+                && both.is_some_and(|(record, process)| record.run_id == hex_id(process.run))
+        });
         let was_silent = self
             .invariants
             .sentinels_silent_at
@@ -73,7 +81,9 @@ impl World {
             .servers
             .process(server)
             .is_some_and(|process| process.fenced_until > 0);
-        if is_master_here && !was_silent && !was_paused {
+        let is_new = (self.servers.process(server))
+            .is_some_and(|process| process.started > 0 && self.now < process.started + ENDS_WITHIN_MS);
+        if is_master_here && !is_new && !was_silent && !was_paused {
             self.invariants.fail(
                 Kind::Isolated,
                 format!("n{node} pauses R{server}, although no sentinel was silent"),

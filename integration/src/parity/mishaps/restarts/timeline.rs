@@ -28,8 +28,8 @@ const SLOW_LINK_MBIT: u64 = 8;
 const BURST: (usize, usize) = (40, 100_000);
 /// A lost sentinel is replaced after this long.
 const REPLACED_AFTER_MS: i64 = 2_000;
-/// A client gives up if it finds no master for this long.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// A client gives up if it finds no master for this long. It outlasts every absence, or chance would decide whether it strikes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(75);
 /// A request that was sent as the last action has arrived after this long.
 const CALM_MS: i64 = 2_000;
 /// How long `boot-role` may keep a server waiting after the last action. It is more than `data-grace`.

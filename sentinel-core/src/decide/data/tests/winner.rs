@@ -170,6 +170,36 @@ fn otherwise_only_a_current_survivor_beats_the_master() {
 }
 
 #[test]
+fn a_replica_keeps_its_standing_if_it_is_detached_before_the_log_knows_its_process() {
+    let mut world = World::new();
+    world.see(ONE, &[LINKED, "run_id:other"]).kill(TWO);
+    world
+        .see(MASTER, &[RESTARTED, NO_HISTORY, OLD_SNAPSHOT])
+        .see(ONE, &[CUT_OFF, "run_id:other"]);
+    let detached = world.instances.get_mut(&at(ONE)).unwrap();
+    detached.report.as_mut().unwrap().follows = Some(at(ONE));
+    Arc::make_mut(detached.snapshot.as_mut().unwrap()).follows = Some(at(ONE));
+    assert_eq!(verdict(&world.view()), Some(Verdict::Stale));
+}
+
+/// Redis 6.2 does not say whether it loaded anything.
+#[test]
+fn a_master_whose_keys_may_all_be_new_loses_to_a_replica_that_the_log_has_in_sync() {
+    for (is_in_sync, expected) in [(true, Verdict::Stale), (false, Verdict::Keep)] {
+        let mut world = World::new();
+        let lineage = Arc::make_mut(&mut world.group.lineage);
+        for replica in [ONE, TWO] {
+            lineage.servers.get_mut(&at(replica)).unwrap().in_sync = is_in_sync;
+        }
+        let verdict = world.judge(
+            &["rdb_last_load_keys_loaded: keys:1"],
+            &["master_link_down_since_seconds:3"],
+        );
+        assert_eq!(verdict, Some(expected));
+    }
+}
+
+#[test]
 fn a_clock_step_does_not_make_a_restarted_server_unrelated() {
     for (fields, expected) in [
         ("config_file:/a uptime_in_seconds:60", Verdict::Keep),
