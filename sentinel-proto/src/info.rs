@@ -102,6 +102,10 @@ pub struct InstanceReport {
     pub has_unfinished_aof_rewrite: bool,
     /// `repl_backlog_active`.
     pub repl_backlog_active: Option<bool>,
+    /// `repl_backlog_size`.
+    pub repl_backlog_size: Option<u64>,
+    /// `repl_backlog_histlen`: the bytes in the backlog.
+    pub repl_backlog_histlen: Option<u64>,
     /// `loading`.
     pub loading: Option<bool>,
     /// `rdb_changes_since_last_save`.
@@ -247,6 +251,8 @@ impl InstanceReport {
             "second_repl_offset" => self.second_repl_offset = value.parse().ok(),
             "master_failover_state" => self.failover_state = text(value),
             "repl_backlog_active" => self.repl_backlog_active = flag(value),
+            "repl_backlog_size" => self.repl_backlog_size = value.parse().ok(),
+            "repl_backlog_histlen" => self.repl_backlog_histlen = value.parse().ok(),
             "loading" => self.loading = flag(value),
             "min_slaves_good_slaves" => self.has_write_fence = true,
             "aof_rewrite_in_progress" | "aof_rewrite_scheduled" | "aof_last_bgrewrite_status" => {

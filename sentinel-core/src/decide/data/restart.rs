@@ -181,7 +181,9 @@ pub(super) fn has_lost_part(view: &GroupView<'_>, server: &HostPort, end: &Posit
     let lacked = part
         .as_ref()
         .zip(view.position(master))
-        .and_then(|(part, at)| view.chain.excess(part, &at, false));
+        .and_then(|(part, at)| view.chain.excess(part, &at, false))
+        // A master counts no writes until it has a backlog, so the start of an ID without a reported fork may hold some.
+        .filter(|lacked| lacked.bytes > 0 || lacked.is_exact || !view.has_restarted(master));
     match lacked {
         Some(lacked) => lacked.bytes > 0,
         None if !view.has_restarted(master) => part.is_some() && view.chain.knows(&snapshot.id),

@@ -79,7 +79,7 @@ pub struct ServerSnapshot {
     pub at: MonoTime,
     /// When all sections were last read.
     pub full_info_at: MonoTime,
-    /// The offset at that time.
+    /// The offset at that time; `None` if the ID has changed since.
     pub full_info_offset: Option<u64>,
     /// Earlier observations.
     pub memory: Memory,
@@ -313,7 +313,14 @@ impl ServerSnapshot {
         let offset = info
             .master_repl_offset
             .and_then(|offset| u64::try_from(offset).ok());
-        let was_on_this_stream = self.is_linked && id == self.id;
+        // A full sync empties the backlog, which is the only trace of one that began and ended between two reports.
+        let received = offset.unwrap_or(0).saturating_sub(self.offset.unwrap_or(0));
+        let has_new_backlog = (info.repl_backlog_histlen.zip(info.repl_backlog_size))
+            .is_some_and(|(kept, size)| kept < received.min(size));
+        let was_on_this_stream = self.is_linked && id == self.id && !has_new_backlog;
+        if id != self.id {
+            self.full_info_offset = None;
+        }
         self.measure_rate(id == self.id, offset.unwrap_or(0), now);
         (self.role, self.id, self.offset, self.at) = (role, id, offset, now);
         self.follows = follows.filter(|_| is_replica);

@@ -3,6 +3,8 @@
 use super::super::early::{CrashDelay, crash_delay};
 use super::super::restart::copy_to_detach;
 use super::*;
+use crate::model::history::{Branch, Position};
+use crate::model::instance::ReportedRole;
 use crate::observe::preflight::master::MasterSettings;
 
 const AOF: &str = "aof_enabled:1 aof_base_size:89";
@@ -115,6 +117,61 @@ fn an_aof_is_unfinished_only_after_a_full_sync() {
         world.see(ONE, &[PROMOTED, AOF, "aof_last_bgrewrite_status:err"])
     ));
     assert!(has_aof(world.see(ONE, &[PROMOTED, AOF])));
+}
+
+#[test]
+fn a_full_sync_between_two_reports_shows_in_the_backlog() {
+    for (backlog, has_aof) in [(300, false), (600, true), (1_000, true)] {
+        let later = format!("master_repl_offset:9500 repl_backlog_size:1000 repl_backlog_histlen:{backlog}");
+        let mut world = World::with_aof();
+        world.see(ONE, &[LINKED, AOF, REWRITING, &later]);
+        assert_eq!(
+            world.view().snapshot(&at(ONE)).unwrap().has_aof,
+            has_aof,
+            "{backlog}"
+        );
+    }
+    let busy = "master_repl_offset:90000 repl_backlog_size:1000 repl_backlog_histlen:1000";
+    let mut world = World::with_aof();
+    world.see(ONE, &[LINKED, AOF, REWRITING, busy]);
+    assert!(world.view().snapshot(&at(ONE)).unwrap().has_aof);
+}
+
+/// A master without a backlog does not count its writes, so its first replica gets them at offset 0.
+#[test]
+fn a_replica_at_offset_0_has_the_writes_that_came_before_the_backlog() {
+    const OLD_FILE: &str = "keys:0 master_repl_offset:0 rdb_changes_since_last_save:0";
+    const FIRST_SYNC: &str = "run_id:second master_replid:b master_repl_offset:0";
+    let mut world = World::new();
+    world.see(MASTER, &[OLD_FILE]).kill(ONE).kill(TWO).record();
+    let forked = "run_id:second master_replid:f master_replid2:a second_repl_offset:1 repl_backlog_active:0";
+    world.see(MASTER, &[OLD_FILE, forked]);
+    let branch = Branch::forked(
+        "f",
+        &Position {
+            id: "a".into(),
+            offset: 0,
+        },
+    );
+    let record = recording::record(
+        &world.view(),
+        world.view().snapshot(&at(MASTER)).unwrap(),
+        ReportedRole::Master,
+    );
+    let lineage = Arc::make_mut(&mut world.group.lineage);
+    lineage.chain.insert(branch);
+    lineage.servers.insert(at(MASTER), record);
+    let facts = world.instances.get_mut(&at(MASTER)).unwrap();
+    let now = world.now;
+    Arc::make_mut(facts.snapshot.as_mut().unwrap()).update(&info(MASTER, &[FIRST_SYNC]), None, now);
+    world
+        .see(TWO, &[LINKED, FIRST_SYNC, "run_id:6381 keys:1"])
+        .record();
+
+    world
+        .see(MASTER, &[RESTARTED, OLD_FILE])
+        .see(TWO, &[CUT_OFF, FIRST_SYNC, "run_id:6381 keys:1"]);
+    assert_eq!(verdict(&world.view()), Some(Verdict::Stale));
 }
 
 #[test]
