@@ -245,7 +245,7 @@ fn a_parked_master_can_be_released_but_not_removed() {
         let (old, _) = restart_master_only(cluster)?;
         let reply = cluster.node(0)?.command(&["SENTINEL", "REMOVE", GROUP])?;
         let error = reply.error().context("it was removed")?.to_owned();
-        ensure!(error.contains("data-park no"), "{error}");
+        ensure!(error.contains("sentinelctl why"), "{error}");
         apply_remedy(cluster, "data-park=no")?;
         wait_for("it serves again", TIMEOUT, || {
             ensure!(!refuses_writes(cluster, old)?, "it is read-only");
