@@ -116,6 +116,10 @@ pub struct InstanceReport {
     pub rdb_last_load_keys_loaded: Option<u64>,
     /// `aof_base_size`: 0 if the process found no AOF at its start.
     pub aof_base_size: Option<u64>,
+    /// `aof_current_size`, with the `aof_buffer_length` that is about to be written.
+    pub aof_bytes: u64,
+    /// `total_net_input_bytes`.
+    pub received_bytes: u64,
     /// `number_of_libraries`: function libraries.
     pub libraries: Option<u64>,
     /// `aof_enabled`.
@@ -169,15 +173,20 @@ impl InstanceReport {
     }
 
     fn parse_section(&mut self, section: &str) {
-        // The two longest sections each have only one useful line, so search for it directly.
-        let wanted = [
-            ("# Memory", "\nnumber_of_libraries:"),
-            ("# Stats", "\nunexpected_error_replies:"),
+        // The two longest sections have few useful lines, so search for those directly.
+        let wanted: [(&str, &[&str]); 2] = [
+            ("# Memory", &["\nnumber_of_libraries:"]),
+            (
+                "# Stats",
+                &["\ntotal_net_input_bytes:", "\nunexpected_error_replies:"],
+            ),
         ];
-        if let Some((_, key)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
-            let at = memchr::memmem::find(section.as_bytes(), key.as_bytes());
-            let line = at.and_then(|at| section.get(at..)?.lines().nth(1));
-            return line.into_iter().for_each(|line| self.parse_line(line));
+        if let Some((_, keys)) = wanted.iter().find(|(title, _)| section.starts_with(title)) {
+            let found = keys
+                .iter()
+                .filter_map(|key| memchr::memmem::find(section.as_bytes(), key.as_bytes()));
+            let lines = found.filter_map(|at| section.get(at..)?.lines().nth(1));
+            return lines.for_each(|line| self.parse_line(line));
         }
         let mut start = 0;
         for end in memchr::memchr_iter(b'\n', section.as_bytes()).chain([section.len()]) {
@@ -261,6 +270,10 @@ impl InstanceReport {
             "rdb_changes_since_last_save" => self.rdb_changes_since_last_save = value.parse().ok(),
             "rdb_last_save_time" => self.rdb_last_save_time = value.parse().ok(),
             "rdb_last_load_keys_loaded" => self.rdb_last_load_keys_loaded = value.parse().ok(),
+            "aof_current_size" | "aof_buffer_length" => {
+                self.aof_bytes = self.aof_bytes.saturating_add(value.parse().unwrap_or(0));
+            }
+            "total_net_input_bytes" => self.received_bytes = value.parse().unwrap_or(0),
             "aof_base_size" => self.aof_base_size = value.parse().ok(),
             "number_of_libraries" => self.libraries = value.parse().ok(),
             "aof_enabled" => self.aof_enabled = flag(value),

@@ -212,6 +212,7 @@ impl Engine {
                 .map_or(Touched::None, Touched::One),
             GroupsInput::InstanceGone(name, address) => self.take_departure(name, &address),
             GroupsInput::Listed(name, by, listing) => {
+                effects.push(GroupsEffect::Changed(name.clone()));
                 self.edit(name, |group| group.listed = Some((by, listing)))
             }
             GroupsInput::Proposed(name, proposer, answer) => {

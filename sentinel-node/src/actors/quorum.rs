@@ -326,6 +326,7 @@ impl Quorum {
                 opinions: observations.opinions.clone(),
                 timeline: observations.timeline.clone(),
                 unrelated: observations.unrelated().cloned().collect(),
+                unrecorded_replicas: observations.unrecorded_replicas().cloned().collect(),
             });
             let is_new = || {
                 known

@@ -96,8 +96,8 @@ pub struct Supervisor {
     hello_counts: BTreeMap<MasterName, usize>,
     /// Dedicated hello subscriptions, for groups whose probe connections cannot receive hellos.
     hello_links: BTreeMap<MasterName, HelloLink>,
-    /// Hello subscriptions at the edited addresses in the file, until there is a majority.
-    file_links: BTreeMap<MasterName, HelloLink>,
+    /// Subscriptions at the addresses of [`Self::unmonitored_servers`].
+    unmonitored_links: BTreeMap<MasterName, BTreeMap<HostPort, HelloLink>>,
     /// This actor's address, for its links. Set when the actor starts.
     me: Option<Recipient<ToSupervisor>>,
 }
@@ -115,7 +115,7 @@ impl Supervisor {
             last_group_number: 0,
             hello_counts: BTreeMap::new(),
             hello_links: BTreeMap::new(),
-            file_links: BTreeMap::new(),
+            unmonitored_links: BTreeMap::new(),
             me: None,
         }
     }
@@ -131,7 +131,7 @@ impl Supervisor {
             false => state.groups_changed_since(&before).cloned().collect(),
         };
         let edited = self.parts.view.edited_addresses.load();
-        self.file_links.retain(|name, _| edited.contains_key(name));
+        self.unmonitored_links.retain(|name, _| edited.contains_key(name));
         let mut any_started = false;
         for group in &changed {
             self.pause_probes(group, &before);
@@ -331,28 +331,39 @@ impl Supervisor {
         }
     }
 
-    /// Exchanges hellos at the file's edited address too. If all hosts have moved, the sentinels can meet nowhere else.
-    fn publish_at_edited_address(&mut self, group: &Group, payload: Arc<str>) {
-        let edited = self.parts.view.edited_addresses.load();
-        let Some(address) = edited
-            .get(&group.name)
-            .filter(|address| !group.has_server(address))
-        else {
-            self.file_links.remove(&group.name);
-            return;
-        };
-        let (settings, SupervisorParts { runtime, hellos, .. }) =
-            (self.settings(group, address.clone()), &self.parts);
-        self.file_links.entry(group.name.clone()).or_insert_with(|| {
-            HelloLink::start(
-                settings.clone(),
-                group.name.clone(),
-                runtime,
-                Arc::clone(hellos),
-                Arc::new(|_| ()),
-            )
+    /// The addresses without a monitor at which hellos are exchanged too, because the sentinels may meet nowhere else.
+    ///
+    /// One is the file's edited address, for when all hosts have moved. The others are the new replicas that a member cannot record
+    /// without a majority, while its pause holds every `PUBLISH` on the master.
+    fn unmonitored_servers(&self, group: &Group) -> Vec<HostPort> {
+        let view = &self.parts.view;
+        let mut servers = Vec::from_iter(view.edited_addresses.load().get(&group.name).cloned());
+        if self.state.may_act(&group.name)
+            && !view.has_majority()
+            && let Some(observed) = view.groups.load().get(&group.name)
+        {
+            servers.extend(observed.load().unrecorded_replicas.iter().cloned());
+        }
+        servers.retain(|server| !group.has_server(server));
+        servers
+    }
+
+    fn exchange_hellos_unmonitored(&mut self, group: &Group, payload: &Arc<str>) {
+        let mut before = self.unmonitored_links.remove(&group.name).unwrap_or_default();
+        let SupervisorParts { runtime, hellos, .. } = &self.parts;
+        let links = self.unmonitored_servers(group).into_iter().map(|address| {
+            let settings = self.settings(group, address.clone());
+            let link = before.remove(&address).unwrap_or_else(|| {
+                let (name, on_failure) = (group.name.clone(), Arc::new(|_: &str| ()));
+                HelloLink::start(settings.clone(), name, runtime, Arc::clone(hellos), on_failure)
+            });
+            runtime.spawn(publish_once(settings, Arc::clone(payload)));
+            (address, link)
         });
-        runtime.spawn(publish_once(settings, payload));
+        let links: BTreeMap<HostPort, HelloLink> = links.collect();
+        if !links.is_empty() {
+            self.unmonitored_links.insert(group.name.clone(), links);
+        }
     }
 
     /// The servers of a group, the master first.
@@ -598,7 +609,7 @@ impl Handler<ToSupervisor> for Supervisor {
             } => {
                 if let Some(group) = self.state.groups.get(&master).cloned() {
                     self.publish_hello(&group, &payload, master_as_fallback, (everywhere, on_master));
-                    self.publish_at_edited_address(&group, payload);
+                    self.exchange_hellos_unmonitored(&group, &payload);
                 }
             }
             ToSupervisor::PauseWrites(name, address, pause) => {

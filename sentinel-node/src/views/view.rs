@@ -423,6 +423,8 @@ pub struct GroupView {
     pub timeline: Timeline,
     /// The servers that are unrelated to the group, under rule 5 of docs/DATA.md.
     pub unrelated: Vec<HostPort>,
+    /// The replicas that the master lists, and the log lacks.
+    pub unrecorded_replicas: Vec<HostPort>,
 }
 
 /// Another sentinel.

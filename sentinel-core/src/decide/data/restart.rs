@@ -5,7 +5,7 @@
 //! | The restarted master | Winner |
 //! |---|---|
 //! | Was last seen with data, and loaded nothing or an unfinished AOF | A server with data |
-//! | Has an AOF, and either `appendfsync always`, or connections that closed while it was still answering | The master |
+//! | Has an AOF, and `appendfsync always`, connections that closed while it was still answering, or a longer file than the replica's offset explains | The master |
 //! | Any other, while a replica has kept running, was linked until the master's end, and has the last offset seen | That replica |
 //! | Any other | The master |
 
@@ -203,7 +203,10 @@ fn wins_without_offsets(view: &GroupView<'_>, server: &HostPort, has_history: bo
     };
     let has_whole_aof = view.snapshot(master).is_some_and(|snapshot| snapshot.has_aof)
         && (view.settings.is_some_and(|settings| settings.syncs_every_write)
-            || end.is_some_and(|end| end.left_whole_aof));
+            || end.is_some_and(|end| end.left_whole_aof)
+            || end
+                .zip(view.position(server))
+                .is_some_and(|(end, own)| end.has_longer_aof_than(&own)));
     // The last bytes that a sentinel saw may have been on their way when the power failed. The file lacks more.
     let has_last_offset = || {
         let recorded = view.record(master).and_then(|record| record.position.as_ref());

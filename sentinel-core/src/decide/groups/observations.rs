@@ -110,6 +110,12 @@ pub(crate) struct OwnPlan {
 }
 
 impl GroupObservations {
+    /// The replicas that the master lists, and that this sentinel does not monitor because the log lacks them.
+    pub fn unrecorded_replicas(&self) -> impl Iterator<Item = &HostPort> {
+        let listed = self.listed.iter().flat_map(|(_, listing)| &listing.replicas);
+        listed.filter(|replica| self.instances.get(replica).is_none())
+    }
+
     /// The failover that this node leads.
     #[must_use]
     pub fn executing(&self) -> Option<Executing> {

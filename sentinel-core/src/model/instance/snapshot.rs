@@ -11,6 +11,8 @@ use crate::time::MonoTime;
 const UPTIME_ERROR_MS: u64 = 1_100;
 /// How far two clocks may differ, and how far one may be stepped.
 pub(crate) const MAX_CLOCK_SKEW_MS: u64 = 120_000;
+/// What an AOF can gain between two measurements without the replication stream: timestamps, and its own `SELECT`.
+const AOF_EXTRA_BYTES: u64 = 256;
 /// Writes come in bursts, so the mean rate is taken over this long.
 const MEAN_OVER_MS: u64 = 5_000;
 
@@ -69,6 +71,8 @@ pub struct ServerSnapshot {
     pub has_aof: bool,
     /// Its AOF still has the data from before a full sync, because the rewrite that follows has not succeeded yet.
     pub has_unfinished_aof: bool,
+    /// The size of its AOF when all sections were last read.
+    pub aof_bytes: u64,
     /// `config_file`, for the admin API.
     pub config_file: SmolStr,
     /// `uptime_in_seconds`.
@@ -106,6 +110,10 @@ pub(crate) struct MasterEnd {
     /// It had an AOF, and its connections closed while it was still answering. Its host was therefore running, and the file
     /// lacks no write.
     pub(crate) left_whole_aof: bool,
+    /// Its offset when its AOF was last measured, and that size.
+    aof: Option<(u64, u64)>,
+    /// The least that its successor has loaded from that file.
+    loaded_aof_bytes: u64,
 }
 
 impl MasterEnd {
@@ -121,6 +129,20 @@ impl MasterEnd {
             position: at(last.offset.max(process.memory.answered_offset)),
             empty_at: process.full_info_offset.filter(|_| process.is_empty).map(at),
             left_whole_aof: process.has_aof && process.memory.has_closed,
+            aof: process
+                .full_info_offset
+                .filter(|_| process.has_aof)
+                .map(|offset| (offset, process.aof_bytes)),
+            loaded_aof_bytes: 0,
+        })
+    }
+
+    /// Whether its AOF is longer than the stream up to `position` explains. It then took writes while it was cut off.
+    pub(crate) fn has_longer_aof_than(&self, position: &Position) -> bool {
+        let aof = self.aof.filter(|_| position.id == self.position.id);
+        aof.is_some_and(|(offset, bytes)| {
+            let explained = bytes.saturating_add(position.offset.saturating_sub(offset));
+            self.loaded_aof_bytes > explained.saturating_add(AOF_EXTRA_BYTES)
         })
     }
 }
@@ -270,6 +292,7 @@ impl ServerSnapshot {
             loaded_snapshot: !is_aof_on && info.rdb_last_load_keys_loaded > Some(0),
             has_aof: false,
             has_unfinished_aof: false,
+            aof_bytes: info.aof_bytes,
             config_file: info.config_file.clone().unwrap_or_default(),
             uptime_s: info.uptime_s,
             is_loading: info.loading == Some(true),
@@ -285,6 +308,9 @@ impl ServerSnapshot {
         let memory = &mut snapshot.memory;
         if memory.start.is_none() {
             memory.start = (!snapshot.is_loading).then(|| Start::of(info, memory));
+            if let Some(end) = &mut memory.predecessor_end {
+                end.loaded_aof_bytes = info.aof_bytes.saturating_sub(info.received_bytes);
+            }
             memory.ready_at = now;
             memory.was_loading |= snapshot.is_loading;
             memory.has_saved = snapshot.loaded_snapshot && info.master_link_up != Some(true);

@@ -175,6 +175,22 @@ fn a_replica_at_offset_0_has_the_writes_that_came_before_the_backlog() {
 }
 
 #[test]
+fn an_aof_with_writes_from_a_partition_beats_a_replica_that_seems_current() {
+    for (bytes, received, expected) in [
+        (5_000, 0, Verdict::Keep),
+        (1_100, 0, Verdict::Stale),
+        (5_000, 4_000, Verdict::Stale),
+    ] {
+        let loaded = format!("aof_current_size:{bytes} total_net_input_bytes:{received}");
+        let mut world = World::with_aof();
+        let verdict = world
+            .see(MASTER, &[AOF, "aof_current_size:1000"])
+            .judge(&[AOF, &loaded], &[]);
+        assert_eq!(verdict, Some(expected), "{loaded}");
+    }
+}
+
+#[test]
 fn a_whole_aof_beats_a_current_replica() {
     assert_eq!(
         World::with_aof().master_closes().judge(&[AOF], &[]),
