@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, anyhow};
 
-use super::plan::{Persistence, Plan};
+use super::plan::{Persistence, Plan, Replica};
 use super::run;
 use super::timeline::History;
 use crate::harness::sentinel::Program;
@@ -26,6 +26,10 @@ const JITTER_MS: i64 = 250;
 const EARLY_LOSS_MS: i64 = 1_300;
 /// How long a new master stays without a copy: the default `repl-diskless-sync-delay`, and the time to fail over.
 const UNCOPIED_MS: i64 = 6_000;
+
+/// A rewriting replica reconnects within a second of -9 s, and its sync begins 4 to 6 s later.
+const EARLIEST_SYNC_MS: i64 = -5_000;
+const LATEST_SYNC_MS: i64 = -2_000;
 
 /// What became of an acknowledged write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,7 +110,7 @@ impl RunResult {
         self.writes.iter().any(|(at, _)| (from_ms..to_ms).contains(at))
     }
 
-    fn destroyed(&self) -> impl Iterator<Item = i64> {
+    fn destroyed(&self) -> impl Iterator<Item = i64> + Clone {
         let destroyed = self.writes.iter().filter(|(_, fate)| *fate == Fate::Destroyed);
         destroyed.map(|(at, _)| *at)
     }
@@ -247,8 +251,16 @@ enum Verdict {
     Destroys(usize),
     /// Only Redis Sentinel kept everything unattended.
     NeedsOperator,
-    /// A full sync beat the master's end only under Redis Sentinel, before either side had acted. The pair shows nothing.
+    /// A full sync beat the master's end only under Redis Sentinel, or had a later snapshot there, before either side had acted. The pair shows nothing.
     Incomparable,
+}
+
+/// Whether a run has returned to the snapshot of a rewriting replica's full sync. Redis's own timers decide when that was taken.
+fn has_fallen_back(plan: &Plan, run: &RunResult) -> bool {
+    plan.replicas
+        .iter()
+        .any(|replica| matches!(replica, Replica::Rewriting))
+        && !run.keeps_writes_at(LATEST_SYNC_MS)
 }
 
 fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
@@ -265,11 +277,14 @@ fn judge(plan: &Plan, ours: &RunResult, stock: &RunResult) -> Verdict {
     let excess = ours
         .destroyed()
         .filter(|at| is_lossier && stock.keeps_writes_at(*at));
+    let is_before_snapshot = has_fallen_back(plan, stock) && excess.clone().all(|at| at < LATEST_SYNC_MS);
     let excess: Vec<Option<Limit>> = excess.map(|at| Limit::of_write(plan, ours, at)).collect();
     let unexplained = excess.iter().filter(|limit| limit.is_none()).count();
     if unexplained > IN_FLIGHT {
         let mut syncs = ours.first_syncs.iter().zip(&stock.first_syncs);
-        return match syncs.any(|(ours, stock)| ours < stock) {
+        return match is_before_snapshot && ours.destroyed().all(|at| at > EARLIEST_SYNC_MS)
+            || syncs.any(|(ours, stock)| ours < stock)
+        {
             true => Verdict::Incomparable,
             false => Verdict::Destroys(unexplained),
         };
