@@ -314,7 +314,7 @@ impl Group<'_> {
 
     pub(crate) fn await_info(&self, server: usize, field: &str) -> Result<()> {
         wait(&format!("server {server} reports {field}"), || {
-            contains(self.server_cmd(server, "INFO replication persistence")?, field)
+            contains(self.server_cmd(server, "INFO")?, field)
         })
     }
 

@@ -31,7 +31,14 @@ impl Group<'_> {
     /// Turns the fence on, and gets it into the master's file.
     fn fence_and_save(&mut self) -> Result<()> {
         self.sentinel_cmd("SET", ON)?.text()?;
-        self.await_safeguard("in-force")?;
+        let is_too_old = self
+            .server_cmd(0, "INFO server")?
+            .contains("redis_version:6.2.6\r");
+        self.await_safeguard(if is_too_old {
+            "scripts-unfenced"
+        } else {
+            "in-force"
+        })?;
         let master = self.master()?;
         self.await_info(master, "min_slaves_good_slaves")?;
         self.server_cmd(master, "CONFIG REWRITE").map(drop)

@@ -156,6 +156,7 @@ mod needs_root {
         run_all(&[plan], keeps_the_master)
     }
 
+    /// It is away for less than the step of 10 s, so its uptime seems to overlap its predecessor's.
     #[test]
     fn a_replaced_master_whose_clock_is_stepped_is_demoted() -> Result<()> {
         let plan = Plan {
@@ -163,7 +164,7 @@ mod needs_root {
             ..default_plan(
                 Persistence::AofEverysec,
                 &[Replica::Current; 2],
-                &[(0, away(Exit::Kill, 0, 9_000))],
+                &[(0, away(Exit::Kill, 0, 7_000))],
             )
         };
         run_all(&[plan], |result| result.master != 0)

@@ -258,7 +258,7 @@ pub(crate) fn seeks_master(view: &GroupView<'_>, replica: &HostPort) -> bool {
     report.is_some_and(|r| r.follows.as_ref() == Some(&view.group.address) && r.link != ReplicationLink::Up)
 }
 
-/// Whether the master has restarted empty, and an unreachable replica may still have its data. That replica would replace it on
+/// Whether the master may have restarted empty, and an unreachable replica may still have its data. That replica would replace it on
 /// returning, and so discard every write that it takes meanwhile.
 pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
     let master = &view.group.address;
@@ -269,7 +269,7 @@ pub(crate) fn awaits_lost_data(view: &GroupView<'_>) -> bool {
             && (view.persists(server) || view.may_be_running(server))
     };
     view.has_restarted(master)
-        && view.start(master) == Some(Start::Empty)
+        && matches!(view.start(master), Some(Start::Empty | Start::PossiblyEmpty))
         && view.end(master).is_none_or(|end| end.empty_at.is_none())
         && view.missing().any(has_data)
 }
