@@ -64,14 +64,7 @@ fn a_named_replica_that_copies_an_emptied_master_is_not_promoted() {
 /// Starts a group under `sync` with a list of 50 elements. Server 2 is then cut off from the master, or stays `is_linked`.
 fn start_with_list(group: &mut Group, config: &str, is_linked: bool) -> Result<()> {
     for server in 0..3 {
-        // Redis 6.2 never waits for its replicas, and lacks the option.
-        if !group
-            .server_cmd(server, "INFO server")?
-            .contains("redis_version:6.")
-        {
-            group.server_cmd(server, "CONFIG SET shutdown-timeout 0")?;
-        }
-        group.server_cmd(server, &format!("CONFIG SET {config}"))?;
+        group.server_cmd(server, &format!("CONFIG SET shutdown-timeout 0 {config}"))?;
         group.await_info(server, "aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0")?;
     }
     group.start_sentinels("sync")?;
