@@ -69,7 +69,7 @@ impl TryFrom<u8> for Fence {
 }
 
 impl Command {
-    /// Rewrites `fence-isolated-master no` for members that cannot read it. [`follow_upgrade`] restores it.
+    /// Rewrites `fence-isolated-master no` for members that cannot read it. The upgrade of the log restores it.
     pub fn adapt_to(&mut self, state: &State) {
         let changes: Vec<&mut OptionChange> = match self {
             _ if state.supports(PAUSE_SINCE) => return,
