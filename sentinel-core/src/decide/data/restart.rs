@@ -243,8 +243,12 @@ pub(crate) fn copy_to_detach<'a>(view: &GroupView<'a>) -> Option<&'a HostPort> {
     if !has_ended || is_off {
         return None;
     }
+    // A backup that was restored on all servers is accepted only once they replicate.
     let has_copy = |replica: &&HostPort| {
-        is_candidate(view, replica) && view.has_data(replica) && view.record(replica).is_some()
+        is_candidate(view, replica)
+            && view.has_data(replica)
+            && view.record(replica).is_some()
+            && !has_foreign_data(view, replica)
     };
     best(view, view.replicas().filter(has_copy).collect()).filter(|replica| seeks_master(view, replica))
 }
